@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-uint8_t *room(struct buffer *b, size_t length) {
+uint8_t *reserve(struct buffer *b, size_t length) {
     if (b->taken == b->length)
         b->taken = b->length = 0;
     if (b->length + length > b->capacity) {
@@ -22,7 +22,7 @@ uint8_t *room(struct buffer *b, size_t length) {
 }
 
 void append(struct buffer *b, const void *bytes, size_t length) {
-    uint8_t *end = room(b, length);
+    uint8_t *end = reserve(b, length);
     if (length)
         memcpy(end, bytes, length);
     b->length += length;

@@ -166,7 +166,7 @@ static void refill(struct connection *c) {
 }
 
 static void read_in(struct connection *c) {
-    ssize_t length = recv(c->fd, room(&c->in, READ_BYTES), READ_BYTES, 0);
+    ssize_t length = recv(c->fd, reserve(&c->in, READ_BYTES), READ_BYTES, 0);
     if (length < 0 && (errno == EAGAIN || errno == EINTR))
         return;
     if (length <= 0)
@@ -279,7 +279,7 @@ static void begin_phase(int next) {
         refill(&connections[number]);
 }
 
-static void say_farewell(void) {
+static void close_sessions(void) {
     struct timeval patience = {.tv_sec = 2};
     uint8_t rest[1024];
     for (unsigned number = 0; number < connection_count; number++) {
@@ -349,7 +349,7 @@ static void run(double warmup, double seconds, unsigned measurements) {
         measure(seconds, fill_seconds);
     phase = DRAINING; /* what is on its way must be answered rightly too */
     settle();
-    say_farewell();
+    close_sessions();
 }
 
 /* ---- the command line ----------------------------------------------------------------------- */

@@ -55,7 +55,7 @@ struct connection {
     int64_t newest;                    /* the highest zxid or revision seen */
     size_t unreported;                 /* etcd: bytes read that it does not know of */
     struct operation **unsure;         /* redis: done on the primary, not yet on a replica */
-    size_t unsure_count, writes_begun; /* the latter: since the last flush */
+    size_t unsure_count, writes_started; /* the latter: since the last flush */
 };
 
 struct options {
@@ -108,8 +108,8 @@ void count_answer(int64_t due_ns, int64_t now);
 void forget_answers(void);
 double percentile(double share); /* in ms: what so many of all answers do not exceed */
 
-/* Bytes and queues (buffer.c). `room` makes room at the end and returns where it begins. */
-uint8_t *room(struct buffer *, size_t length);
+/* Bytes and queues (buffer.c). `reserve` makes room at the end and returns where it begins. */
+uint8_t *reserve(struct buffer *, size_t length);
 void append(struct buffer *, const void *bytes, size_t length);
 void push(struct queue *, struct operation *);
 struct operation *pop(struct queue *); /* fails if nothing was asked */

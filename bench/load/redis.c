@@ -36,17 +36,17 @@ static void request(struct connection *c, struct operation *op) {
         append(&c->out, version, sizeof version);
         append(&c->out, value + sizeof version, options.value_bytes - sizeof version);
         append_text(c, op->kind == SET ? "\r\n" : "\r\n$2\r\nNX\r\n"); /* NX: only if it is new */
-        c->writes_begun++;
+        c->writes_started++;
     }
     push(&c->queue, op);
 }
 
 static void flush(struct connection *c) {
-    if (!c->writes_begun)
+    if (!c->writes_started)
         return;
     append_text(c, "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n");
     push(&c->queue, NULL);
-    c->writes_begun = 0;
+    c->writes_started = 0;
 }
 
 /* The reply to WAIT: the number of replicas that have what this connection wrote. */

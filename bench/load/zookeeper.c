@@ -17,7 +17,7 @@ static const uint8_t open_acl[] = "\0\0\0\1\0\0\0\37\0\0\0\5world\0\0\0\6anyone"
 
 /* Begin a frame whose body will have this length; returns where the body goes. */
 static uint8_t *begin(struct connection *c, uint32_t xid, int opcode, size_t body) {
-    uint8_t *at = room(&c->out, 12 + body);
+    uint8_t *at = reserve(&c->out, 12 + body);
     c->out.length += 12 + body;
     return put32(put32(put32(at, 8 + body), xid), opcode);
 }

@@ -184,7 +184,7 @@ def destroy_server(self: Any) -> None:
 
 
 class ClusterBroken(Exception):
-    """The servers of this run do not serve; carries their last words."""
+    """The servers of this run do not serve; carries the ends of their logs."""
 
 
 broken: list[ClusterBroken] = []  # said once: each further test would wait as long
@@ -203,7 +203,7 @@ def start_cluster(self: Any) -> None:
         dead = [s for s in self if s.process.poll() is not None]
         if dead or time.monotonic() > deadline:
             tail = "".join(line for s in (dead or self) for line in s.get_logs())
-            error = ClusterBroken(f"servers do not serve (modes {modes}); last words:\n{tail}")
+            error = ClusterBroken(f"servers do not serve (modes {modes}); logs:\n{tail}")
             broken.append(error)
             raise error
         time.sleep(0.05)

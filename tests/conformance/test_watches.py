@@ -47,7 +47,7 @@ class MovingRelay(Relay):
         super()._accept(listener, self.port, make_link)
 
 
-class Story:
+class Scene:
     """The znodes of one test, and the client that changes them. Only ``user`` may read them."""
 
     def __init__(self, servers: Ensemble, writer: sync.Client, relay: MovingRelay, user: str):
@@ -98,14 +98,14 @@ def servers(
 
 
 @pytest.fixture(params=["", ":".join(USER)], ids=["anonymous", "auth"])
-def story(request: pytest.FixtureRequest, servers: Ensemble, tmp_path: Path) -> Iterator[Story]:
+def scene(request: pytest.FixtureRequest, servers: Ensemble, tmp_path: Path) -> Iterator[Scene]:
     link_logs(servers.directory, tmp_path)
     # The writer uses the node of the second connection, which has thus applied all missed changes.
     with (
         quorate.connect_sync(f"{HOST}:{servers.ports[1][0]}", auth=USER) as writer,
         contextlib.closing(MovingRelay()) as relay,
     ):
-        yield Story(servers, writer, relay, request.param)
+        yield Scene(servers, writer, relay, request.param)
 
 
 @pytest.fixture(scope="module")
@@ -117,12 +117,12 @@ def built() -> dict[str, list[str | Path]]:
     "name", ["Watches.java", "CuratorWatches.java", "watches.c", "watches.go", "watches.js"]
 )
 def test_every_missed_event_arrives_once(
-    name: str, story: Story, built: dict[str, list[str | Path]], tmp_path: Path
+    name: str, scene: Scene, built: dict[str, list[str | Path]], tmp_path: Path
 ) -> None:
     """Watches that missed a change fire and are used up; the others fire at their next change."""
     if name not in built:
         built[name] = build(PROGRAMS / name, tmp_path)
-    command = [*built[name], story.address, story.root, *story.user.split()]
+    command = [*built[name], scene.address, scene.root, *scene.user.split()]
     printed = tmp_path / "events"
 
     def lines(count: int) -> list[str]:
@@ -132,19 +132,19 @@ def test_every_missed_event_arrives_once(
 
     with printed.open("wb") as file, running(command, tmp_path / "log", stdout=file):
         assert lines(1) == ["ready"]
-        story.cause_missed()
+        scene.cause_missed()
         count = 1 + len(MISSED)
-        assert sorted(lines(count)[1:]) == sorted(story.lines(MISSED))
-        story.writer.set(f"{story.root}/changed", b"unwatched")
-        story.create("deleted", "grown/b")
-        story.cause_later()
-        assert lines(count + len(LATER))[count:] == story.lines(LATER)
+        assert sorted(lines(count)[1:]) == sorted(scene.lines(MISSED))
+        scene.writer.set(f"{scene.root}/changed", b"unwatched")
+        scene.create("deleted", "grown/b")
+        scene.cause_later()
+        assert lines(count + len(LATER))[count:] == scene.lines(LATER)
 
 
-def test_kazoo_reads_every_new_state(story: Story) -> None:
+def test_kazoo_reads_every_new_state(scene: Scene) -> None:
     """kazoo restores no watches, but its recipes read again in the same session."""
     states = defaultdict(list)
-    kazoo = KazooClient(story.address, 20, auth_data=[("digest", story.user)] if story.user else [])
+    kazoo = KazooClient(scene.address, 20, auth_data=[("digest", scene.user)] if scene.user else [])
 
     def note_children(name: str, children: list[str]) -> None:
         if states[name][-1:] != [children]:  # ChildrenWatch also reports an unchanged list
@@ -153,14 +153,14 @@ def test_kazoo_reads_every_new_state(story: Story) -> None:
     with contextlib.ExitStack() as stack:
         session = stack.enter_context(started(kazoo)).client_id
         for name, kind in (MISSED | LATER).items():
-            path = f"{story.root}/{name}"
+            path = f"{scene.root}/{name}"
             if kind == CHILDREN:
                 kazoo.ChildrenWatch(path, lambda found, name=name: note_children(name, found))
             else:
                 kazoo.DataWatch(path, lambda data, *_, name=name: states[name].append(data))
-        story.cause_missed()
+        scene.cause_missed()
         wait_until(lambda: all(states[name][1:] for name in MISSED), SECONDS_MAX, "missed changes")
-        story.cause_later()
+        scene.cause_later()
         wait_until(lambda: all(states[name][1:] for name in LATER), SECONDS_MAX, "later changes")
         assert kazoo.client_id == session
     assert states == {
@@ -175,23 +175,23 @@ def test_kazoo_reads_every_new_state(story: Story) -> None:
     }
 
 
-def test_our_client_reports_every_gap_once(story: Story) -> None:
+def test_our_client_reports_every_gap_once(scene: Scene) -> None:
     """A znode that changed or is absent gets one MISSED, and every watch stays set."""
-    client = quorate.connect_sync(story.address, auth=USER if story.user else None)
+    client = quorate.connect_sync(scene.address, auth=USER if scene.user else None)
     with contextlib.ExitStack() as stack:
         stack.enter_context(client)
         watches = {
-            name: stack.enter_context(client.watch(f"{story.root}/{name}"))
+            name: stack.enter_context(client.watch(f"{scene.root}/{name}"))
             for name in MISSED | LATER
         }
-        story.cause_missed()
+        scene.cause_missed()
 
         def kinds(*names: str) -> list[str]:
             return [next(watches[name]).kind.name for name in names]
 
         assert set(kinds(*MISSED, "absent")) == {"MISSED"}
         client.sync("/")  # answered after the client has probed the other znodes
-        story.cause_later()
+        scene.cause_later()
         assert kinds(*LATER) == ["CHANGED", "CREATED", "CHILDREN"]
-        story.create("deleted", "changed/b", "created/b", "grown/b", "shrunk/b")
+        scene.create("deleted", "changed/b", "created/b", "grown/b", "shrunk/b")
         assert kinds(*MISSED) == ["CHILDREN", "CREATED", *["CHILDREN"] * 3]

@@ -1,7 +1,7 @@
 """Thousands of sessions in one thread that costs little: one epoll loop, frames made beforehand.
 
 For measurements of nodes with many clients (``scale.py``). A member of the crowd pings when a third
-of its timeout has passed, as real clients do, may watch a znode, and otherwise says nothing. When
+of its timeout has passed, as real clients do, may watch a znode, and otherwise sends nothing. When
 its node closes the connection it goes to the next one with its session; a session that is refused
 ends the measurement.
 """
@@ -83,7 +83,7 @@ class Crowd:
             for descriptor, what in self._epoll.poll(max(0.0, until - time.monotonic())):
                 member = self._members[descriptor]
                 if what & select.EPOLLOUT:
-                    self._say_hello(member)
+                    self._send_handshake(member)
                 else:
                     self._receive(member)
 
@@ -140,7 +140,7 @@ class Crowd:
         self._members[sock.fileno()] = member
         self._epoll.register(sock.fileno(), select.EPOLLOUT)
 
-    def _say_hello(self, member: Member) -> None:
+    def _send_handshake(self, member: Member) -> None:
         hello = (44, 0, 0, self._timeout_ms, member.identity, 16, member.password)
         if self._send(member, HANDSHAKE.pack(*hello)):
             self._epoll.modify(member.socket.fileno(), select.EPOLLIN)

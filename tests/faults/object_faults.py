@@ -40,9 +40,9 @@ def check(outcomes: dict[str, list[str]], counts: dict[str, int]) -> list[str]:
     """Compare what each caller was told with the object's final counts."""
     problems = []
     for caller in sorted({*outcomes, *counts}):
-        told = outcomes.get(caller, [])
-        has_ended = told[-1:] == ["end"]
-        answers = told[: len(told) - has_ended]
+        received = outcomes.get(caller, [])
+        has_ended = received[-1:] == ["end"]
+        answers = received[: len(received) - has_ended]
         problems += [
             f"{caller}: call {number} was answered with {answer}"
             for number, answer in enumerate(answers, 1)
@@ -114,14 +114,14 @@ class Run:
             self._outcomes[caller].append(outcome)
         running = {str(each.pid) for each in self._programs.values() if each.poll() is None}
         return {
-            caller: told
-            for caller, told in self._outcomes.items()
+            caller: received
+            for caller, received in self._outcomes.items()
             if caller.startswith(kind) and caller.split("-")[1] in running
         }
 
     def answers(self, kind: str) -> dict[str, int]:
         """The number of their answers."""
-        return {caller: len(told) for caller, told in self.outcomes(kind).items()}
+        return {caller: len(received) for caller, received in self.outcomes(kind).items()}
 
     def wait_for_progress(self) -> None:
         """Wait until every writer has got more answers, and every waiter is parked."""
@@ -183,7 +183,7 @@ class Run:
         """End the callers and check the run."""
         self.tally.close()
         wait_until(
-            lambda: all(told[-1] == "end" for told in self.outcomes().values()),
+            lambda: all(received[-1] == "end" for received in self.outcomes().values()),
             PATIENCE,
             "all callers have ended",
         )
@@ -199,7 +199,7 @@ class Run:
 
     def summary(self) -> str:
         """The run in one line."""
-        commands = sum(each != "end" for told in self._outcomes.values() for each in told)
+        commands = sum(each != "end" for received in self._outcomes.values() for each in received)
         return (
             f"{self._kind}: {self.kills} kills ({self.leader_kills} of the leader), "
             f"{commands:,} acknowledged commands, {self.served:,} waiting calls served"

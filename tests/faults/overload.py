@@ -50,12 +50,12 @@ class Step:
 
     work: Work
     factor: int
-    words: str = ""
+    suffix: str = ""
     beside: Callable[[System], AbstractContextManager[object]] = lambda _: nullcontext()
 
     @property
     def title(self) -> str:
-        return f"{self.work.title}, {self.factor}x{self.words}"
+        return f"{self.work.title}, {self.factor}x{self.suffix}"
 
     @property
     def load(self) -> Load:
@@ -169,7 +169,7 @@ def complaints(rows: list[tuple[Step, Row]], elections: int) -> list[str]:
     """What is wrong with all this; nothing, if nothing is."""
     found = []
     for work in (SMALL, LARGE):
-        plain = [(step, row) for step, row in rows if step.work is work and not step.words]
+        plain = [(step, row) for step, row in rows if step.work is work and not step.suffix]
         peak = 0.0
         for _, row in plain:  # it may rise with the load, but not fall again
             peak = max(peak, row.served_s)
@@ -216,6 +216,6 @@ def main() -> int:
             rows.append((step, row))
             print(line(row), flush=True)
         wrong = complaints(rows, epoch(system) - before)
-    for words in wrong:
-        print(words, file=sys.stderr)
+    for problem in wrong:
+        print(problem, file=sys.stderr)
     return 1 if wrong else 0

@@ -5,7 +5,7 @@
 idle      10,000 sessions that only ping: CPU of all nodes together, memory of each. Goal: under
           15 % of one core, and under 250 MiB.
 watch     5,000 sessions watch one znode while others write: time from the change until the last of
-          them is told. Goal: under a second.
+          them is notified. Goal: under a second.
 move      10,000 sessions on three nodes, one of which is killed: time until all of its sessions are
           on the other two. Goal: before half of a ten seconds' timeout is over, and none lost.
 children  100,000 children in one directory: what a create costs there, against an empty one. Goal:
@@ -35,7 +35,7 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
 from support.harness import Cluster
 
-GOAL_IDLE_PERCENT, GOAL_MIB, GOAL_TOLD_MS, GOAL_RATIO = 15.0, 250, 1000.0, 1.5
+GOAL_IDLE_PERCENT, GOAL_MIB, GOAL_NOTIFIED_MS, GOAL_RATIO = 15.0, 250, 1000.0, 1.5
 WINDOW = 500
 SETTLE_SECONDS = 5.0
 
@@ -48,9 +48,9 @@ def pids(cluster: Cluster) -> list[int]:
 
 def cpu_percent(cluster: Cluster, seconds: float, pass_time: Callable[[float], None]) -> float:
     """Share of one core that all nodes take together while time passes."""
-    before, begun = cpu_seconds(pids(cluster)), time.monotonic()
+    before, start = cpu_seconds(pids(cluster)), time.monotonic()
     pass_time(seconds)
-    return 100 * (cpu_seconds(pids(cluster)) - before) / (time.monotonic() - begun)
+    return 100 * (cpu_seconds(pids(cluster)) - before) / (time.monotonic() - start)
 
 
 def measure_idle(
@@ -58,9 +58,9 @@ def measure_idle(
 ) -> dict[str, Any]:
     """Sessions that do nothing but ping."""
     alone = cpu_percent(cluster, seconds, time.sleep)
-    before, begun = cpu_seconds(pids(cluster)), time.monotonic()
+    before, start = cpu_seconds(pids(cluster)), time.monotonic()
     crowd = Crowd(cluster.servers.split(","), sessions, timeout_ms)
-    opened_cpu, opened_seconds = cpu_seconds(pids(cluster)) - before, time.monotonic() - begun
+    opened_cpu, opened_seconds = cpu_seconds(pids(cluster)) - before, time.monotonic() - start
     crowd.run(timeout_ms / 3000 + SETTLE_SECONDS)  # everybody has pinged once
     percent = cpu_percent(cluster, seconds, crowd.run)
     memory = round(max(resident_mib([pid]) for pid in pids(cluster)))
@@ -91,10 +91,10 @@ def measure_watch(system: Quorate, sessions: int, changes: int) -> dict[str, Any
             crowd.watch_all(b"/watched", number + 1)
             crowd.run(0.2)
             before, wanted = cpu_seconds(pids(cluster)), crowd.events + sessions
-            begun = time.monotonic()
+            start = time.monotonic()
             setter.send([wire.set_data(b"/watched", b"%d" % number)])
             crowd.wait_events(wanted)
-            times_ms.append((crowd.last_event_at - begun) * 1000)
+            times_ms.append((crowd.last_event_at - start) * 1000)
             cpu += cpu_seconds(pids(cluster)) - before
             setter.reply()
     crowd.run(0.5)
@@ -103,10 +103,10 @@ def measure_watch(system: Quorate, sessions: int, changes: int) -> dict[str, Any
     setter.close()
     return {
         "sessions": sessions,
-        "told_ms": [round(ms) for ms in times_ms],
+        "notified_ms": [round(ms) for ms in times_ms],
         "node_cpu_ms_each": round(cpu * 1000 / changes),
-        "each_told_once": is_once,
-        "is_reached": is_once and max(times_ms) < GOAL_TOLD_MS,
+        "each_notified_once": is_once,
+        "is_reached": is_once and max(times_ms) < GOAL_NOTIFIED_MS,
     }
 
 
@@ -115,12 +115,12 @@ def measure_move(cluster: Cluster, sessions: int, timeout_ms: int) -> dict[str, 
     crowd = Crowd(cluster.servers.split(","), sessions, timeout_ms)
     crowd.run(1.0)
     victim = cluster.followers()[0]
-    before, begun = cpu_seconds(pids(cluster)), time.monotonic()
+    before, start = cpu_seconds(pids(cluster)), time.monotonic()
     spent = cpu_seconds([victim.process.pid]) if victim.process else 0.0
     victim.kill()
     crowd.run(0.01)
     crowd.wait_open(sessions)
-    seconds = time.monotonic() - begun
+    seconds = time.monotonic() - start
     cpu = cpu_seconds(pids(cluster)) - (before - spent)
     crowd.close()
     return {

@@ -9,7 +9,7 @@ At the end come the slow tails that the nodes measured themselves (late event lo
 garbage, disk writes, batches) and what they warned about.
 
 Exit code 1 when an answer was wrong, a connection was lost, or leadership changed. Memory is
-judged by reading: the growth is that of the second half, when trees and caches are warm.
+checked by reading: the growth is that of the second half, when trees and caches are warm.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def warnings(nodes: list[Node]) -> Counter[str]:
     found = re.findall(
         r" (?:WARNING|ERROR|CRITICAL) +node \d+: (.*)", "".join(node.log for node in nodes)
     )
-    return Counter(re.sub(r"\d+(\.\d+)*", "#", words) for words in found)
+    return Counter(re.sub(r"\d+(\.\d+)*", "#", message) for message in found)
 
 
 def main() -> int:
@@ -92,9 +92,9 @@ def main() -> int:
     print(f"{writes:,.0f} writes; longest silence {silence_ms:g} ms, longest wait {wait_ms:g} ms")
     print(f"growth in the second half, MiB: {' '.join(f'{mib:.1f}' for mib in growth)}")
     for name in TAILS:
-        words = "; ".join(tail(page, f"quorate_{name}_seconds") for page in pages)
-        print(f"{name} of each node, seconds that 99.9 % and that all took at most: {words}")
-    for words, count in sorted(warned.items()):
-        print(f"{count:6} x {words}")
+        text = "; ".join(tail(page, f"quorate_{name}_seconds") for page in pages)
+        print(f"{name} of each node, seconds that 99.9 % and that all took at most: {text}")
+    for text, count in sorted(warned.items()):
+        print(f"{count:6} x {text}")
     print(f"elections: {changes}")
     return 1 if changes else 0

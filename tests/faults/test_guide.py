@@ -44,7 +44,7 @@ def endure(stage, name, work="invoices"):
     stage.play(SEED, work)
     if work == "invoices":
         now = time.monotonic()
-        is_done = lambda: any(r.has_ended and r.begun > now for r in stage.journal.runs(work))
+        is_done = lambda: any(r.has_ended and r.started > now for r in stage.journal.runs(work))
         stage.wait(is_done, "a run is completed after the faults")
     while stage.machines:
         stage.remove(stage.worker(work)[0])

@@ -45,7 +45,7 @@ def test_the_cluster_goes_on_while_its_leaders_program_computes(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("told", "count", "expected"),
+    ("received", "count", "expected"),
     [
         ("1 2 end", 2, ""),
         ("1 2", 3, ""),
@@ -56,7 +56,7 @@ def test_the_cluster_goes_on_while_its_leaders_program_computes(tmp_path):
         ("1 2", 4, "more were applied"),
     ],
 )
-def test_the_check_allows_only_a_killed_callers_last_call(told, count, expected):
+def test_the_check_allows_only_a_killed_callers_last_call(received, count, expected):
     """Lost and repeated commands show in the answers or in the final count."""
-    problems = check({"caller": told.split()}, {"caller": count})
+    problems = check({"caller": received.split()}, {"caller": count})
     assert [expected in problem for problem in problems] == ([True] if expected else [])

@@ -20,7 +20,7 @@ def rows(**last: object) -> list[tuple[overload.Step, overload.Row]]:
     return found
 
 
-def test_nothing_is_said_of_a_good_run() -> None:
+def test_a_good_run_has_no_complaints() -> None:
     """Memory that falls, or grows a little, is none of its business."""
     assert overload.complaints(rows(memory_mib=[100, 80, 90]), 0) == []
 
@@ -33,13 +33,13 @@ def test_a_lost_leader_and_growing_memory_are_noticed() -> None:
     assert "1 elections" in change
 
 
-@pytest.mark.parametrize(("asked", "served", "words"), [(5_000, 850, "85%"), (850, 850, "")])
+@pytest.mark.parametrize(("asked", "served", "expected"), [(5_000, 850, "85%"), (850, 850, "")])
 def test_falling_throughput_is_noticed_where_more_was_asked_for(
-    asked: float, served: float, words: str
+    asked: float, served: float, expected: str
 ) -> None:
     """Who asks for less than the peak cannot be given it."""
     found = rows()
     step, row = found[1]
     found[1] = (step, replace(row, asked_s=asked, served_s=served))
-    said = overload.complaints(found, 0)
-    assert [words in line for line in said] == [True] * bool(words)
+    complaints = overload.complaints(found, 0)
+    assert [expected in line for line in complaints] == [True] * bool(expected)

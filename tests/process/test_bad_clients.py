@@ -30,7 +30,7 @@ pytestmark = pytest.mark.process
 
 
 @pytest.mark.short
-def test_whatever_one_client_says_the_others_are_served(tmp_path: Path) -> None:
+def test_whatever_one_client_sends_the_others_are_served(tmp_path: Path) -> None:
     """Each kind of nonsense gets what it should from a real node, and a writer sees no error."""
     with Cluster(tmp_path, size=1) as cluster:
         cluster.start()
@@ -48,7 +48,7 @@ def test_whatever_one_client_says_the_others_are_served(tmp_path: Path) -> None:
 
 
 def outcome(node: Node, case: Case, *, shake_hands: bool) -> str | int:
-    """Send it, and say what came of it in the words of the table."""
+    """Send it, and return the outcome as the table names it."""
     with socket.create_connection((HOST, node.client_port), timeout=PATIENCE) as sock:
         if shake_hands:
             sock.sendall(handshake())

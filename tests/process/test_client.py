@@ -50,7 +50,7 @@ def ensemble(
 def test_zk_1_every_operation(ensemble: Ensemble) -> None:
     """Each call does what it says, and each refusal is an exception of its own (ZK-1)."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with quorate.connect(f"{ensemble.hosts}/every") as client:
             await client.ensure("/")
             await write_and_read(client)
@@ -59,7 +59,7 @@ def test_zk_1_every_operation(ensemble: Ensemble) -> None:
             await guard_access(client)
             assert client.exactly_once is (ensemble.system == "quorate")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 async def write_and_read(client: Client) -> None:
@@ -136,10 +136,10 @@ async def guard_access(client: Client) -> None:
 
 
 @pytest.mark.short
-def test_watches_tell_everything_in_order(ensemble: Ensemble) -> None:
+def test_watches_report_everything_in_order(ensemble: Ensemble) -> None:
     """A znode's watch and a subtree's, side by side on one path (ZK-7)."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with quorate.connect(f"{ensemble.hosts}/watched") as client:
             await client.ensure("/w")
             znode, tree = client.watch("/w"), client.watch("/w", recursive=True)
@@ -158,7 +158,7 @@ def test_watches_tell_everything_in_order(ensemble: Ensemble) -> None:
             kinds = [event.kind.value for event in seen]
             assert kinds == ["children", "changed", "children", "deleted"]
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.short
@@ -169,7 +169,7 @@ def test_zk_6_no_write_is_lost_or_doubled_over_kills(ensemble: Ensemble, victim:
     On quorate nothing fails at all (ZK-6, ZK-7, RA-7).
     """
 
-    async def story() -> None:
+    async def scenario() -> None:
         hosts = f"{ensemble.hosts}/{victim.replace(' ', '-')}"
         async with (
             quorate.connect(hosts, session_timeout_ms=20_000) as client,
@@ -187,13 +187,13 @@ def test_zk_6_no_write_is_lost_or_doubled_over_kills(ensemble: Ensemble, victim:
             await check(ensemble, other, done)
             await client.sync()
             paths = set(await client.descendants("/n"))
-            told = {event.path: event.kind for event in await drain(watch)}
-            assert paths <= set(told) or EventKind.MISSED in told.values()
+            events = {event.path: event.kind for event in await drain(watch)}
+            assert paths <= set(events) or EventKind.MISSED in events.values()
             if victim == "its own node":
                 changes = [await anext(states) for _ in range(3)]
                 assert changes == [State.CONNECTED, State.SUSPENDED, State.CONNECTED]
 
-    asyncio.run(asyncio.wait_for(story(), 120))
+    asyncio.run(asyncio.wait_for(scenario(), 120))
 
 
 async def write(client: Client, done: dict[int, BaseException | str], lane: int) -> None:
@@ -243,7 +243,7 @@ async def drain(watch: quorate.client.Watch) -> list[quorate.Event]:
 def test_an_iterator_that_is_dropped_stops_watching(ensemble: Ensemble) -> None:
     """Leaving a plain ``async for`` is enough: neither memory nor a watch on the node is left."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with quorate.connect(f"{ensemble.hosts}/dropped") as client:
             await client.ensure("/w")
 
@@ -261,7 +261,7 @@ def test_an_iterator_that_is_dropped_stops_watching(ensemble: Ensemble) -> None:
             assert (await waiting).path == "/w"
             assert not watching
 
-    asyncio.run(asyncio.wait_for(story(), PATIENCE))
+    asyncio.run(asyncio.wait_for(scenario(), PATIENCE))
 
 
 async def first_event(client: Client) -> quorate.Event:
@@ -274,7 +274,7 @@ def test_uvloop_runs_the_client_too(ensemble: Ensemble) -> None:
     """Its transports are not asyncio's by name; large values and many requests pass."""
     uvloop = pytest.importorskip("uvloop", reason="no uvloop here: pip install -e '.[fast]'")
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with quorate.connect(f"{ensemble.hosts}/uvloop") as client:
             await client.ensure("/a")
             await client.set("/a", bytes(900_000))
@@ -282,13 +282,13 @@ def test_uvloop_runs_the_client_too(ensemble: Ensemble) -> None:
             stats = await asyncio.gather(*(client.set("/a", b"%d" % n) for n in range(2_000)))
             assert [stat.version for stat in stats] == list(range(2, 2_002))
 
-    uvloop.run(story())
+    uvloop.run(scenario())
 
 
 def test_closing_a_watch_ends_who_waits_for_it(ensemble: Ensemble) -> None:
     """A task in ``async for`` is not left behind when another one closes the watch."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with quorate.connect(ensemble.hosts) as client:
             watch = await client.watch("/nothing-here").open()
             waiting = asyncio.create_task(drain_all(watch))
@@ -299,7 +299,7 @@ def test_closing_a_watch_ends_who_waits_for_it(ensemble: Ensemble) -> None:
             await unopened.close()
             assert await drain_all(unopened) == []
 
-    asyncio.run(asyncio.wait_for(story(), PATIENCE))
+    asyncio.run(asyncio.wait_for(scenario(), PATIENCE))
 
 
 async def drain_all(watch: quorate.client.Watch) -> list[quorate.Event]:
@@ -366,25 +366,25 @@ def test_sasl_with_a_zookeeper(tmp_path: Path) -> None:
             quorate.connect_sync(service.hosts, auth=Sasl("ann", "guess")).open()
 
 
-def test_nobody_there_is_said_in_words() -> None:
+def test_an_unreachable_cluster_is_explained() -> None:
     """A client that finds no node says where it looked and why that failed."""
     nowhere = f"{HOST}:{free_ports(1)[0]}"
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with quorate.connect(nowhere, request_timeout_ms=3_000):
             pass
 
     with pytest.raises(Unreachable, match=f"{nowhere}: "):
-        asyncio.run(story())
+        asyncio.run(scenario())
 
 
 def test_unknown_credentials_are_refused_at_once(ensemble: Ensemble) -> None:
     """A scheme that the service does not know is an error of its own, not a broken connection."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with quorate.connect(ensemble.hosts) as client:
             with pytest.raises(AuthFailed):
                 await client.authenticate("nonsense", "x")
             await client.exists("/")
 
-    asyncio.run(story())
+    asyncio.run(scenario())

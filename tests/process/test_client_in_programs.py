@@ -184,20 +184,20 @@ def test_closing_ends_the_calls_of_other_threads_and_its_own_thread(server):
 def test_another_event_loop_is_refused_before_the_write(server):
     """The error says what to do, and the client goes on working in its own loop."""
 
-    async def story():
+    async def scenario():
         async with await quorate.connect(server.hosts, session_timeout_ms=2.5e4) as client:
             for call in (client.create("/elsewhere"), client.lock("/elsewhere").acquire()):
                 with pytest.raises(quorate.UsageError, match="one client per loop"):
                     await asyncio.to_thread(asyncio.run, call)
             assert await client.exists("/elsewhere") is None
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_blocked_event_loop_knows_that_its_hold_is_over(server):
     """Before any timer has run; the block reports the loss although it never awaited."""
 
-    async def story():
+    async def scenario():
         async with quorate.connect(server.hosts, session_timeout_ms=5_000) as client:
             with pytest.raises(quorate.HoldLostMeanwhile):
                 async with client.lock("/blocked") as hold:
@@ -206,14 +206,14 @@ def test_a_blocked_event_loop_knows_that_its_hold_is_over(server):
             async with client.lock("/blocked") as later:
                 assert later.fence > hold.fence
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_recipes_go_on_in_the_next_session(server, caplog):
-    """A leader stands again and a member returns; a party is told. The log has the story."""
+    """A leader stands again and a member returns; a party is told. The log shows both."""
     caplog.set_level(logging.INFO, "quorate.client")
 
-    async def story():
+    async def scenario():
         async with quorate.connect(server.hosts, session_timeout_ms=900_000) as client:
             first = client.session.id
             party = asyncio.create_task(client.barrier("/party", parties=2).wait())
@@ -235,15 +235,15 @@ def test_recipes_go_on_in_the_next_session(server, caplog):
                 with pytest.raises(quorate.SessionExpired):
                     await party
 
-    asyncio.run(story())
-    for words in (
+    asyncio.run(scenario())
+    for expected in (
         "connected to",
         "instead of 900000",
         "disconnected",
         "has expired",
         "hold on /again",
     ):
-        assert words in caplog.text
+        assert expected in caplog.text
 
 
 def test_single_calls_time_out_and_say_whether_they_happened(server, client):

@@ -46,13 +46,13 @@ def patient(monkeypatch):
         monkeypatch.setattr(module, "CLOSE_TIMEOUT_MS", int(PATIENCE * 1_000))
 
 
-def play(hosts, story):
-    """Run ``story(ann, bob)``."""
+def play(hosts, scenario):
+    """Run ``scenario(ann, bob)``."""
 
     async def run():
         async with asyncio.timeout(2 * PATIENCE), AsyncExitStack() as stack:
             clients = [quorate.connect(hosts, session_timeout_ms=40_000) for _ in range(2)]
-            await story(*[await stack.enter_async_context(each) for each in clients])
+            await scenario(*[await stack.enter_async_context(each) for each in clients])
 
     asyncio.run(run())
 
@@ -102,7 +102,7 @@ def test_a_timeout_at_the_last_arrival_gives_both_parties_the_same_answer(ensemb
             return False
         return True
 
-    async def story(ann, bob):
+    async def scenario(ann, bob):
         for late_ms in range(20):
             path = f"/race-{late_ms}"
             first, last = await asyncio.gather(
@@ -111,21 +111,21 @@ def test_a_timeout_at_the_last_arrival_gives_both_parties_the_same_answer(ensemb
             assert first == last
             await listed(ann, path, 0)
 
-    play(ensemble.hosts, story)
+    play(ensemble.hosts, scenario)
 
 
 @pytest.mark.usefixtures("patient")
 def test_a_party_that_does_not_wait_passes_only_as_the_last_one(ensemble):
     """``timeout_ms=0`` opens a barrier at which the others wait."""
 
-    async def story(ann, bob):
+    async def scenario(ann, bob):
         with pytest.raises(quorate.TimedOutBefore):
             await bob.barrier("/now", 2).wait(timeout_ms=0)
         first = await asleep(ann, "/now")
         await bob.barrier("/now", 2, timeout_ms=0).wait()
         await first
 
-    play(ensemble.hosts, story)
+    play(ensemble.hosts, scenario)
 
 
 @pytest.mark.usefixtures("patient")
@@ -141,7 +141,7 @@ def test_a_party_that_is_stopped_passes_exactly_if_it_was_counted(ensemble, how,
         if how == "cancel":
             await asyncio.Event().wait()
 
-    async def story(ann, bob):
+    async def scenario(ann, bob):
         first = asyncio.create_task(party(ann))
         while not is_asleep(ann):
             await asyncio.sleep(0.01)
@@ -158,7 +158,7 @@ def test_a_party_that_is_stopped_passes_exactly_if_it_was_counted(ensemble, how,
         assert bool(passed) is is_counted
         await listed(bob, path, 0)
 
-    play(ensemble.hosts, story)
+    play(ensemble.hosts, scenario)
 
 
 @pytest.mark.usefixtures("patient")
@@ -206,7 +206,7 @@ def test_a_party_that_is_cut_off_is_told_that_the_others_may_pass(server, monkey
     monkeypatch.setattr(engine, "CLOSE_TIMEOUT_MS", 50)
     monkeypatch.setattr(session, "CLOSE_TIMEOUT_MS", 50)
 
-    async def story(ann, bob):
+    async def scenario(ann, bob):
         first = await asleep(ann, "/cut")
         with server.cut(ann):
             with pytest.raises(quorate.TimedOutMeanwhile, match="the others may pass"):
@@ -216,20 +216,20 @@ def test_a_party_that_is_cut_off_is_told_that_the_others_may_pass(server, monkey
             with pytest.raises(quorate.ConnectionLost, match="the others may pass"):
                 await first
 
-    play(server.hosts, story)
+    play(server.hosts, scenario)
 
 
 @pytest.mark.usefixtures("patient")
 def test_a_party_that_may_not_delete_its_znode_is_never_refused(ensemble):
     """It may be counted after it has given up, and one that has passed gets no ``NoAuth``."""
 
-    async def story(ann, bob):
+    async def scenario(ann, bob):
         await ann.create("/sticky", acl=NO_DELETE)
         with pytest.raises(quorate.OutcomeUnknown, match="the others may pass"):
             await ann.barrier("/sticky", 2).wait(timeout_ms=0)
         await bob.barrier("/sticky", 2).wait()
 
-    play(ensemble.hosts, story)
+    play(ensemble.hosts, scenario)
 
 
 # ---- other calls of several steps ----------------------------------------------------------------
@@ -238,7 +238,7 @@ def test_a_party_that_may_not_delete_its_znode_is_never_refused(ensemble):
 def test_a_join_whose_create_was_sent_may_have_happened(server):
     """Others list the member although its call has timed out; it then leaves by itself."""
 
-    async def story(ann, bob):
+    async def scenario(ann, bob):
         async with bob.members("/web").join(b"bob"):
             transport = ann._engine._link._transport
             transport.pause_reading()
@@ -251,13 +251,13 @@ def test_a_join_whose_create_was_sent_may_have_happened(server):
         with pytest.raises(quorate.ClientClosed):
             await ann.members("/web").join(b"ann").open()
 
-    play(server.hosts, story)
+    play(server.hosts, scenario)
 
 
 def test_a_recursive_delete_that_fails_halfway_says_so(ensemble):
     """In a note on the refusal. The next attempt deletes nothing, and has none."""
 
-    async def story(ann, _bob):
+    async def scenario(ann, _bob):
         await ann.create("/tree/free", make_parents=True)
         await ann.create("/tree/kept", acl=NO_DELETE)
         await ann.create("/tree/kept/child")
@@ -268,13 +268,13 @@ def test_a_recursive_delete_that_fails_halfway_says_so(ensemble):
             await ann.delete("/tree", recursive=True)
         assert not hasattr(again.value, "__notes__")
 
-    play(ensemble.hosts, story)
+    play(ensemble.hosts, scenario)
 
 
 def test_a_recursive_delete_that_times_out_halfway_may_have_happened(server, monkeypatch):
     """Its time is up after the descendants are gone, before the last request is sent."""
 
-    async def story(ann, _bob):
+    async def scenario(ann, _bob):
         await ann.create("/slow/child", make_parents=True)
         delete_below = ann._delete_below
 
@@ -288,4 +288,4 @@ def test_a_recursive_delete_that_times_out_halfway_may_have_happened(server, mon
             await ann.delete("/slow", recursive=True, timeout_ms=PATIENCE * 1_000)
         assert await ann.children("/slow") == []
 
-    play(server.hosts, story)
+    play(server.hosts, scenario)

@@ -50,8 +50,8 @@ def kazoo(hosts, blocking):
     client.close()
 
 
-def with_two_clients(story):
-    """Turn ``async def story(ann, bob)`` into a test."""
+def with_two_clients(scenario):
+    """Turn ``async def scenario(ann, bob)`` into a test."""
 
     async def run(hosts):
         async with (
@@ -59,12 +59,12 @@ def with_two_clients(story):
             quorate.connect(hosts, session_timeout_ms=20_000) as ann,
             quorate.connect(hosts, session_timeout_ms=20_000) as bob,
         ):
-            await story(ann, bob)
+            await scenario(ann, bob)
 
     def test(hosts):
         asyncio.run(run(hosts), debug=True)
 
-    test.__doc__ = story.__doc__
+    test.__doc__ = scenario.__doc__
     return test
 
 
@@ -499,18 +499,18 @@ def test_two_kinds_of_watch_on_a_path_report_each_change_once(blocking):
 # ---- threads, and kazoo --------------------------------------------------------------------------
 
 
-def test_a_thread_is_told_of_a_loss(blocking):
+def test_a_thread_is_notified_of_a_loss(blocking):
     """By a callback that may use the client, by ``wait_over``, and at the end of the block."""
-    told = threading.Event()
+    lost = threading.Event()
     lock = blocking.lock("/l")
     with pytest.raises(quorate.HoldLostMeanwhile, match="deleted"), lock as hold:
         with pytest.raises(quorate.UsageError, match="not reentrant"), lock:
             pass
-        hold.on_lost(lambda: blocking.exists("/") and told.set())
+        hold.on_lost(lambda: blocking.exists("/") and lost.set())
         assert not hold.wait_over(timeout_ms=1)
         blocking.delete(hold.path)
         assert hold.wait_over()
-        assert told.wait(30)
+        assert lost.wait(30)
     fences = []
 
     def work(term):

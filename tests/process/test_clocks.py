@@ -95,11 +95,13 @@ def test_after_a_leaders_wrong_clock_all_is_well_again(
             assert client.exists("/kept")
             assert client.exists("/mine")
         if size > 1 and wrong_seconds > 5:
-            words = f"the clock of node {leader.node_id} is 400 d ahead of the cluster's date"
-            leader.wait_logged(words)
-            assert leader.log.count(words) == 1
+            message = f"the clock of node {leader.node_id} is 400 d ahead of the cluster's date"
+            leader.wait_logged(message)
+            assert leader.log.count(message) == 1
             wait_until(
-                lambda: "agrees with the cluster's date again" in leader.log, PATIENCE, "told"
+                lambda: "agrees with the cluster's date again" in leader.log,
+                PATIENCE,
+                "it is logged",
             )
 
 

@@ -62,11 +62,11 @@ print([host.disk.counts() for host in ensemble.hosts.values()])
 
 def run(script: str, hash_seed: int) -> str:
     """What the script prints in a process of its own."""
-    rooms = ("src", "tests")
+    folders = ("src", "tests")
     environment = {
         **os.environ,
         "PYTHONHASHSEED": str(hash_seed),
-        "PYTHONPATH": os.pathsep.join(str(ROOT / room) for room in rooms),
+        "PYTHONPATH": os.pathsep.join(str(ROOT / folder) for folder in folders),
     }
     done = subprocess.run(
         [sys.executable, "-c", script],

@@ -71,19 +71,19 @@ def test_a_lost_majority_is_recovered_from_one_directory(tmp_path: Path) -> None
         old.kill_all()
         with Cluster(tmp_path / "new", size=1) as new:
             node = new.nodes[1]
-            words = [
+            arguments = [
                 *("cluster", "recover", str(survivor.data), "--to", str(node.data)),
                 *("--id", "1", *members_of(new)),
             ]
-            refused = run_quorate(*words)
+            refused = run_quorate(*arguments)
             assert refused.returncode == 2
             assert "may lose acknowledged writes" in refused.stderr
-            unanswered = run_quorate(*words, "--force")
+            unanswered = run_quorate(*arguments, "--force")
             assert unanswered.returncode == 130
             assert "Nothing was created" in unanswered.stderr
             assert not node.data.exists()
             before = {item.name: item.read_bytes() for item in survivor.data.iterdir()}
-            result = run_quorate(*words, "--force", "--yes")
+            result = run_quorate(*arguments, "--force", "--yes")
             assert result.returncode == 0, result.stderr
             assert "THIS MAY LOSE ACKNOWLEDGED WRITES" in result.stderr
             assert before == {item.name: item.read_bytes() for item in survivor.data.iterdir()}

@@ -40,8 +40,8 @@ class Site:
             up.process.terminate()
             up.process.wait(SECONDS)
 
-    def shell(self, *words: str) -> str:
-        done = run_quorate("shell", *self.servers, *words, seconds=SECONDS)
+    def shell(self, *arguments: str) -> str:
+        done = run_quorate("shell", *self.servers, *arguments, seconds=SECONDS)
         assert done.returncode == 0, done.stderr
         return done.stdout.strip()
 

@@ -173,13 +173,13 @@ def test_a_local_copy_belongs_to_its_caller(tmp_path):
             assert pool.submit(member.local, "/stock", Stock).result().total() == 2
         stock.put("apple")
         assert stock.total() == member.local("/stock", SharedStock).total() == 3
-        for path, cls, words in [
+        for path, cls, expected in [
             ("/stock", Counter, "is a Stock"),
             ("/zookeeper", Stock, "is not an object"),
             ("/queue", shipped.Queue, "objects="),
             ("stock", Stock, "slash"),
         ]:
-            with pytest.raises(quorate.UsageError, match=words):
+            with pytest.raises(quorate.UsageError, match=expected):
                 member.local(path, cls)
         member.client.delete("/stock")
         assert member.local("/stock", Stock) == Stock()
@@ -234,7 +234,7 @@ def test_a_local_read_of_an_unchanged_object_is_one_call(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "expected"),
     [
         ({"electon_timeout": "1s"}, "did you mean election_timeout"),
         ({"election_timeout": "soon"}, "election_timeout: "),
@@ -247,9 +247,9 @@ def test_a_local_read_of_an_unchanged_object_is_one_call(tmp_path):
         ({"objects": [Counter, shipped.Counter]}, "Counter"),
     ],
 )
-def test_wrong_arguments_are_named_before_anything_starts(tmp_path, arguments, words):
+def test_wrong_arguments_are_named_before_anything_starts(tmp_path, arguments, expected):
     """The message uses the argument's name."""
-    with pytest.raises(quorate.UsageError, match=words):
+    with pytest.raises(quorate.UsageError, match=expected):
         quorate.member(1, tmp_path, **arguments)
 
 

@@ -53,7 +53,7 @@ def test_ra_8_a_leader_that_stood_still_answers_with_the_newest(tmp_path: Path, 
             assert not is_stale_after_standing_still(cluster, b"%d" % number)
 
 
-def test_the_same_story_with_local_reads_shows_the_old(tmp_path: Path) -> None:
+def test_the_same_steps_with_local_reads_show_the_old(tmp_path: Path) -> None:
     """The counter-check: local reads promise less, and the difference can be seen."""
     with SteadyCluster(tmp_path, election_seconds=2) as cluster:
         cluster.start()

@@ -74,7 +74,7 @@ def is_full(node: Node) -> bool:
 
 
 def test_the_full_disk_of_a_leader_costs_no_client_an_error(tmp_path: Path) -> None:
-    """It hands over, stays up and follows; with space again it has everything, by itself."""
+    """It transfers leadership, stays up and follows; with space again it catches up by itself."""
     with cluster_on_small_disks(tmp_path) as cluster:
         leader = cluster.leader()
         pid = leader.process.pid if leader.process else 0

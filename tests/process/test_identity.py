@@ -1,4 +1,4 @@
-"""Directories that are not what they seem, and settings that cannot work: refused, with words."""
+"""Directories that are not what they seem, and settings that cannot work: each is refused."""
 
 import shutil
 import subprocess
@@ -99,7 +99,7 @@ def test_one_directory_serves_one_process(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "environ", "words"),
+    ("arguments", "environ", "expected"),
     [
         (("--tick", "5"), {}, "--tick: '5' has no unit; write for example 150ms or 2s"),
         ((), {"QUORATE_TICKS": "5s"}, "did you mean QUORATE_TICK?"),
@@ -108,13 +108,13 @@ def test_one_directory_serves_one_process(tmp_path: Path) -> None:
     ],
 )
 def test_wrong_settings_exit_with_2(
-    arguments: tuple[str, ...], environ: dict[str, str], words: str, tmp_path: Path
+    arguments: tuple[str, ...], environ: dict[str, str], expected: str, tmp_path: Path
 ) -> None:
     """The message names the source and the way out; nothing is created."""
     data = tmp_path / "data"
     done = run_quorate("serve", "--id", "1", "--data", str(data), *arguments, **environ)
     assert done.returncode == 2
-    assert words in done.stderr
+    assert expected in done.stderr
     assert "Traceback" not in done.stderr
     assert not data.exists()
 

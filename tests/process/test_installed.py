@@ -276,10 +276,12 @@ def test_the_shell_handles_access_and_objects(quorate: Installation) -> None:
     script += "call /stock Stock.put apple 5\nrm /own"
     with quorate.cluster(1, "--objects", str(quorate.directory / "shop.py:Stock")) as cluster:
         (node,) = quorate.start(cluster)
-        said = {key: value for line in quorate.script(node, script) for key, value in line.items()}
-        assert "digest:ann" in said["identities"]
-        assert ["ann" in entry for entry in said["acl"]] == [True]
-        assert said["result"] == 5
+        printed = {
+            key: value for line in quorate.script(node, script) for key, value in line.items()
+        }
+        assert "digest:ann" in printed["identities"]
+        assert ["ann" in entry for entry in printed["acl"]] == [True]
+        assert printed["result"] == 5
         with connect_sync(node.server) as client:
             assert client.exists("/own") is None
 
@@ -369,8 +371,8 @@ def test_members_change(quorate: Installation) -> None:
     with quorate.cluster(2) as cluster:
         first, second = quorate.start(cluster)
 
-        def change(*words: object) -> None:
-            quorate("cluster", *words, *admin(cluster))
+        def change(*arguments: object) -> None:
+            quorate("cluster", *arguments, *admin(cluster))
 
         def members(field: str) -> dict[int, Any]:
             listed = quorate.json("cluster", "members", *admin(cluster))
@@ -416,7 +418,7 @@ def test_the_controller_loads(quorate: Installation) -> None:
 
 
 @runs("check")
-def test_histories_are_judged(quorate: Installation) -> None:
+def test_histories_are_checked(quorate: Installation) -> None:
     """A read of the value that was written passes, and a read of another one does not."""
     for value, code in ((1, 0), (2, 1)):
         events = [
@@ -434,17 +436,17 @@ SHORT = ("--nodes", "3", "--duration", "8s", "--jobs", "1")
 
 
 @functools.cache
-def from_sources(*words: str) -> str:
-    return run_quorate(*words, seconds=PATIENCE, QUORATE_PURE="1").stdout
+def from_sources(*arguments: str) -> str:
+    return run_quorate(*arguments, seconds=PATIENCE, QUORATE_PURE="1").stdout
 
 
 @runs("simulate run")
 @pytest.mark.parametrize("workload", workload_names())
 def test_every_workload_runs_as_from_the_sources(quorate: Installation, workload: str) -> None:
-    """With the judges and a page's observers around compiled servers, the digest is the same."""
-    words = ("simulate", "run", "--workload", workload, *SHORT)
-    digest = quorate.json(*words, "--html", "run.html")["digest"]
-    assert digest == json.loads(from_sources(*words, "--json"))["digest"]
+    """With the checkers and a page's observers around compiled servers, the digest is the same."""
+    arguments = ("simulate", "run", "--workload", workload, *SHORT)
+    digest = quorate.json(*arguments, "--html", "run.html")["digest"]
+    assert digest == json.loads(from_sources(*arguments, "--json"))["digest"]
     assert "<html" in (quorate.directory / "run.html").read_text()
 
 
@@ -512,8 +514,8 @@ def test_the_simulator_compares_engines_and_lists_its_parts(quorate: Installatio
     compared = quorate.json("simulate", "compare", "--seeds", 1)["runs"]
     assert {run["engine"] for run in compared if run["requests"]} == {"raft", "paxos", "zab"}
     for name in ("properties", "faults"):
-        words = ("simulate", name, "--json")
-        assert quorate(*words) == from_sources(*words)
+        arguments = ("simulate", name, "--json")
+        assert quorate(*arguments) == from_sources(*arguments)
 
 
 @runs("simulate mutants", "learn")

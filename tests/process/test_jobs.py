@@ -69,7 +69,7 @@ class Gate:
 
 
 @pytest.mark.short
-def test_processes_share_the_occurrences_across_hand_overs(server, client, path):
+def test_processes_share_the_occurrences_across_takeovers(server, client, path):
     """With ``missed="all"`` each occurrence runs once, in order, whoever leads."""
     dues = []
     with quorate.connect_sync(server.hosts) as other:
@@ -322,8 +322,8 @@ assert len(client.children(sys.argv[2])) == 2
 
 def test_a_run_ends_with_its_process_and_is_not_repeated(server, client, path, caplog):
     """A forked child leaves the job alone, exit does not wait, and the successor records that."""
-    words = [sys.executable, "-W", "ignore", "-c", FORKS_AND_EXITS, server.hosts, path]
-    subprocess.run(words, check=True, timeout=PATIENCE)
+    arguments = [sys.executable, "-W", "ignore", "-c", FORKS_AND_EXITS, server.hosts, path]
+    subprocess.run(arguments, check=True, timeout=PATIENCE)
     dead = record_of(client, path).last
     gate = Gate()
     gate.may_end.set()
@@ -349,8 +349,8 @@ print(os.getpid())
 
 def test_a_job_at_module_level_opens_in_a_forked_worker(server, client, path):
     """It runs in the child's own session, and a run that hangs does not keep the child alive."""
-    words = [sys.executable, "-c", PRELOADED, server.hosts, path]
-    done = subprocess.run(words, check=True, timeout=PATIENCE, capture_output=True, text=True)
+    arguments = [sys.executable, "-c", PRELOADED, server.hosts, path]
+    done = subprocess.run(arguments, check=True, timeout=PATIENCE, capture_output=True, text=True)
     assert record_of(client, path).last.by.endswith(f":{done.stdout.strip()}")
 
 

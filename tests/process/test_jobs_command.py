@@ -37,9 +37,9 @@ def client(hosts):
         yield opened
 
 
-def jobs(hosts, *words):
+def jobs(hosts, *arguments):
     """The exit code, each job's state, and the whole answer."""
-    result = CliRunner().invoke(cli, ["jobs", "--servers", hosts, "--json", *words])
+    result = CliRunner().invoke(cli, ["jobs", "--servers", hosts, "--json", *arguments])
     found = json.loads(result.stdout)
     return result.exit_code, {job["path"]: job["state"] for job in found["jobs"]}, found
 

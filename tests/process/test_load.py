@@ -77,7 +77,7 @@ def test_a_fixed_rate_is_kept_and_its_latency_counts_from_when_a_request_was_due
 
 
 @pytest.mark.parametrize(
-    ("place", "change", "said"),
+    ("place", "change", "message"),
     [
         (0, 1, "instead of"),
         (1, -100, "zxid"),
@@ -86,7 +86,7 @@ def test_a_fixed_rate_is_kept_and_its_latency_counts_from_when_a_request_was_due
     ],
     ids=["xid", "zxid", "error", "version"],
 )
-def test_a_wrong_answer_ends_the_run(place: int, change: int, said: str) -> None:
+def test_a_wrong_answer_ends_the_run(place: int, change: int, message: str) -> None:
     """One answer among many with a wrong xid, zxid, error or version is noticed."""
 
     def spoil(number: int, answer: list[int]) -> None:
@@ -96,7 +96,7 @@ def test_a_wrong_answer_ends_the_run(place: int, change: int, said: str) -> None
     with ScriptedServer(spoil=spoil) as server:
         done = run(server, "-n", "3", "-t", "50")
     assert done.returncode == 1
-    assert said in done.stderr
+    assert message in done.stderr
 
 
 @pytest.mark.parametrize("name", SYSTEMS)

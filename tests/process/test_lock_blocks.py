@@ -64,7 +64,7 @@ def run(main):
 
 
 def test_closing_waits_for_a_leader_in_another_thread(server, other, path):
-    """The work is told at once and its calls are refused, but its term is not handed over."""
+    """The work is told at once and its calls are refused, but its term is not passed on."""
     leads = threading.Event()
 
     def work(term):

@@ -38,8 +38,8 @@ def ask(node: Node, method: str, path: str, body: Any = None, **headers: str) ->
         connection.close()
 
 
-def wait_status(cluster: Cluster, words: str) -> None:
-    wait_until(lambda: words in cluster.quorate("status").stdout, PATIENCE, f"status says {words}")
+def wait_status(cluster: Cluster, text: str) -> None:
+    wait_until(lambda: text in cluster.quorate("status").stdout, PATIENCE, f"status prints {text}")
 
 
 def test_ra_5_all_nodes_are_replaced_under_load(tmp_path: Path) -> None:
@@ -112,7 +112,7 @@ def test_ra_5_a_dead_node_is_replaced_in_one_change(tmp_path: Path) -> None:
 
 
 def test_a_member_that_never_comes_is_taken_back(tmp_path: Path) -> None:
-    """One change at a time is refused with words; the one that waits for nobody can be undone."""
+    """A second change at once is refused; the one that waits for nobody can be undone."""
     with SteadyCluster(tmp_path) as cluster:
         cluster.start()
         done = cluster.quorate("add", f"4={HOST}:{free_ports(1)[0]}", "--no-wait")
@@ -130,14 +130,14 @@ def test_ra_5_a_node_that_dies_while_it_joins_goes_on_where_it_was(tmp_path: Pat
     """RA-5: killed at several moments on its way in, the same directory becomes a member."""
     with SteadyCluster(tmp_path) as cluster:
         cluster.start()
-        for number, words in (
+        for number, message in (
             (4, "asking to be added"),
             (5, "members since index"),
             (6, "linked to node"),
         ):
             node = cluster.newcomer(number)
             node.start()
-            wait_until(lambda node=node, words=words: words in node.log, PATIENCE, words)
+            wait_until(lambda node=node, message=message: message in node.log, PATIENCE, message)
             node.kill()
             node.start()
             cluster.wait_member(node)
@@ -183,7 +183,7 @@ def test_a_node_joins_through_a_follower_while_the_leader_changes(tmp_path: Path
 
 
 def test_who_may_not_join_is_told_why(tmp_path: Path) -> None:
-    """Taken id, taken address, a wiped node, nobody there: words and codes."""
+    """Taken id, taken address, a wiped node, nobody there: messages and codes."""
     with SteadyCluster(tmp_path) as cluster:
         cluster.start()
         peer = f"{HOST}:{cluster.leader().peer_port}"
@@ -196,30 +196,30 @@ def test_who_may_not_join_is_told_why(tmp_path: Path) -> None:
             return done.returncode, done.stderr
 
         new = ("--data", str(tmp_path / "new"))
-        code, words = join("--id", "2", *new, "--join", peer)
+        code, message = join("--id", "2", *new, "--join", peer)
         assert code == 2
-        assert "node id 2 belongs to a member" in words
-        assert "choose another --id" in words
+        assert "node id 2 belongs to a member" in message
+        assert "choose another --id" in message
         taken = f"{HOST}:{cluster.nodes[3].peer_port}"  # nobody may be reached there as another
-        code, words = join("--id", "9", *new, "--peer-address", taken, "--join", peer)
+        code, message = join("--id", "9", *new, "--peer-address", taken, "--join", peer)
         assert code == 2
-        assert f"address {taken} belongs to node 3" in words
-        code, words = join(
+        assert f"address {taken} belongs to node 3" in message
+        code, message = join(
             "--id", "9", *new, "--peer-listen", f"0.0.0.0:{ports[1]}", "--join", peer
         )
         assert code == 2
-        assert "give --peer-address" in words
+        assert "give --peer-address" in message
         assert not (tmp_path / "new" / "identity.q").exists()
 
         lost = cluster.followers()[0]
         lost.kill()
         shutil.rmtree(lost.data)
-        code, words = join("--data", str(lost.data), "--id", str(lost.node_id), "--join", peer)
+        code, message = join("--data", str(lost.data), "--id", str(lost.node_id), "--join", peer)
         assert code == 2
-        assert f"quorate cluster remove {lost.node_id}" in words
-        code, words = join("--id", "9", *new, "--join", f"{HOST}:{ports[2]}")
+        assert f"quorate cluster remove {lost.node_id}" in message
+        code, message = join("--id", "9", *new, "--join", f"{HOST}:{ports[2]}")
         assert code == 6
-        assert "cannot be reached" in words
+        assert "cannot be reached" in message
 
 
 def test_a_directory_of_one_cluster_does_not_join_another(tmp_path: Path) -> None:
@@ -266,7 +266,7 @@ def test_admin_api_takes_changes_at_any_node_and_refuses_nonsense(tmp_path: Path
         code, page = ask(follower, "GET", "/cluster")
         assert (code, page["role"]) == (200, "leader")
         change = "/cluster/change"
-        for body, words in (
+        for body, message in (
             ({}, "a change is an object"),
             ({"remov": [1]}, "'remov' is not a valid key of a change"),
             ({"remove": ["1"]}, "'remove': '1' is not a node id"),
@@ -278,7 +278,7 @@ def test_admin_api_takes_changes_at_any_node_and_refuses_nonsense(tmp_path: Path
             ("{", "not JSON"),
         ):
             code, answer = ask(follower, "POST", change, body)
-            assert (code, words in answer["words"]) == (400, True), answer
+            assert (code, message in answer["words"]) == (400, True), answer
         code, answer = ask(follower, "POST", change, {"remove": [9]})
         assert (code, answer["words"]) == (404, "node 9 is not a member")
         code, answer = ask(follower, "POST", change, {"remove": [1, 2, 3]})
@@ -291,7 +291,7 @@ def test_admin_api_takes_changes_at_any_node_and_refuses_nonsense(tmp_path: Path
         assert ask(follower, "POST", "/cluster/transfer", {"to": 9})[0] == 404
 
 
-def test_commands_speak_in_words_and_in_json(tmp_path: Path) -> None:
+def test_commands_print_text_and_json(tmp_path: Path) -> None:
     """Status, members, a learner that is promoted, a transfer: as people and programs see them."""
     with SteadyCluster(tmp_path) as cluster:
         cluster.start()

@@ -41,8 +41,8 @@ def test_old_ids_join_a_cluster_that_was_made_from_the_old_one(way: str, tmp_pat
             made = run_quorate("snapshot", "restore", str(backup), "--data", data, *member)
         else:
             source = str(old.nodes[1].data)
-            words = ("cluster", "recover", source, "--to", data, "--force", "--yes")
-            made = run_quorate(*words, *member)
+            arguments = ("cluster", "recover", source, "--to", data, "--force", "--yes")
+            made = run_quorate(*arguments, *member)
         assert made.returncode == 0, made.stderr
         new.start()
         second = new.newcomer(2)

@@ -276,7 +276,7 @@ def test_or_10_or_2_crash_comeback_isolation_and_timeout(cluster: Cluster) -> No
 def test_rf_8_text_commands_and_transactions_through_a_follower(cluster: Cluster) -> None:
     """The follower forwards them, and the shell needs no class."""
     server = cluster.followers()[0].server
-    shell = lambda *words: run_quorate("shell", "--servers", server, *words, seconds=60)
+    shell = lambda *arguments: run_quorate("shell", "--servers", server, *arguments, seconds=60)
     assert shell("call", "/tables", "Tables.new", "table=t").returncode == 0
     assert shell("call", "/tables", "put", "t", "k", "-1").returncode == 0
     refused = shell("call", "/tables", "put_all", '[["t", "a", 1], ["missing", "b", 2]]')

@@ -33,7 +33,7 @@ def events(node: Node, name: str) -> list[dict[str, Any]]:
 
 
 @pytest.mark.short
-def test_metrics_and_log_tell_of_a_lost_leader(tmp_path: Path) -> None:
+def test_metrics_and_log_report_a_lost_leader(tmp_path: Path) -> None:
     """Who led, why that changed, who lags, how quick disks are: in numbers and in lines."""
     with SteadyCluster(tmp_path, 3, ["--log-format", "json"], election_seconds=3) as cluster:
         cluster.start()
@@ -51,33 +51,31 @@ def test_metrics_and_log_tell_of_a_lost_leader(tmp_path: Path) -> None:
         new = cluster.leader()
         cause = "connection of the leader closed"
         assert metric(new, f'quorate_role_changes_total{{role="leader",cause="{cause}"}}') == 1
-        elected = wait_until(lambda: events(new, "elected"), PATIENCE, "its election is told of")[
-            -1
-        ]
+        elected = wait_until(lambda: events(new, "elected"), PATIENCE, "its election is logged")[-1]
         assert (elected["cause"], elected["node"]) == (cause, new.node_id)
-        wait_until(lambda: events(new, "member_lagging"), PATIENCE, "the lost node is told of")
+        wait_until(lambda: events(new, "member_lagging"), PATIENCE, "the lost node is logged")
         assert events(new, "member_lagging")[0]["member"] == old.node_id
         active = f'quorate_member_active{{member="{old.node_id}"}}'
         wait_until(lambda: metric(new, active) == 0, PATIENCE, "the lost node counts as inactive")
         assert metric(new, "quorate_failures_tolerated") == 0
-        wait_until(lambda: events(new, "tolerance_lower"), PATIENCE, "what it cost is told")
+        wait_until(lambda: events(new, "tolerance_lower"), PATIENCE, "what it cost is logged")
         old.start()
-        wait_until(lambda: events(new, "member_caught_up"), PATIENCE, "its return is told of")
+        wait_until(lambda: events(new, "member_caught_up"), PATIENCE, "its return is logged")
         wait_until(lambda: events(new, "tolerance_higher"), PATIENCE, "and that all is well again")
         in_force = wait_until(lambda: events(old, "settings"), PATIENCE, "settings")[-1]["in_force"]
         assert in_force["log_format"] == "json"
 
 
 def test_a_node_that_is_not_ready_says_why(tmp_path: Path) -> None:
-    """Before its cluster has begun, and alone of three; with a quorum it is ready."""
+    """Before its cluster is founded, and alone of three; with a quorum it is ready."""
     with Cluster(tmp_path) as cluster:
         first, second, third = cluster.nodes.values()
         first.start()
         wait_until(lambda: first.page("/live"), PATIENCE, "the node answers")
         assert first.page("/live") == (200, "ok\n")
-        code, words = first.page("/ready") or (0, "")
+        code, message = first.page("/ready") or (0, "")
         assert code == 503
-        assert words.startswith("not ready: no leader is known: this node waits for other nodes")
+        assert message.startswith("not ready: no leader is known: this node waits for other nodes")
         assert first.status()["role"] == "waiting"
         asked = cluster.quorate("status")
         assert (asked.returncode, asked.stderr) == (1, "")

@@ -33,7 +33,7 @@ def elsewhere(tmp_path_factory):
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_bug_is_explained(quorate_cluster, name):
     """Within 50 seeds and 30 lines, with its cause, by a short scenario that fails anew."""
-    test, words = PLANTED[name]
+    test, expected = PLANTED[name]
     given = planted_classes.GIVEN.get(name, {})
     if name in planted_classes.PLANTED:  # none needs a fault, and shrinking is quicker without
         given = {"duration": "2s", "faults": "none", **given}
@@ -41,7 +41,7 @@ def test_a_bug_is_explained(quorate_cluster, name):
         quorate_cluster.check(test, shrink_time="200s", **given)
     report = str(failed.value)
     print(f"\n{name}: {len(report.splitlines())} lines\n{report}")
-    assert [word for word in words if word not in report] == []
+    assert [text for text in expected if text not in report] == []
     assert len(report.splitlines()) <= 30
     assert "new process" not in report
     page = Path(re.search(r"page +(\S+)", report)[1])
@@ -67,8 +67,8 @@ def test_a_class_inside_a_test_runs_in_other_processes(quorate_cluster):
 def test_a_call_that_cannot_be_counted_is_interrupted(quorate_cluster):
     """The report has the line, and says why a node would not end the call."""
     commands = {"add": {"name": ["a" * 60 + "!"]}}
-    words = r"(?s)has not returned .*\(planted_classes.py:\d+\).*inside a regular expression"
-    with pytest.raises(pytest.fail.Exception, match=words):
+    expected = r"(?s)has not returned .*\(planted_classes.py:\d+\).*inside a regular expression"
+    with pytest.raises(pytest.fail.Exception, match=expected):
         quorate_cluster.check(planted_classes.Backtracks, commands=commands, shrink_time="1ms")
 
 

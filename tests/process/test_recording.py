@@ -316,12 +316,12 @@ def test_up_records_and_opens_the_page(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("name", "words"), [("log", "writable directory"), ("data/r", "in --data")]
+    ("name", "expected"), [("log", "writable directory"), ("data/r", "in --data")]
 )
-def test_unusable_directory(tmp_path, name, words):
+def test_unusable_directory(tmp_path, name, expected):
     """A node that cannot record where it was told does not start."""
     with Cluster(tmp_path, 1, ["--record", str(tmp_path / "node-1" / name)]) as cluster:
         node = cluster.nodes[1]
         node.start()
         assert node.wait(60) == 2
-        assert words in node.log
+        assert expected in node.log

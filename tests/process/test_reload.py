@@ -18,11 +18,11 @@ pytestmark = pytest.mark.process
 SIGNALS = 10
 
 
-def send_and_see(node: Node, words: str) -> None:
-    """SIGHUP, and one more line with these words."""
-    before = node.log.count(words)
+def send_and_see(node: Node, message: str) -> None:
+    """SIGHUP, and one more line with this message."""
+    before = node.log.count(message)
     node.send(signal.SIGHUP)
-    wait_until(lambda: node.log.count(words) > before, PATIENCE, words)
+    wait_until(lambda: node.log.count(message) > before, PATIENCE, message)
 
 
 @pytest.mark.parametrize("with_tls", [False, True])

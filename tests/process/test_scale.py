@@ -1,4 +1,4 @@
-"""Small versions of faults/scale.py, judged by counts: none forgotten, told twice or let go."""
+"""Small versions of faults/scale.py, checked by counts: none lost, notified twice or closed."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.process
 SESSIONS, TIMEOUT_MS = 600, 8_000
 
 
-def test_zk_6_zk_7_a_crowd_lives_by_its_pings_and_each_is_told_once(tmp_path: Path) -> None:
+def test_zk_6_zk_7_a_crowd_lives_by_its_pings_and_each_is_notified_once(tmp_path: Path) -> None:
     """ZK-6, ZK-7: sessions that only ping outlive their timeout; a watch of each fires once.
 
     Then their node dies: all that were there go elsewhere with their sessions.

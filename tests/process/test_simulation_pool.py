@@ -26,11 +26,11 @@ BANK = str(ROOT / "examples" / "bank" / "test_bank.py")
 HEARING_CTRL_C = ("env", "--default-signal=INT")
 
 
-def quorate(*words, **options):
+def quorate(*arguments, **options):
     """Start the command line."""
     environment = os.environ | {"PYTHONPATH": str(ROOT / "src"), **options.pop("env", {})}
     return subprocess.Popen(
-        [*HEARING_CTRL_C, sys.executable, "-m", "quorate", "simulate", *map(str, words)],
+        [*HEARING_CTRL_C, sys.executable, "-m", "quorate", "simulate", *map(str, arguments)],
         env=environment,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -79,7 +79,7 @@ def test_a_users_mistake_in_an_interpreter_stays_one():
 
 
 def test_ctrl_c_ends_cleanly(tmp_path):
-    """A word on how far it came, exit code 130, no traceback, no worker left."""
+    """A line on how far it came, exit code 130, no traceback, no worker left."""
     process = quorate("run", "--seeds", 10_000, "--duration", "1s", cwd=tmp_path)
     wait_until(lambda: children(process.pid), PATIENCE, "a worker runs")
     workers = children(process.pid)
@@ -118,10 +118,12 @@ def test_workers_end_with_the_caller_even_if_it_is_killed(tmp_path):
 @pytest.mark.short
 def test_pl_9_th_10_the_same_line_gives_the_same_digest_in_another_process(tmp_path):
     """Neither the process, nor its hash seed, nor the number of workers changes a run."""
-    words = ("run", "--seeds", 4, "--duration", "2s", "--json")
+    arguments = ("run", "--seeds", 4, "--duration", "2s", "--json")
     found = []
     for jobs, hash_seed in ((1, "1"), (2, "77")):
-        process = quorate(*words, "--jobs", jobs, cwd=tmp_path, env={"PYTHONHASHSEED": hash_seed})
+        process = quorate(
+            *arguments, "--jobs", jobs, cwd=tmp_path, env={"PYTHONHASHSEED": hash_seed}
+        )
         out, err = process.communicate(timeout=2 * PATIENCE)
         assert process.returncode == 0, err
         found.append(json.loads(out))

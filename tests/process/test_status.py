@@ -14,15 +14,15 @@ from support.ports import HOST
 pytestmark = pytest.mark.process
 
 
-def eventually_says(words: str, code: int, *arguments: str, **environ: str) -> str:
+def eventually_prints(expected: str, code: int, *arguments: str, **environ: str) -> str:
     """Run a command until it prints this and exits so; a busy node may miss one question."""
 
     def output() -> str:
         done = run_quorate(*arguments, **environ)
         print(done.returncode, text := done.stdout + done.stderr)
-        return text if done.returncode == code and words in text else ""
+        return text if done.returncode == code and expected in text else ""
 
-    return str(wait_until(output, PATIENCE, f"{arguments} says {words!r} and exits with {code}"))
+    return str(wait_until(output, PATIENCE, f"{arguments} says {expected!r} and exits with {code}"))
 
 
 def admin_of(cluster: Cluster) -> tuple[str, str]:
@@ -35,14 +35,16 @@ def test_pl_12_status_says_who_leads_and_what_can_still_fail(tmp_path: Path) -> 
     with Cluster(tmp_path) as cluster:
         cluster.start()
         status = ("status", "--servers", cluster.servers)
-        table = eventually_says("leads 3 voters; tolerates 1 more failure", 0, *status, "--strict")
+        table = eventually_prints(
+            "leads 3 voters; tolerates 1 more failure", 0, *status, "--strict"
+        )
         assert table.count("follower") == 2
         dead = cluster.followers()[0]
         dead.kill()
         verdict = "leads 3 voters; tolerates no more failure"
-        eventually_says(verdict, 4, *status, "--strict")
-        eventually_says(verdict, 0, "cluster", "status", *admin_of(cluster))
-        text = eventually_says(
+        eventually_prints(verdict, 4, *status, "--strict")
+        eventually_prints(verdict, 0, "cluster", "status", *admin_of(cluster))
+        text = eventually_prints(
             '"failures_tolerated": 0', 0, "status", "--json", QUORATE_SERVERS=cluster.servers
         )
         page = json.loads(text)
@@ -50,7 +52,7 @@ def test_pl_12_status_says_who_leads_and_what_can_still_fail(tmp_path: Path) -> 
         assert page["quorum"] is True
         assert (states[page["leader"]], states[dead.server]) == ("leader", "no answer")
         cluster.leader().kill()
-        assert "tolerates" not in eventually_says("no answer", 1, *status)
+        assert "tolerates" not in eventually_prints("no answer", 1, *status)
 
 
 def test_why_nobody_answers(tmp_path: Path) -> None:
@@ -66,12 +68,12 @@ def test_why_nobody_answers(tmp_path: Path) -> None:
         node.options = [*ca, *pair, *door, "--peer-tls", "off"]
         cluster.start()
         status = ("status", "--servers", node.server)
-        eventually_says(f"{node.server}: it speaks TLS: give --tls-ca", 1, *status)
-        eventually_says("tolerates", 0, *status, *ca)
+        eventually_prints(f"{node.server}: it speaks TLS: give --tls-ca", 1, *status)
+        eventually_prints("tolerates", 0, *status, *ca)
         assert node.terminate() == 0
         node.options = []
         cluster.start()
-        eventually_says("it does not speak TLS: leave --tls-ca out", 1, *status, *ca)
+        eventually_prints("it does not speak TLS: leave --tls-ca out", 1, *status, *ca)
 
 
 def test_a_restart_with_settings_that_differ_and_a_full_disk(tmp_path: Path) -> None:
@@ -81,19 +83,19 @@ def test_a_restart_with_settings_that_differ_and_a_full_disk(tmp_path: Path) -> 
         follower, admin = cluster.followers()[0], admin_of(cluster)
         assert follower.terminate() == 0
         absent = f"node {follower.node_id}: no answer"
-        eventually_says(absent, 1, "cluster", "wait", "--timeout", "1s", *admin)
+        eventually_prints(absent, 1, "cluster", "wait", "--timeout", "1s", *admin)
         follower.options = ["--heartbeat", "50ms"]
         follower.start()
         done = cluster.quorate("wait", "--timeout", f"{PATIENCE:.0f}s", seconds=2 * PATIENCE)
         assert (done.returncode, done.stderr) == (0, "")
         assert "tolerates 1 more failure" in done.stdout
-        eventually_says(f"50ms on node {follower.node_id}", 0, "cluster", "status", *admin)
+        eventually_prints(f"50ms on node {follower.node_id}", 0, "cluster", "status", *admin)
         assert follower.terminate() == 0
         follower.options = ["--disk-reserve", "1000000GiB"]  # more than there is
         follower.start()
         full, none = f"node {follower.node_id} has a full disk", "tolerates no more failure"
-        eventually_says(full, 4, "status", "--strict", "--servers", cluster.servers)
-        eventually_says(none, 4, "cluster", "status", "--strict", *admin)
-        eventually_says(none, 0, "cluster", "status", *admin)
+        eventually_prints(full, 4, "status", "--strict", "--servers", cluster.servers)
+        eventually_prints(none, 4, "cluster", "status", "--strict", *admin)
+        eventually_prints(none, 0, "cluster", "status", *admin)
         for node in cluster.nodes.values():
-            eventually_says(full, 4, "status", "--strict", "--servers", node.server)
+            eventually_prints(full, 4, "status", "--strict", "--servers", node.server)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from process.test_status import eventually_says
+from process.test_status import eventually_prints
 from process.test_tls import tls_options
 from quorate.cli.dev_authority import DevAuthority
 from support.certificates import stranger
@@ -17,10 +17,10 @@ from support.ports import HOST
 pytestmark = pytest.mark.process
 
 
-def both_commands_say(node: Node, message: str, code: int) -> None:
-    eventually_says(message, code, "status", "--strict", "--servers", node.server)
+def both_commands_print(node: Node, message: str, code: int) -> None:
+    eventually_prints(message, code, "status", "--strict", "--servers", node.server)
     admin = f"{HOST}:{node.admin_port}"
-    eventually_says(message, code, "cluster", "status", "--strict", "--admin", admin)
+    eventually_prints(message, code, "cluster", "status", "--strict", "--admin", admin)
 
 
 def exports(node: Node, line: str) -> None:
@@ -34,7 +34,7 @@ def test_without_a_quorum_the_survivor_names_the_others(tmp_path: Path) -> None:
         cluster.nodes[2].kill()
         cluster.nodes[3].kill()
         message = f"node 1 has no link to node 3 at {HOST}:{cluster.nodes[3].peer_port}"
-        both_commands_say(cluster.nodes[1], message, 1)
+        both_commands_print(cluster.nodes[1], message, 1)
 
 
 def test_a_change_of_authority_that_one_node_missed(tmp_path: Path) -> None:
@@ -57,8 +57,8 @@ def test_a_change_of_authority_that_one_node_missed(tmp_path: Path) -> None:
         fresh.key.replace(pair.key)
         renewed.send(signal.SIGHUP)
         whose = f"the certificate of node {renewed.node_id}"
-        both_commands_say(leader, "will not come back after a restart", 0)
-        both_commands_say(forgotten, whose, 0)
+        both_commands_print(leader, "will not come back after a restart", 0)
+        both_commands_print(forgotten, whose, 0)
 
         assert renewed.terminate() == 0
         renewed.start()
@@ -66,13 +66,13 @@ def test_a_change_of_authority_that_one_node_missed(tmp_path: Path) -> None:
         for node in cluster.nodes.values():
             exports(node, 'quorate_weaknesses{kind="link"} 1')
             exports(node, "quorate_failures_tolerated 0")
-        both_commands_say(renewed, reason, 4)
+        both_commands_print(renewed, reason, 4)
         admin = ("--admin", f"{HOST}:{forgotten.admin_port}")
-        eventually_says(reason, 1, "cluster", "wait", "--timeout", "1s", *admin)
+        eventually_prints(reason, 1, "cluster", "wait", "--timeout", "1s", *admin)
 
         trusted.write_bytes(both)
         forgotten.send(signal.SIGHUP)
-        both_commands_say(forgotten, "tolerates 1 more failure", 0)
+        both_commands_print(forgotten, "tolerates 1 more failure", 0)
         exports(leader, "quorate_links_outliving_certificates 0")
 
 
@@ -86,7 +86,7 @@ def test_a_certificate_that_expires_under_its_links(tmp_path: Path) -> None:
         leader, follower = cluster.leader(), cluster.followers()[0]
         authority.node(leader.node_id, days=12 / 86_400)
         leader.send(signal.SIGHUP)
-        both_commands_say(follower, f"the certificate of node {leader.node_id} has expired", 0)
+        both_commands_print(follower, f"the certificate of node {leader.node_id} has expired", 0)
         authority.node(leader.node_id)
         leader.send(signal.SIGHUP)
         exports(follower, "quorate_links_outliving_certificates 0")

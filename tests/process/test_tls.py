@@ -55,13 +55,13 @@ def client(
     return started(new_client(ports, authority, **changes))
 
 
-def assert_refused(kazoo: KazooClient, node: Node, words: str) -> None:
+def assert_refused(kazoo: KazooClient, node: Node, message: str) -> None:
     """The node logs why, and the client never gets a session."""
     states: list[Any] = []
     kazoo.add_listener(states.append)
     try:
         kazoo.start_async()
-        wait_until(lambda: node.log.count(words) >= 2, PATIENCE, f"two refusals: {words}")
+        wait_until(lambda: node.log.count(message) >= 2, PATIENCE, f"two refusals: {message}")
         assert states == []
     finally:
         kazoo.stop()
@@ -107,7 +107,7 @@ def test_kazoo_over_tls_on_three_nodes_with_mutual_tls(
 def test_clients_without_certificates_only_where_they_are_let_in(
     tmp_path: Path, authority: DevAuthority
 ) -> None:
-    """mutual refuses them with a word in the log; on takes them; plaintext is refused by both."""
+    """mutual refuses them with a line in the log; on takes them; plaintext is refused by both."""
     without = {"certfile": None, "keyfile": None}
     with Cluster(tmp_path, size=1) as cluster:
         node, (port,) = cluster.nodes[1], free_ports(1)
@@ -146,8 +146,8 @@ def test_certificates_are_renewed_under_connected_clients(
         )
         authority.pair("node-1").cert.write_text("broken")
         cluster.nodes[1].send(signal.SIGHUP)
-        words = "cannot reload certificates, keeping the old ones"
-        wait_until(lambda: words in cluster.nodes[1].log, PATIENCE, "the broken file is named")
+        message = "cannot reload certificates, keeping the old ones"
+        wait_until(lambda: message in cluster.nodes[1].log, PATIENCE, "the broken file is named")
         with client(ports[:1], authority) as another:
             another.sync("/")
             assert another.get("/counter")[0] == b"19"
@@ -202,7 +202,7 @@ def links(node: Node) -> list[int]:
 def test_a_node_with_files_that_others_would_refuse_does_not_start(
     tmp_path: Path, authority: DevAuthority
 ) -> None:
-    """Another node's certificate, and an open key: exit code 2, and the way out in words."""
+    """Another node's certificate, and an open key: exit code 2, and a hint what to do."""
     options = tls_options(authority, 2)
     common = ["serve", "--id", "1", "--data", str(tmp_path / "data"), "--peer-listen", f"{HOST}:9"]
     wrong = run_quorate(*common, *options)

@@ -20,7 +20,7 @@ SECONDS = 45.0
 
 
 class Up:
-    """A running ``quorate up`` and what it has said."""
+    """A running ``quorate up`` and what it has printed."""
 
     def __init__(
         self, directory: Path, base_port: int, *, prefix: list[str] | None = None, **environ: str
@@ -43,14 +43,12 @@ class Up:
         for line in self.process.stdout:
             self.lines.append(line.rstrip())
 
-    def wait_for(self, words: str) -> str:
-        """The first line with these words."""
+    def wait_for(self, text: str) -> str:
+        """The first line with this text."""
         try:
-            return wait_until(
-                lambda: next((x for x in self.lines if words in x), ""), SECONDS, words
-            )
+            return wait_until(lambda: next((x for x in self.lines if text in x), ""), SECONDS, text)
         except TimeoutError as error:
-            error.add_note("\n".join(["it has said:", *self.lines]))
+            error.add_note("\n".join(["it has printed:", *self.lines]))
             raise
 
     def node_pids(self) -> list[int]:
@@ -76,7 +74,7 @@ def running(directory: Path, base_port: int, **environ: str) -> Iterator[Up]:
 
 @pytest.mark.short
 def test_up_serves_starts_again_and_leaves_nothing(tmp_path: Path) -> None:
-    """Ready is said once all serve; data survives; SIGTERM exits 0 and no process is left.
+    """Ready is printed once all serve; data survives; SIGTERM exits 0 and no process is left.
 
     Nobody waits for an election timeout at a start: here that would take a minute.
     """
@@ -90,7 +88,7 @@ def test_up_serves_starts_again_and_leaves_nothing(tmp_path: Path) -> None:
             kazoo.create("/kept", b"data")
         up.process.terminate()
         assert up.process.wait(SECONDS) == 0
-        wait_until(lambda: up.lines[-1] == "stopped", SECONDS, "the last word")
+        wait_until(lambda: up.lines[-1] == "stopped", SECONDS, "the last line")
         pids = up.node_pids()
         assert len(pids) == 3
         assert not any(is_alive(pid) for pid in pids)
@@ -125,7 +123,7 @@ def test_closing_the_terminal_ends_up_unless_nohup_started_it(tmp_path: Path) ->
         again.wait_for("ready:")
         again.process.send_signal(signal.SIGHUP)
         assert again.process.wait(SECONDS) == 0
-        wait_until(lambda: again.lines[-1] == "stopped", SECONDS, "the last word")
+        wait_until(lambda: again.lines[-1] == "stopped", SECONDS, "the last line")
 
 
 def test_nodes_do_not_outlive_up(tmp_path: Path) -> None:
@@ -138,7 +136,7 @@ def test_nodes_do_not_outlive_up(tmp_path: Path) -> None:
         wait_until(lambda: not any(is_alive(pid) for pid in pids), SECONDS, "all nodes stopped")
 
 
-def test_up_says_when_a_node_dies_and_shows_its_last_words(tmp_path: Path) -> None:
+def test_up_says_when_a_node_dies_and_shows_the_end_of_its_log(tmp_path: Path) -> None:
     """A dead node is reported with the cause and the end of its log, and not restarted."""
     with running(tmp_path, free_base_port()) as up:
         up.wait_for("ready:")

@@ -85,10 +85,10 @@ def test_a_node_without_a_common_version_is_refused_and_the_others_serve(tmp_pat
             node.start()
         for number in (1, 2):
             wait_until(cluster.nodes[number].is_serving, PATIENCE, f"node {number} serves")
-        words = f"node 3 speaks version {NEWEST + 1} of the protocol between nodes, node "
-        wait_until(lambda: words in strange.log, PATIENCE, "the reason in the log of the refused")
+        message = f"node 3 speaks version {NEWEST + 1} of the protocol between nodes, node "
+        wait_until(lambda: message in strange.log, PATIENCE, "the reason in the log of the refused")
         assert f"to a release that speaks version {NEWEST + 1}" in strange.log
-        wait_until(lambda: words in cluster.nodes[1].log, PATIENCE, "and of the one that refuses")
+        wait_until(lambda: message in cluster.nodes[1].log, PATIENCE, "and of the one that refuses")
         assert not strange.is_serving()
         with client(cluster.nodes[1].server) as kazoo:
             kazoo.create("/served", b"")

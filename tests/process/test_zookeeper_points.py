@@ -154,7 +154,7 @@ def _has_removed_files(data: Path) -> bool:
 
 def test_zk_11_throughput_never_stays_at_zero(tmp_path: Path) -> None:
     """ZK-11: of five nodes followers, the leader, two followers and the leader again are killed."""
-    # The story goes on only when writes do; ``python tests/faults failure-graph`` limits the pause.
+    # The faults go on only when writes do; ``python tests/faults failure-graph`` limits the pause.
     load, marks = failure_graph.measure(tmp_path, nodes=5, callers=5, window=4, seconds_each=0.1)
     assert [mark.label for mark in marks[::2]] == [
         "a follower killed",

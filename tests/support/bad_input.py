@@ -1,4 +1,4 @@
-"""Everything wrong that a client can say, and what it gets for it: the table of the fuzz tests.
+"""Everything wrong that a client can send, and what it gets for it: the table of the fuzz tests.
 
 Used against the pure service and against real nodes. ``CLOSED``: the connection ends without an
 answer. ``WAITS``: nothing happens until a timeout. A number: the error of the reply with xid 7,

@@ -1,4 +1,4 @@
-"""The words of the grammar in ``class_grammar.py``: kinds of fields, and what people do to them.
+"""Fragments of the grammar in ``class_grammar.py``: kinds of fields, and what people do to them.
 
 In a statement, ``$`` is the field and ``@`` another field of the same kind; ``key`` is a string and
 ``n`` a small number. A statement may fail, as ``$.pop()`` does when the field is empty.

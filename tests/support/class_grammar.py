@@ -122,8 +122,8 @@ class Writer:
         top += [("part", "Part", "Part()")] * bool(nested)
         body = self._record("Part", nested) * bool(nested) + self._record("Shop", top)
         body += "".join(f"\n{indent(each, '    ')}\n" for each in self.methods.values())
-        words = body + "".join(each.kind.changes for each in self.fields)  # an edit drops no class
-        used = "".join(text for name, text in DEFINITIONS.items() if name in words)
+        source = body + "".join(each.kind.changes for each in self.fields)  # an edit drops no class
+        used = "".join(text for name, text in DEFINITIONS.items() if name in source)
         return f"{PRELUDE}\nSTEP = {self.step}\n{used}{body}"
 
     def edit(self) -> None:

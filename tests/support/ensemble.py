@@ -1,6 +1,6 @@
 """A virtual ensemble of coordination servers, driven by hand.
 
-The same cluster, judges and connections as a drawn run, but what happens and when is up to the
+The same cluster, checkers and connections as a drawn run, but what happens and when is up to the
 caller: connect, send bytes, crash a node, let time pass.
 """
 

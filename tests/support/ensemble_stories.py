@@ -81,7 +81,9 @@ def agree(ensemble: SimulatedEnsemble) -> None:
     settle(ensemble)
     ensemble.run_until(
         lambda: (
-            all(host.core is not None for host in ensemble.hosts.values())  # or its log is mended
+            all(
+                host.core is not None for host in ensemble.hosts.values()
+            )  # or its log is backfilled
             and len(digests(ensemble)) == 1
             and not any(host.is_being_repaired for host in ensemble.hosts.values())
         )

@@ -52,12 +52,12 @@ def end_on_sigterm() -> None:
 
 def wait_until(condition: Callable[[], Any], seconds: float, what: str) -> Any:
     """Poll until the condition gives something true; returns that."""
-    begun = time.monotonic()
+    start = time.monotonic()
     while True:
         found = condition()
         if found:
             return found
-        waited = time.monotonic() - begun
+        waited = time.monotonic() - start
         if waited > seconds:
             raise TimeoutError(f"after {seconds} s still not: {what}")
         # Each poll costs the nodes CPU time. Benchmarks that time a wait are off by 2 % at most.
@@ -132,9 +132,9 @@ class Node:
     def log(self) -> str:
         return (self.directory / "log").read_text()
 
-    def wait_logged(self, words: str) -> None:
-        """Wait for words in the log; a running node writes its lines some time after the event."""
-        wait_until(lambda: words in self.log, PATIENCE, f"node {self.node_id} logs {words!r}")
+    def wait_logged(self, text: str) -> None:
+        """Wait for text in the log; a running node writes its lines some time after the event."""
+        wait_until(lambda: text in self.log, PATIENCE, f"node {self.node_id} logs {text!r}")
 
     def start(self) -> None:
         assert self.process is None or self.process.poll() is not None

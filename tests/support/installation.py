@@ -74,30 +74,30 @@ class Installation:
             process.wait()
             print(f"---- {process.args}\n{output.read_text()[-3000:]}")
 
-    def __call__(self, *words: object, code: int = 0, stdin: str = "") -> str:
+    def __call__(self, *arguments: object, code: int = 0, stdin: str = "") -> str:
         """The output of ``quorate``, which must exit with this code."""
-        return self._run(self._command(words), code, stdin)
+        return self._run(self._command(arguments), code, stdin)
 
-    def json(self, *words: object, code: int = 0) -> Any:
+    def json(self, *arguments: object, code: int = 0) -> Any:
         """The same with ``--json``, decoded."""
-        return json.loads(self(*words, "--json", code=code))
+        return json.loads(self(*arguments, "--json", code=code))
 
     def script(self, node: Node, lines: str) -> list[Any]:
         """The answers of ``quorate shell`` to a script."""
         self._lines += [f"shell {line}" for line in lines.splitlines()]
-        said = self("shell", "--servers", node.server, "--json", stdin=lines)
-        return [json.loads(line) for line in said.splitlines()]
+        output = self("shell", "--servers", node.server, "--json", stdin=lines)
+        return [json.loads(line) for line in output.splitlines()]
 
     def python(self, program: str) -> str:
         """The output of a Python program."""
         return self._run([str(self.environment / "bin" / "python"), "-c", program], 0, "")
 
-    def spawn(self, *words: object) -> subprocess.Popen[bytes]:
+    def spawn(self, *arguments: object) -> subprocess.Popen[bytes]:
         """Start ``quorate`` in the background."""
         output = self.directory / f"output-{len(self._outputs)}"
         with output.open("wb") as file:
             streams = {"stdin": subprocess.DEVNULL, "stdout": file, "stderr": file}
-            process = subprocess.Popen(self._command(words), **streams, **self._options)
+            process = subprocess.Popen(self._command(arguments), **streams, **self._options)
         self._outputs[process] = output
         return process
 
@@ -131,11 +131,11 @@ class Installation:
         """Whether a command line so far began with this command and has its subcommand."""
         first, *rest = command.split()
         lines = map(str.split, self._lines)
-        return any(words[0] == first and set(rest) <= set(words) for words in lines)
+        return any(arguments[0] == first and set(rest) <= set(arguments) for arguments in lines)
 
-    def _command(self, words: tuple[object, ...]) -> list[str]:
-        self._lines.append(" ".join(map(str, words)))
-        return [self._program, *map(str, words)]
+    def _command(self, arguments: tuple[object, ...]) -> list[str]:
+        self._lines.append(" ".join(map(str, arguments)))
+        return [self._program, *map(str, arguments)]
 
     def _run(self, command: list[str], code: int, stdin: str) -> str:
         done = subprocess.run(

@@ -28,7 +28,7 @@ class Ledger:
         return len(self.lines)
 
     def snapshot(self) -> Iterator[bytes]:
-        """Yield the lines as of now in a few pieces."""
+        """Yield the lines as of now in a few chunks."""
         lines = list(self.lines)
         return (
             b"".join(len(line).to_bytes(4, "big") + line for line in lines[at : at + 7])
@@ -36,7 +36,7 @@ class Ledger:
         )
 
     def restore(self, chunks: Iterable[bytes]) -> None:
-        """Read the lines back, whatever the piece boundaries."""
+        """Read the lines back, whatever the chunk boundaries."""
         data = b"".join(chunks)
         self.lines, self._digest, position = [], 0, 0
         while position < len(data):

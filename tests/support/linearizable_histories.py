@@ -39,7 +39,7 @@ def _cas_map() -> list[Template]:
         *[("write", "k", value, None) for value in ("a", "b", 1)],  # 1: nothing can be appended
         *[("append", "k", value, None) for value in ("a", "b")],
         *[("delete", "k", None, result) for result in (None, True, False)],
-        *[("cas", "k", pair, told) for pair in (("a", "b"), (None, "a")) for told in (True, False)],
+        *[("cas", "k", pair, ok) for pair in (("a", "b"), (None, "a")) for ok in (True, False)],
     ]
 
 
@@ -56,7 +56,7 @@ def _fenced(key: Any) -> list[Template]:
     return [
         *[("acquire", key, None, fence) for fence in fences],
         ("acquire", key, None, False),
-        *[("release", key, fence, told) for fence in fences for told in (None, False)],
+        *[("release", key, fence, result) for fence in fences for result in (None, False)],
         *[("expire", key, fence, None) for fence in (None, *fences)],
     ]
 
@@ -64,21 +64,23 @@ def _fenced(key: Any) -> list[Template]:
 def _tree(paths: Sequence[str], *, children: bool) -> list[Template]:
     found: list[Template] = []
     for path in paths:
-        found += [("create", path, "x", told) for told in (None, "node-exists", "no-node")]
+        found += [("create", path, "x", result) for result in (None, "node-exists", "no-node")]
         found += [
-            ("set", path, ("y", expected), told)
+            ("set", path, ("y", expected), result)
             for expected in (None, 0, 1)
-            for told in (1, 2, None, "bad-version", "no-node")
+            for result in (1, 2, None, "bad-version", "no-node")
         ]
         found += [
-            ("delete", path, expected, told)
+            ("delete", path, expected, result)
             for expected in (None, 0)
-            for told in (None, "bad-version", "no-node", "not-empty")
+            for result in (None, "bad-version", "no-node", "not-empty")
         ]
-        found += [("get", path, None, told) for told in (("x", 0), ("y", 1), ("y", 2), "no-node")]
-        found += [("exists", path, None, told) for told in (None, 0, 1, False)]
+        found += [
+            ("get", path, None, result) for result in (("x", 0), ("y", 1), ("y", 2), "no-node")
+        ]
+        found += [("exists", path, None, result) for result in (None, 0, 1, False)]
         if children:
-            found += [("children", path, None, told) for told in ((), ("b",), "no-node")]
+            found += [("children", path, None, result) for result in ((), ("b",), "no-node")]
     return found
 
 
@@ -101,8 +103,8 @@ POOLS: dict[str, list[Template]] = {
     "cas-map": _cas_map(),
     "kv": _kv(),
     "counter": [
-        *[("add", None, number, told) for number in (1, -1) for told in (None, -1, 0, 1, 2)],
-        *[("read", None, None, told) for told in (-1, 0, 1, 2)],
+        *[("add", None, number, result) for number in (1, -1) for result in (None, -1, 0, 1, 2)],
+        *[("read", None, None, result) for result in (-1, 0, 1, 2)],
     ],
     "lock": _fenced(None),
     "semaphore": _fenced("permits"),
@@ -112,9 +114,9 @@ POOLS: dict[str, list[Template]] = {
         *[("dequeue", None, None, item) for item in VALUES],
     ],
     "append-log": [
-        *[("append", None, "a", told) for told in (None, 1, 2, 3)],
-        *[("append", None, "b", told) for told in (None, 1, 2)],
-        *[("read", None, None, told) for told in (0, 1, 2, (), ("a",), ("b", "a"), ("a", "b"))],
+        *[("append", None, "a", result) for result in (None, 1, 2, 3)],
+        *[("append", None, "b", result) for result in (None, 1, 2)],
+        *[("read", None, None, result) for result in (0, 1, 2, (), ("a",), ("b", "a"), ("a", "b"))],
     ],
     "multi-register": _transactions(),
     "tree": _tree(("/a", "/a/b"), children=True),

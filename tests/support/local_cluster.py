@@ -75,9 +75,9 @@ def _wait_until_it_serves(base_port: int, log: Path) -> None:
     try:
         client.start(timeout=START_SECONDS_MAX)
     except client.handler.timeout_exception:
-        words = log.read_text(errors="replace")[-3000:]
+        output = log.read_text(errors="replace")[-3000:]
         raise AssertionError(
-            f"no node serves after {START_SECONDS_MAX} s; `quorate up` said:\n{words}"
+            f"no node serves after {START_SECONDS_MAX} s; `quorate up` said:\n{output}"
         ) from None
     finally:
         client.stop()

@@ -129,7 +129,7 @@ def raised(error: BaseException, *, with_details: bool = True) -> str:
 
 
 def is_expected(outcome: str, expected: str) -> bool:
-    """Whether an outcome is that of a plain instance, apart from the words of a failure."""
+    """Whether an outcome is that of a plain instance, apart from the text of a failure."""
     is_brief = expected == FAILED or (expected.startswith("raised ") and expected.count(" ") == 1)
     return outcome == expected or (is_brief and outcome.startswith(expected + " "))
 

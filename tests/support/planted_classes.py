@@ -380,7 +380,7 @@ class RotatesSlots:
         return first(self.slots)
 
 
-WORDS = {
+REPORTS = {
     Oversells: ["never_negative: does not hold", "do take('", "left['"],
     TakesUnknownItem: [") raised KeyError", "(planted_classes.py:", "pass raises=KeyError"],
     StoresFloat: [
@@ -445,7 +445,7 @@ WORDS = {
     ComparesByIdentity: ["in toggle: if self.value is OPEN", "`is` tells equal values apart"],
     RotatesSlots: ["in first: return next(", "the order of a set differs after a restart"],
 }
-PLANTED = {cls.__name__: (cls, words) for cls, words in WORDS.items()}
+PLANTED = {cls.__name__: (cls, expected) for cls, expected in REPORTS.items()}
 CORRECT = {cls.__name__: cls for cls in (Stock, Ledger, Journal)}
 GIVEN: dict[str, Any] = {
     "Stock": {"invariant": never_negative},

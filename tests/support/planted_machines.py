@@ -41,9 +41,9 @@ def trial_of(machine):
     )
 
 
-def planted(*words):
+def planted(*expected):
     def register(machine):
-        PLANTED[machine.__name__] = trial_of(machine), words
+        PLANTED[machine.__name__] = trial_of(machine), expected
         return machine
 
     return register

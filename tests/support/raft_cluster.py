@@ -3,7 +3,7 @@
 Nothing happens by itself: messages wait in ``network`` until they are delivered or dropped, steps
 of persistence wait in each node until they are confirmed (unless ``instant_disk``), and time
 passes only by ``advance``. The invariants run after every step, every message goes through the
-codec, and every read point is compared with what was committed anywhere when the read was asked.
+codec, and every read barrier is compared with what was committed anywhere when the read was asked.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ class MemoryDisk:
     snapshot_data: bytes = b""
     entries: list[Entry] = field(default_factory=list)
     incoming: bytes = b""
-    partial: SnapshotChunk | None = None  # the last piece of what is incoming
+    partial: SnapshotChunk | None = None  # the last chunk of what is incoming
     damage: Damage | None = None
 
     def lose(self, entries: int) -> None:
@@ -131,7 +131,7 @@ class MemoryDisk:
         if chunk is not None:
             if chunk.offset == 0:
                 self.incoming = b""
-            assert chunk.offset == len(self.incoming), "pieces of a snapshot follow each other"
+            assert chunk.offset == len(self.incoming), "chunks of a snapshot follow each other"
             self.incoming += chunk.data
             self.partial = None if chunk.last else chunk
             if chunk.last:
@@ -366,7 +366,7 @@ class RaftCluster:
             self.step(node_id, Propose(payload.encode()))
 
     def read(self, node_id: int, token: str) -> None:
-        """Ask for a read point; it must not lie below anything committed anywhere by now."""
+        """Ask for a read barrier; it must not lie below anything committed anywhere by now."""
         up = [node for node in self.nodes.values() if node.is_up]
         self.reads[token] = (node_id, max(node.state.commit_index for node in up))
         self.step(node_id, ReadBarrier(token))
@@ -560,8 +560,8 @@ class RaftCluster:
             self._note_leadership(node, effects.leadership)
         if effects.configuration is not None:
             now = effects.configuration
-            words = now.configuration.describe()
-            self.notes.append(f"n{me} acts on {words} of {now.index}")
+            description = now.configuration.describe()
+            self.notes.append(f"n{me} acts on {description} of {now.index}")
         for answer in effects.membership:
             self.answers.setdefault(str(answer.token), []).append(answer)
             where = f" at {answer.index}" if answer.index else ""

@@ -12,7 +12,7 @@ STEPS = 350
 def settings_for(
     draw: Generator, *, lease_reads: bool = False, log_memory_bytes: int = 64 << 20
 ) -> EngineSettings:
-    """Small windows and pieces, so that their edges are met all the time."""
+    """Small windows and chunks, so that their edges are met all the time."""
     return EngineSettings(
         election_timeout_ms=100,
         heartbeat_ms=20,

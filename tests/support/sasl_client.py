@@ -26,7 +26,7 @@ class SaslClient:
         """The response; ``None`` leaves a directive out."""
         nonce = re.search(rb'nonce="([^"]+)"', challenge)[1]
         realm = re.search(rb'realm="([^"]+)"', challenge)[1]
-        said = {
+        fields = {
             "username": self.user,
             "realm": realm,
             "nonce": nonce,
@@ -36,20 +36,20 @@ class SaslClient:
             "digest-uri": b"zookeeper/zk-sasl-md5",
         } | {name.replace("_", "-"): value for name, value in changes.items()}
         a1 = md5(b":".join([self.user, realm, self.password])).digest()
-        rest = [said["nonce"] or b"", said["cnonce"] or b""]
-        rest += [said["authzid"]] if said.get("authzid") else []
+        rest = [fields["nonce"] or b"", fields["cnonce"] or b""]
+        rest += [fields["authzid"]] if fields.get("authzid") else []
         key = md5_hex(a1, *rest)
 
         def answer(prefix: bytes) -> bytes:
-            request = md5_hex(prefix + (said["digest-uri"] or b""))
-            middle = [said[name] or b"" for name in ("nonce", "nc", "cnonce")]
+            request = md5_hex(prefix + (fields["digest-uri"] or b""))
+            middle = [fields[name] or b"" for name in ("nonce", "nc", "cnonce")]
             return md5_hex(key, *middle, b"auth", request)
 
         self.confirmation = b"rspauth=" + answer(b":")
-        said.setdefault("response", answer(b"AUTHENTICATE:"))
+        fields.setdefault("response", answer(b"AUTHENTICATE:"))
         plain = {"nc", "qop", "response"}
         return b",".join(
             name.encode() + (b"=%b" if name in plain else b'="%b"') % value
-            for name, value in said.items()
+            for name, value in fields.items()
             if value is not None
         )

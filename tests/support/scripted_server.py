@@ -1,4 +1,4 @@
-"""A server that speaks just enough of ZooKeeper's protocol to judge a load generator.
+"""A server that speaks just enough of ZooKeeper's protocol to check a load generator.
 
 It answers each write when the script says so, rightly unless told otherwise, and keeps account of
 how long it can have taken. It runs in a thread of its own.

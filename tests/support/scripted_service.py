@@ -84,14 +84,14 @@ class Story:
         self.handshake = None
         self.core.opened(self.now_ms)
         self.turn()
-        self.say(encode_connected(timeout_ms, session_id, password, has_read_only=True))
+        self.reply_with(encode_connected(timeout_ms, session_id, password, has_read_only=True))
 
     def break_off(self):
         """The connection ends."""
         self.core.closed("it closed the connection", self.now_ms)
         self.pass_time(100)
 
-    def say(self, data):
+    def reply_with(self, data):
         """Bytes from the service."""
         self.core.received(data, self.now_ms)
         self.turn()
@@ -100,7 +100,7 @@ class Story:
         """Answer the oldest request; gives it."""
         asked = self.asked.pop(0)
         self.zxid = max(self.zxid, zxid or 0)
-        self.say(encode_reply(asked.xid, self.zxid, error, body))
+        self.reply_with(encode_reply(asked.xid, self.zxid, error, body))
         return asked
 
     def pong(self):
@@ -108,7 +108,7 @@ class Story:
         pings = [asked for asked in self.asked if asked.opcode == OpCode.PING]
         self.asked = [asked for asked in self.asked if asked.opcode != OpCode.PING]
         for _ in pings:
-            self.say(encode_reply(Xid.PING, self.zxid))
+            self.reply_with(encode_reply(Xid.PING, self.zxid))
 
     def submit(self, request):
         """Ask something."""

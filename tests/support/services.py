@@ -1,4 +1,4 @@
-"""Three servers of quorate or of ZooKeeper: the same story can be told to both, with kills.
+"""Three servers of quorate or of ZooKeeper: the same test can run on both, with kills.
 
 They are started by the launcher contract of tests/conformance/README.md.
 """
@@ -38,7 +38,7 @@ needs_zookeeper = pytest.mark.skipif(
     not Path("/usr/share/java/zookeeper.jar").exists(), reason="no ZooKeeper here: make bench-peers"
 )
 SYSTEMS = ["quorate", pytest.param("zookeeper", marks=[needs_zookeeper, pytest.mark.long])]
-"""For tests that tell their story to both."""
+"""For tests that run on both."""
 
 
 class Ensemble:

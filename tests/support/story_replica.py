@@ -188,10 +188,10 @@ def main() -> None:
     for line in sys.stdin:
         gc.freeze()  # the classes of earlier stories stay in caches
         try:
-            told = replicated(Story(*json.loads(line)), int(sys.argv[1]), Path(sys.argv[2]))
+            result = replicated(Story(*json.loads(line)), int(sys.argv[1]), Path(sys.argv[2]))
         except Exception:
-            told = ([traceback.format_exc()], [])
-        print(json.dumps(told), flush=True)
+            result = ([traceback.format_exc()], [])
+        print(json.dumps(result), flush=True)
 
 
 if __name__ == "__main__":

@@ -82,7 +82,7 @@ class Client:
         if reply.xid == Xid.EVENT:
             self.events.append(reply.body)
             self.order.append("event")
-            self.told(*event_of(reply.body))
+            self.notified(*event_of(reply.body))
         elif reply.xid < 0:  # of a ping or setWatches, which many requests share
             assert reply.error == 0
         else:
@@ -94,7 +94,7 @@ class Client:
     def welcomed(self):
         """The handshake was answered; a refused session has the id 0."""
 
-    def told(self, kind, path):
+    def notified(self, kind, path):
         """A watch event came."""
 
     def replied(self, reply):
@@ -136,7 +136,7 @@ class RoamingClient(Client):
     happened is unknown, until a later reply of the same session tells.
 
     Attributes:
-        watched: paths with a watch that was not told yet, by kind: "data", "exists", "children".
+        watched: paths with a watch that has not fired yet, by kind: "data", "exists", "children".
         lost: xids without a reply that will never get one.
         moves: how often it reconnected.
         is_over: the session was refused: it has ended.

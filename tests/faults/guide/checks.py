@@ -24,7 +24,7 @@ class Run:
     work: str
     due: int
     pid: int
-    begun: float
+    started: float
     last_step: float
     has_ended: bool = False
     has_stalled: bool = False
@@ -32,7 +32,7 @@ class Run:
 
 class Pause(NamedTuple):
     pids: Collection[int]
-    begun: float
+    started: float
     ended: float
 
 
@@ -50,13 +50,13 @@ class Journal:
             lines, newline, _ = file.read().rpartition(b"\n")
         self._offset += len(lines + newline)
         for line in lines.decode().splitlines():
-            name, due, pid, begun, now, kind = line.split()
-            new = Run(name, int(due), int(pid), float(begun), float(begun))
-            run = self._runs.setdefault((pid, begun), new)
+            name, due, pid, started, now, kind = line.split()
+            new = Run(name, int(due), int(pid), float(started), float(started))
+            run = self._runs.setdefault((pid, started), new)
             run.has_stalled |= float(now) - run.last_step > STALL_SECONDS
             run.last_step, run.has_ended = float(now), kind == "end"
         runs = (run for run in self._runs.values() if run.work == work)
-        return sorted(runs, key=lambda run: run.begun)
+        return sorted(runs, key=lambda run: run.started)
 
 
 def reported(log: str) -> set[int]:
@@ -101,25 +101,25 @@ def check(runs: list[Run], pauses: Iterable[Pause], excused: Collection[int]) ->
         # A process that is paused just before its work begins it when it continues.
         return run.has_stalled or any(
             run.pid in each.pids
-            and each.begun <= run.last_step
-            and run.begun <= each.ended + STALL_SECONDS
+            and each.started <= run.last_step
+            and run.started <= each.ended + STALL_SECONDS
             for each in pauses
         )
 
-    overlaps = [(a, b) for a, b in itertools.combinations(runs, 2) if b.begun < a.last_step]
+    overlaps = [(a, b) for a, b in itertools.combinations(runs, 2) if b.started < a.last_step]
     problems = [
         f"overlap: {a} and {b}" for a, b in overlaps if not (was_paused(a) or was_paused(b))
     ]
     figures = f"{len(runs)} runs, {sum(not run.has_ended for run in runs)} cut short, "
     figures += f"{len(overlaps) - len(problems)} overlaps with a pause, {len(problems)} without"
-    begun = Counter(run.due for run in runs if run.due)
+    starts = Counter(run.due for run in runs if run.due)
     ended = {run.due for run in runs if run.due and run.has_ended}
     if ended:
-        occurrences = set(range(min(begun), max(ended) + 1))
-        twice = [due for due, count in begun.items() if count > 1]
+        occurrences = set(range(min(starts), max(ended) + 1))
+        twice = [due for due, count in starts.items() if count > 1]
         silent = sorted(occurrences - ended - set(excused))
         problems += [f"twice: occurrence {due}" for due in twice]
         problems += [f"skipped in silence: occurrence {due}" for due in silent]
-        figures += f"; {len(occurrences)} occurrences, {len(occurrences - set(begun))} missed, "
+        figures += f"; {len(occurrences)} occurrences, {len(occurrences - set(starts))} missed, "
         figures += f"{len(silent)} in silence, {len(twice)} twice"
     return Verdict(problems, figures)

@@ -21,9 +21,9 @@ from support.ports import HOST, free_ports
 PAGE = ROOT / "docs" / "applications.md"
 
 
-def shown(stage: Stage, words: str, *more: str, **environ: str) -> Program:
-    """The page's command that contains these words."""
-    (line,) = re.findall(rf"^    (.*{re.escape(words)}.*)$", PAGE.read_text(), re.MULTILINE)
+def shown(stage: Stage, text: str, *more: str, **environ: str) -> Program:
+    """The page's command that contains this text."""
+    (line,) = re.findall(rf"^    (.*{re.escape(text)}.*)$", PAGE.read_text(), re.MULTILINE)
     name, *arguments = shlex.split(line)
     command = [str(Path(sys.executable).with_name(name)), *arguments, *more]
     reloads = name in ("uvicorn", "gunicorn")

@@ -177,7 +177,7 @@ class Stage(contextlib.ExitStack):
 
         def runs() -> list[Run]:
             going = (r for r in self.journal.runs(work) if r.last_step > now and not r.has_ended)
-            return [run for run in going if not run.due or time.monotonic() - run.begun < 0.3]
+            return [run for run in going if not run.due or time.monotonic() - run.started < 0.3]
 
         return self.wait(runs, f"{work} is running; faults: {self.faults}")[-1]
 
@@ -254,7 +254,7 @@ class Stage(contextlib.ExitStack):
             node.start()
 
     def _pause(self, pids: list[int]) -> None:
-        begun = time.monotonic()
+        started = time.monotonic()
         send(pids, signal.SIGSTOP)
 
         def resume() -> None:
@@ -262,7 +262,7 @@ class Stage(contextlib.ExitStack):
             ours = {pid for machine in self.machines for pid in machine.pids()}
             ours |= {node.process.pid for node in self.cluster.nodes.values() if node.is_running}
             send(ours.intersection(pids), signal.SIGCONT)
-            self.pauses.append(Pause(pids, begun, time.monotonic()))
+            self.pauses.append(Pause(pids, started, time.monotonic()))
 
         self._after(PAUSE_SECONDS, resume)
 

@@ -18,8 +18,8 @@ def test_one_key_leads_through_a_story_and_its_mutant(browser, tmp_path, story):
     real, broken = tell(story)
     write_page(tmp_path / "story.html", real.writer, broken.writer)
     browser.open(tmp_path / "story.html")
-    told, mutated = ([moment.what for moment in run.moments] for run in (real, broken))
-    for headline in (*told, "What breaks without this rule?", *mutated):
+    original, mutated = ([moment.what for moment in run.moments] for run in (real, broken))
+    for headline in (*original, "What breaks without this rule?", *mutated):
         assert browser.text("#headline") == headline
         browser.press("ArrowRight")
     assert broken.violation.property.name in browser.text("#headline")

@@ -24,13 +24,13 @@ def browser(browser):
     browser.call("Page.removeScriptToEvaluateOnNewDocument", **script)
 
 
-def shows(browser, element, words):
+def shows(browser, element, expected):
     def is_shown():
         with suppress(AssertionError):  # the page is moving to another node
             browser.evaluate("new Promise(done => setTimeout(done, 100))")
-            return words in browser.text(f"#{element}")
+            return expected in browser.text(f"#{element}")
 
-    wait_until(is_shown, SECONDS_MAX, f"#{element} shows {words!r}")
+    wait_until(is_shown, SECONDS_MAX, f"#{element} shows {expected!r}")
 
 
 def test_jobs_show_their_state_and_errors_as_text(browser, tmp_path):
@@ -46,8 +46,8 @@ def test_jobs_show_their_state_and_errors_as_text(browser, tmp_path):
         shows(browser, "jobs-note", "There is no job.")
         with quorate.connect_sync(node.server, session_timeout_ms=60_000) as client:
             with client.job("/jobs/mail", work, every_ms=500, note=b"web-1"):
-                for words in ("✕ failed", "every 500ms", "on web-1", "1 process", MARKUP):
-                    shows(browser, "jobs", words)
+                for expected in ("✕ failed", "every 500ms", "on web-1", "1 process", MARKUP):
+                    shows(browser, "jobs", expected)
             shows(browser, "jobs", "0 processes")
         assert browser.errors == []
         browser.leave()

@@ -29,7 +29,7 @@ def repair():
     return partition()
 
 
-def words(browser, selector):
+def text_of(browser, selector):
     return " ".join(browser.text(selector).split())
 
 
@@ -41,7 +41,7 @@ def test_a_violation_opens_with_its_claim_cause_node_and_entry(browser, show):
     assert [url for url in browser.requests if not url.startswith("data:")] == [path.as_uri()]
     assert browser.text("#headline") == "Violated: leader completeness"
     assert "An entry committed in a term is in the logs" in browser.text("#reason")
-    assert words(browser, ".node.named") == "3 leader term 2"
+    assert text_of(browser, ".node.named") == "3 leader term 2"
     assert browser.text(".cell.named b").split() == ["a=2", "a=2", "no-op"]
     browser.click("#cause")
     assert browser.text("#headline").endswith("node 3 in term 2, although its own log is newer.")
@@ -53,8 +53,8 @@ def test_a_violation_opens_with_its_claim_cause_node_and_entry(browser, show):
 def test_a_partition_shows_two_logs_and_lost_messages(browser, show, repair):
     """The minority's entries are not committed, and pointing at a cross says why."""
     show(repair, at="t=1")
-    assert words(browser, ".log:nth-child(1) .stored") == "x=2 t1 y=3 t1"
-    assert words(browser, ".log:nth-child(3) .applied").endswith("x=1 t1 no-op t2 x=4 t2")
+    assert text_of(browser, ".log:nth-child(1) .stored") == "x=2 t1 y=3 t1"
+    assert text_of(browser, ".log:nth-child(3) .applied").endswith("x=1 t1 no-op t2 x=4 t2")
     assert "The network is cut: 1 2 | 3 4 5." in browser.evaluate(HEADLINES)
     labels = browser.evaluate("""(() => {
       const labels = [];
@@ -112,7 +112,7 @@ def test_a_story_goes_from_note_to_note_and_on_to_the_next_tab(browser, show):
     story.note("First", "Because.", nodes=[4], at_us=500_000)
     story.note("Second", at_us=500_000)
     show(story, violation()[1])
-    assert words(browser, "#caption") == "0.500 s step 1 of 2 First Because."
+    assert text_of(browser, "#caption") == "0.500 s step 1 of 2 First Because."
     assert browser.text(".node.named b") == "4"
     browser.press("ArrowRight")
     assert browser.text("#headline") == "Second"
@@ -178,7 +178,7 @@ def test_a_majority_that_comes_too_late_is_not_a_split_vote(browser, show, suppo
 
 
 def test_second_votes_and_deleted_commits_are_marked(browser, show):
-    """The page finds these without a judge."""
+    """The page finds these without a checker."""
     run = partition()
     run.sent_message(4, 1, VoteReply(2, 2, False, True))
     run.events.append((run.events[-1][0], "n", 5, {"log": [2]}))

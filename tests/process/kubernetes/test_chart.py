@@ -131,7 +131,7 @@ def refusal(host: str, port: int, context: ssl.SSLContext) -> str:
 def a_rollout_waits_for_the_pod_that_is_down(site: Site) -> None:
     before = site.uids()
     site.kubelet.held.add("quorate-0")
-    site.wait_controller_says("quorate-0 is not ready")
+    site.wait_controller_logs("quorate-0 is not ready")
     site.helm("minReadySeconds=1", "settings.sessions_max=1000000")
     site.wait(lambda: site.uids().get("quorate-0") not in (None, before["quorate-0"]), "a new pod")
     time.sleep(QUIET_SECONDS)
@@ -173,7 +173,7 @@ def three_become_five_and_three_and_five(site: Site) -> None:
 
     # Without pods 3 and 4, this would be the end of the quorum.
     site.kubelet.held.add("quorate-1")
-    site.wait_controller_says("quorate-1 is not ready")
+    site.wait_controller_logs("quorate-1 is not ready")
     site.helm("replicas=3")
     time.sleep(QUIET_SECONDS)
     assert [pod.is_ready for pod in surplus] == [True, True]

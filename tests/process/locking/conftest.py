@@ -25,11 +25,11 @@ def client(server):
 
 @pytest.fixture
 def start(server, client):
-    """Starts ``quorate WORDS -- sh -c SCRIPT`` in a session of its own; or with other words."""
+    """Starts ``quorate ARGUMENTS -- sh -c SCRIPT`` in a session of its own; or without a script."""
 
-    def start(words, script=(), before=(), **options):
+    def start(arguments, script=(), before=(), **options):
         tail = ("--", "sh", "-c", script) if isinstance(script, str) else script
-        command = quorate_command(*words.split(), *tail)
+        command = quorate_command(*arguments.split(), *tail)
         pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         environ = environment() | {"QUORATE_SERVERS": server.hosts, "PYTHONWARNINGS": "error"}
         options = {"start_new_session": True, "bufsize": 0, "env": environ} | pipes | options

@@ -95,8 +95,10 @@ def test_processes_left_behind_end_before_the_release(start, client):
     pid = int(line(process))
     with client.lock("/a", timeout_ms=30_000):
         assert not is_alive(pid)
-    said = "quorate: stopped 1 process that the command left behind; --leave-running spares them\n"
-    assert finish(process) == (3, "", said)
+    message = (
+        "quorate: stopped 1 process that the command left behind; --leave-running spares them\n"
+    )
+    assert finish(process) == (3, "", message)
 
 
 def test_a_daemon_can_be_left_running(start, client):
@@ -152,8 +154,8 @@ def test_the_start_without_a_service(start, server, tmp_path):
         with server.stop():
             lead, waiter = start("lead /a", "echo ran"), start("lock -v -w 5m /a", "echo ran")
             failing = [
-                start(words, "echo ran")
-                for words in (
+                start(arguments, "echo ran")
+                for arguments in (
                     "lock /a",
                     "lock --once-per 1h /a",
                     f"{secured} {other.own.cert}",
@@ -206,15 +208,15 @@ def test_a_deadline_that_moves_closer_only_shortens_the_grace():
     with ours, theirs:
         now_ms = processes.now_ms()
         messages.send(ours.fileno(), messages.DEADLINE, now_ms + 20_000)
-        words = watchdog.command_line(theirs.fileno(), now_ms + 90_000, 30_000, leaves=False)
+        arguments = watchdog.command_line(theirs.fileno(), now_ms + 90_000, 30_000, leaves=False)
         given = Inheritance.own().encode()
-        command = [*words, "0", "sleep", "0.2"]
+        command = [*arguments, "0", "sleep", "0.2"]
         subprocess.run(command, input=given, pass_fds=[theirs.fileno()], check=True)
         assert messages.receive(ours.fileno()) == (messages.EXITED, 0, 0, 0)
 
 
 @pytest.mark.parametrize(
-    ("words", "code", "message"),
+    ("arguments", "code", "message"),
     [
         ("lock /a echo -n", 2, "PATH -- COMMAND"),
         ("lock /a sh -c true", 2, "PATH -- COMMAND"),
@@ -232,9 +234,9 @@ def test_a_deadline_that_moves_closer_only_shortens_the_grace():
         ("lead /a -- ./", 126, "not executable"),
     ],
 )
-def test_mistakes_are_reported_without_waiting(start, client, tmp_path, words, code, message):
+def test_mistakes_are_reported_without_waiting(start, client, tmp_path, arguments, code, message):
     """The lock is taken, and the error comes all the same."""
     with client.lock("/a"):
-        result, _, err = finish(start(words, cwd=tmp_path))
+        result, _, err = finish(start(arguments, cwd=tmp_path))
     assert result == code
     assert message in err

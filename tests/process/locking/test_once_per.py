@@ -35,7 +35,7 @@ def move_last_run(client, by_ms):
 
 @pytest.mark.short
 def test_one_of_several_runs_the_command(start, client):
-    """The others exit with 0 and without a word, during its run and afterwards."""
+    """The others exit with 0 and without output, during its run and afterwards."""
     processes = [start(f"{ONCE} --note web-{number}", HOLD) for number in range(3)]
     wait_until(lambda: [each.poll() for each in processes].count(0) == 2, PATIENCE, "two skip")
     (runner,) = [each for each in processes if each.poll() is None]

@@ -133,7 +133,7 @@ def accepted(old: dict[str, Any], counts: dict[str, float], python: str) -> dict
     """The new baseline of one workload.
 
     Instructions of other versions of Python stay if nothing else has changed; otherwise they are
-    those of code that is gone, and these versions are judged by the other counts until somebody
+    those of code that is gone, and these versions are checked by the other counts until somebody
     accepts with them too.
     """
     before = old.get("instructions", {})

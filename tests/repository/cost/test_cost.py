@@ -30,7 +30,7 @@ def differences(baseline: Counts, found: Counts, python: str) -> list[str]:
             if name == "instructions":
                 before = (before or {}).get(python)
                 if before is None:
-                    continue  # a version of Python that nobody has counted yet; calls are judged
+                    continue  # a version of Python that nobody has counted yet; calls are checked
             if before is None:
                 lines.append(f"{workload}: {name} is {now:g} and has no baseline")
             elif now > before * (1 + GROWTH_MAX) + ROUNDING:
@@ -64,7 +64,7 @@ def test_operations_cost_what_the_baseline_says() -> None:
 
 
 @pytest.mark.parametrize(
-    ("now", "said"),
+    ("now", "expected"),
     [
         ({"calls": 100.9, "instructions": 1009}, []),
         ({"calls": 102, "instructions": 1000}, ["w: calls grew from 100 to 102 per operation"]),
@@ -73,15 +73,15 @@ def test_operations_cost_what_the_baseline_says() -> None:
         ({"syncs": 1}, ["w: syncs is 1 and has no baseline"]),
     ],
 )
-def test_growth_and_great_gains_are_told(now: dict[str, float], said: list[str]) -> None:
+def test_growth_and_great_gains_are_reported(now: dict[str, float], expected: list[str]) -> None:
     """The comparison can fail, in both directions, and names what changed."""
     baseline = {"w": {"calls": 100, "instructions": {"3.11": 1000}}}
     lines = differences(baseline, {"w": now}, "3.11")
-    assert len(lines) == len(said)
-    assert all(line.startswith(start) for line, start in zip(lines, said, strict=True))
+    assert len(lines) == len(expected)
+    assert all(line.startswith(start) for line, start in zip(lines, expected, strict=True))
 
 
-def test_another_python_is_judged_by_its_own_instructions() -> None:
+def test_another_python_is_checked_by_its_own_instructions() -> None:
     """Instructions are compared within one version of Python; everything else always."""
     baseline = {"w": {"calls": 100, "instructions": {"3.11": 1000}}}
     assert differences(baseline, {"w": {"instructions": 5000}}, "3.99") == []

@@ -23,9 +23,9 @@ def test_the_service_saves_with_retention_where_it_may_write() -> None:
     unit.read(UNITS[0], encoding="utf-8")
     service = unit["Service"]
     variables = dict(pair.split("=") for pair in shlex.split(service["Environment"]))
-    _, *words = shlex.split(Template(service["ExecStart"]).substitute(variables))
-    assert words[:2] == ["snapshot", "save"]
-    given = command.make_context("save", words[2:]).params
+    _, *arguments = shlex.split(Template(service["ExecStart"]).substitute(variables))
+    assert arguments[:2] == ["snapshot", "save"]
+    given = command.make_context("save", arguments[2:]).params
     assert given["file"] == Path("/var/lib", service["StateDirectory"])
     assert (given["keep"] > 1, given["stale"]) == (True, False)
 

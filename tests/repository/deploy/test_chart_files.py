@@ -73,7 +73,7 @@ def test_the_chart_fits_the_program() -> None:
 
 
 def test_nodes_are_neither_throttled_nor_restarted_for_a_lost_quorum() -> None:
-    """Only readiness asks /ready; a node has time to hand over; machines are not shared."""
+    """Only readiness asks /ready; a node has time for a transfer; machines are not shared."""
     spec = pod(plain())["spec"]
     [container] = spec["containers"]
     probes = [container[f"{kind}Probe"] for kind in ("startup", "liveness", "readiness")]

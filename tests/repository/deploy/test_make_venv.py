@@ -36,10 +36,10 @@ def test_a_python_that_is_named_is_taken() -> None:
 
 
 @pytest.mark.parametrize(
-    ("found", "words"),
+    ("found", "expected"),
     [((OLD, BARE), "apt install"), ((OLD,), "3.11 or newer"), ((), "make PYTHON=")],
 )
-def test_who_has_none_is_told_what_to_do(found: tuple[str, ...], words: str) -> None:
+def test_who_has_none_is_told_what_to_do(found: tuple[str, ...], expected: str) -> None:
     """The advice fits what is missing."""
-    with pytest.raises(SystemExit, match=words):
+    with pytest.raises(SystemExit, match=expected):
         choose(*found)

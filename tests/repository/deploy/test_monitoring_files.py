@@ -79,7 +79,7 @@ def test_a_misspelt_metric_or_label_would_be_found() -> None:
     assert unknown('sum by (le) (quorate_gc_pause_seconds_bucket{le="1.0",job="x"})') == []
 
 
-def test_legends_and_words_use_labels_that_are_there() -> None:
+def test_legends_and_annotations_use_labels_that_are_there() -> None:
     """A legend shows a label that the metric has and the aggregation keeps."""
     for panel in panels():
         for target in panel.get("targets", ()):

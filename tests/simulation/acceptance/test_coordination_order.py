@@ -166,7 +166,7 @@ class Subscriber(RoamingClient):
         for key in range(len(keys), min(KEYS, len(keys) + self.draw(KEYS + 1))):
             keys.append(self.send(get(OpCode.GET_DATA, b"/c/%d" % key)))
 
-    def told(self, kind, path):
+    def notified(self, kind, path):
         assert path == b"/c/ready"
         if self.told_at is None and self.round is not None and self.round[0] in self.replies:
             self.told_at = len(self.values)

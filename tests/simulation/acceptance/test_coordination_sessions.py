@@ -117,7 +117,7 @@ class Witness(RoamingClient):
         if path is not None and reply.error == 0:
             self.watched["data"].add(path)
 
-    def told(self, kind, path):
+    def notified(self, kind, path):
         assert kind == EventType.DELETED, (kind, path)
         assert path in self.watched["data"], f"told of {path!r} without a watch, or twice"
         self.watched["data"].discard(path)
@@ -302,7 +302,7 @@ class Watcher(RoamingClient):
             return "children"
         return "exists" if self.seen[path] == NO_NODE else "data"
 
-    def told(self, kind, path):
+    def notified(self, kind, path):
         assert path in self.seen, f"an event for {path!r} without a watch, or a second one"
         assert (kind == EventType.CHILDREN_CHANGED) == (path == b"/p")
         self.watched[self.list_of(path)].discard(path)

@@ -85,7 +85,7 @@ class Follower(Story):
                 if self.asked:
                     self.serve(self.asked.pop(0))
                 else:
-                    self.say(self.replies.pop(0)[0])
+                    self.reply_with(self.replies.pop(0)[0])
             assert self.core.lease.until_ms <= self.expiry_ms - TIMEOUT_MS // 10
         return self.now_ms - began_ms
 

@@ -24,7 +24,7 @@ class Site:
 
     def __init__(self, plane: ControlPlane, kubelet: Kubelet) -> None:
         self.plane, self.kubelet = plane, kubelet
-        self._begun = time.monotonic()
+        self._started_at = time.monotonic()
 
     def helm(self, *values: str) -> None:
         """Install the chart, or change these values."""
@@ -40,7 +40,7 @@ class Site:
             return condition()
 
         found = wait_until(checked, 4 * PATIENCE, what)
-        print(f"{time.monotonic() - self._begun:5.0f} s: {what}")
+        print(f"{time.monotonic() - self._started_at:5.0f} s: {what}")
         return found
 
     def wait_whole(self, count: int) -> None:
@@ -58,7 +58,7 @@ class Site:
         self.wait(is_whole, f"{count} current pods")
         assert sorted(self.members()) == HOSTS[:count]
 
-    def wait_controller_says(self, text: str) -> None:
+    def wait_controller_logs(self, text: str) -> None:
         self.wait(lambda: text in "".join(self.controller_log()[-1:]), f"controller: {text}")
 
     def controller_log(self) -> list[str]:

@@ -1,4 +1,4 @@
-"""Rules about how the code reads: docstrings, words, honest tests, file modes."""
+"""Rules about how the code reads: docstrings, terms, honest tests, file modes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PERSONAL = re.compile(
     r"(?<![\w.])/(home|Users|root|work|workspace|builds)/[\w.]|\.\./(?:\.\w|shared)"
 )
 
-ROOMS_WITH_GLOSSARY = ("consensus", "replication", "storage")
+PACKAGES_WITH_GLOSSARY = ("consensus", "replication", "storage")
 AVOIDED_WORDS = {
     "config": "configuration (membership) or settings (options)",
     "cfg": "configuration or settings",
@@ -60,7 +60,7 @@ def glossary(source: Source) -> list[Finding]:
         words = [word.lower() for word in re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+", name)]
         pairs = [first + second for first, second in itertools.pairwise(words)]
         for part in words + pairs:
-            if source.package in ROOMS_WITH_GLOSSARY and part in AVOIDED_WORDS:
+            if source.package in PACKAGES_WITH_GLOSSARY and part in AVOIDED_WORDS:
                 found.append(source.find(node, f"{name}: say {AVOIDED_WORDS[part]}"))
             elif ENGINE_NEUTRAL.match(source.path) and part in RAFT_WORDS:
                 found.append(source.find(node, f"{name}: {part} is Raft's; say epoch"))
@@ -142,4 +142,4 @@ def executable_bit(path: str, first_bytes: bytes, *, executable: bool) -> list[F
     return []
 
 
-assert set(ROOMS_WITH_GLOSSARY) <= {*PURE_PACKAGES, "storage"}
+assert set(PACKAGES_WITH_GLOSSARY) <= {*PURE_PACKAGES, "storage"}

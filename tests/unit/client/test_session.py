@@ -115,7 +115,7 @@ def test_an_answer_to_another_request_ends_the_connection():
     """A service that mixes answers up is not believed; the read is asked again elsewhere."""
     story = ready()
     request = story.submit(get())
-    story.say(encode_reply(99, 1, 0, DATA))
+    story.reply_with(encode_reply(99, 1, 0, DATA))
     assert story.hung_up == 1
     story.pass_time(100)
     story.accept()
@@ -128,7 +128,7 @@ def test_bytes_that_are_no_answer_end_the_connection(junk):
     """Nothing that comes in raises out of the machine."""
     story = ready()
     story.submit(get())
-    story.say(junk)
+    story.reply_with(junk)
     story.pass_time(1)
     assert story.hung_up == 1
 
@@ -204,7 +204,7 @@ def test_a_refused_numbered_write_is_sent_again_as_an_ordinary_one(overtaken):
     story = ready(exactly_once=None)
     reads = [story.submit(get()) for _ in range(overtaken)]
     request = story.submit(write())
-    story.say(encode_reply(story.asked[-1].xid, 0, ErrorCode.UNIMPLEMENTED))
+    story.reply_with(encode_reply(story.asked[-1].xid, 0, ErrorCode.UNIMPLEMENTED))
     assert "does not support numbered writes" in story.core.last_failure
     story.pass_time(1)
     story.accept()
@@ -375,7 +375,7 @@ def test_zk_7_watches_are_set_again_before_anything_else():
         watching(story, "/o"),
         watching(story, recursive=True),
     )
-    story.say(encode_event(1, b"/w/new", 30))
+    story.reply_with(encode_event(1, b"/w/new", 30))
     assert [event.kind for event in subtree.items] == [EventKind.CREATED]
     story.break_off()
     story.submit(get())
@@ -458,7 +458,7 @@ def test_a_service_restored_from_a_backup_does_not_lock_clients_out():
         story.break_off()
     assert seen == {5_000, 0}
     assert story.now_ms >= 18_000
-    story.say(encode_connected(0, 0, bytes(16), has_read_only=True))
+    story.reply_with(encode_connected(0, 0, bytes(16), has_read_only=True))
     story.pass_time(1)
     story.accept(session_id=9)
     story.answer(zxid=12)

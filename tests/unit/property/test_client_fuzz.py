@@ -77,7 +77,7 @@ class Chaos(Story):
         elif phase is Phase.HANDSHAKING:
             session_id = self.rng.choice([7, 7, 7, 7, 7, 0, self.rng.randrange(8, 99)])
             timeout_ms = 9_000 if session_id else 0
-            self.say(encode_connected(timeout_ms, session_id, PASSWORD, has_read_only=True))
+            self.reply_with(encode_connected(timeout_ms, session_id, PASSWORD, has_read_only=True))
         elif self.asked and phase in (Phase.AUTHENTICATING, Phase.READY):
             self.zxid += self.rng.randrange(3)
             code = self.rng.choice([0, 0, 0, 0, *ErrorCode]) if self.rng.random() < 0.4 else 0
@@ -90,13 +90,13 @@ class Chaos(Story):
             self.core.closed("reset", self.now_ms)
             self.turn()
         elif what < 0.6:
-            self.say(encode_event(self.rng.randrange(9), b"/a", self.zxid))
+            self.reply_with(encode_event(self.rng.randrange(9), b"/a", self.zxid))
         elif what < 0.7:
             self.core.traffic.is_congested = not self.core.traffic.is_congested
         elif what < 0.8:
-            self.say(encode_reply(self.rng.randrange(-9, 99), 5, 0, b""))
+            self.reply_with(encode_reply(self.rng.randrange(-9, 99), 5, 0, b""))
         elif what < 0.9:
-            self.say(self.rng.randbytes(self.rng.randrange(60)))
+            self.reply_with(self.rng.randbytes(self.rng.randrange(60)))
 
 
 @pytest.mark.parametrize("block", range(8))
