@@ -14,6 +14,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 import quorate
+from process.test_client_recipes import queued
 from quorate.client import engine
 from quorate.client.core import session
 from support.harness import PATIENCE, wait_until
@@ -55,16 +56,6 @@ def play(hosts, scenario):
             await scenario(*[await stack.enter_async_context(each) for each in clients])
 
     asyncio.run(run())
-
-
-async def listed(client, path, count):
-    """Wait until a path has this many children."""
-    while True:
-        await client.sync()
-        stat = await client.exists(path)
-        if (stat.num_children if stat else 0) == count:
-            return
-        await asyncio.sleep(0.01)
 
 
 def go_deaf(client):
@@ -109,7 +100,7 @@ def test_a_timeout_at_the_last_arrival_gives_both_parties_the_same_answer(ensemb
                 party(ann, path, 0, 20), party(bob, path, late_ms, 0)
             )
             assert first == last
-            await listed(ann, path, 0)
+            await queued(ann, path, 0)
 
     play(ensemble.hosts, scenario)
 
@@ -156,7 +147,7 @@ def test_a_party_that_is_stopped_passes_exactly_if_it_was_counted(ensemble, how,
         closed = type(None) if is_counted else quorate.ClientClosed
         assert type(outcome) is (asyncio.CancelledError if how == "cancel" else closed)
         assert bool(passed) is is_counted
-        await listed(bob, path, 0)
+        await queued(bob, path, 0)
 
     play(ensemble.hosts, scenario)
 
@@ -244,9 +235,9 @@ def test_a_join_whose_create_was_sent_may_have_happened(server):
             transport.pause_reading()
             with pytest.raises(quorate.TimedOutMeanwhile, match="others may see"):
                 await ann.members("/web").join(b"ann", timeout_ms=10).open()
-            await listed(bob, "/web", 2)
+            await queued(bob, "/web", 2)
             transport.resume_reading()
-            await listed(bob, "/web", 1)
+            await queued(bob, "/web", 1)
         await ann.close()
         with pytest.raises(quorate.ClientClosed):
             await ann.members("/web").join(b"ann").open()

@@ -1,7 +1,7 @@
 """A run is repeated exactly by its seed, in another process with another hash seed (PL-9).
 
 Within one process equal dict and set orders could hide a dependency on ``hash``; between processes
-with different ``PYTHONHASHSEED`` they cannot.
+with different ``PYTHONHASHSEED`` they cannot. ``test_simulation_pool.py`` does this for drawn runs.
 """
 
 from __future__ import annotations
@@ -16,18 +16,6 @@ from support import ROOT
 
 pytestmark = pytest.mark.process
 
-
-CLUSTER = """
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import format_scenario
-from quorate.simulation.workloads.catalogue import workload_named
-
-for seed in (7, 8, 9):
-    scenario = draw_scenario(seed, ScenarioOptions(duration_us=10_000_000), workload_named)
-    print(format_scenario(scenario))
-    print(Run(scenario).run())
-"""
 
 ENSEMBLE = """
 import zlib
@@ -80,12 +68,11 @@ def run(script: str, hash_seed: int) -> str:
     return done.stdout
 
 
-@pytest.mark.parametrize("script", [CLUSTER, ENSEMBLE], ids=["cluster", "ensemble"])
-def test_pl_9_seed_repeats_a_run_in_another_process_with_another_hash_seed(script: str) -> None:
-    """PL-9: outcomes, digests, replies, numbers of events and of disk operations are equal."""
-    first = run(script, 1)
+def test_pl_9_seed_repeats_a_run_in_another_process_with_another_hash_seed() -> None:
+    """PL-9: digests, replies, numbers of events and of disk operations are equal."""
+    first = run(ENSEMBLE, 1)
     assert first.count("\n") >= 3
-    assert run(script, 4_242) == first
+    assert run(ENSEMBLE, 4_242) == first
 
 
 def test_pl_9_order_of_a_set_would_be_noticed() -> None:

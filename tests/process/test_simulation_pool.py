@@ -118,7 +118,7 @@ def test_workers_end_with_the_caller_even_if_it_is_killed(tmp_path):
 @pytest.mark.short
 def test_pl_9_th_10_the_same_line_gives_the_same_digest_in_another_process(tmp_path):
     """Neither the process, nor its hash seed, nor the number of workers changes a run."""
-    arguments = ("run", "--seeds", 4, "--duration", "2s", "--json")
+    arguments = ("run", "--seeds", 4, "--duration", "10s", "--json")
     found = []
     for jobs, hash_seed in ((1, "1"), (2, "77")):
         process = quorate(
@@ -129,7 +129,7 @@ def test_pl_9_th_10_the_same_line_gives_the_same_digest_in_another_process(tmp_p
         found.append(json.loads(out))
     assert found[0]["digest"] == found[1]["digest"]
     assert found[0]["runs"] == found[1]["runs"]
-    here = [attempt_seed(seed, ScenarioOptions(duration_us=2_000_000)) for seed in range(4)]
+    here = [attempt_seed(seed, ScenarioOptions(duration_us=10_000_000)) for seed in range(4)]
     assert [run["digest"] for run in found[0]["runs"]] == [outcome.digest for outcome in here]
 
 

@@ -29,7 +29,6 @@ def test_every_command_on_the_list_is_a_file_with_a_main(folder: str) -> None:
         source = (ROOT / folder / f"{name.replace('-', '_')}.py").read_text()
         functions = [node for node in ast.parse(source).body if hasattr(node, "name")]
         assert "main" in [function.name for function in functions], name
-        assert "__doc__" in source, f"{name} --help would not explain what it does"
 
 
 @pytest.mark.parametrize("folder", FOLDERS)

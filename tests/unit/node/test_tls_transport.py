@@ -6,7 +6,6 @@ import errno
 import logging
 import socket
 import ssl
-from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
@@ -21,7 +20,7 @@ from quorate.node.security.security import ListenerSecurity
 from quorate.node.security.transport import Pacer
 from support.certificates import SERVER, client_context, expired, files, stranger
 
-from .fakes import PATIENCE_SECONDS, FakeServer, eventually, listening, run, settle
+from .fakes import PATIENCE_SECONDS, FakeServer, dialled, eventually, listening, run, settle
 
 BOUNDS = ClientBounds(connections_max=100, connections_per_address_max=0, buffer_bytes_max=1 << 26)
 
@@ -49,19 +48,6 @@ class Listener:
 
     def wake(self) -> None:
         asyncio.get_running_loop().call_soon(self.clients.end_turn)
-
-
-@contextlib.asynccontextmanager
-async def dialled(
-    port: int, context: ssl.SSLContext, **how: object
-) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-    reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, **how)
-    try:
-        yield reader, writer
-    finally:
-        writer.transport.abort()
-        with contextlib.suppress(OSError):
-            await writer.wait_closed()
 
 
 async def attempt(port: int, context: ssl.SSLContext) -> None:
