@@ -116,7 +116,7 @@ def _results(
     started: deque[tuple[int, str]] = deque()
     answers: dict[int, bytes] = {}
     idle: list[_Process] = []
-    running = selectors.DefaultSelector()
+    running: selectors.BaseSelector = selectors.DefaultSelector()
     try:
         while True:
             while len(running.get_map()) < jobs and len(started) < AHEAD * jobs:
@@ -141,8 +141,9 @@ def _results(
                 else:
                     process.close()
     finally:
-        for process in [*idle, *(key.data[1] for key in running.get_map().values())]:
-            process.close()
+        busy = [key.data[1] for key in running.get_map().values()]
+        for each in idle + busy:
+            each.close()
         running.close()
 
 

@@ -151,7 +151,8 @@ class BareCluster:
 
     def epoch(self) -> int:
         """The highest epoch that any living node is in."""
-        return max(engine.statistics().epoch for engine in self.engines.values())
+        epochs: list[int] = [engine.statistics().epoch for engine in self.engines.values()]
+        return max(epochs)
 
     def would_lead(self, letter: Letter) -> bool:
         """Whether this message would make its receiver leader; tried on a copy of the engine."""

@@ -83,7 +83,7 @@ def _has_items_for(it: StockV1, call: Call) -> bool:
 
 
 class ObjectChecker:
-    """Checks what the reference does with calls, and of what callers are told.
+    """Checks what the reference does with calls, and what callers are told.
 
     Attributes:
         calls: by token.

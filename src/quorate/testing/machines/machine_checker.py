@@ -11,18 +11,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import astuple
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from quorate.fuzzing.tracebacks import where
 from quorate.replication.state_machine import ApplyContext, StateMachine
 from quorate.simulation.properties import Finding, Violation, safety
 from quorate.testing.machines.divergence_causes import after_a_restart, between_processes
 from quorate.testing.machines.replay_processes import Processes
+from quorate.testing.machines.specification import MachineTest
 from quorate.testing.machines.state_text import Fields, contrast, differences, fields_of, text_of
 from quorate.testing.machines.user_code import Stuck, first_use, mentions, shared_state, subject_of
-
-if TYPE_CHECKING:
-    from quorate.testing.machines.specification import MachineTest
 
 CHUNK_BYTES = 61
 COPIED_BYTES_PER_COMMAND = 8_192
