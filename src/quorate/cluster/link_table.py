@@ -190,7 +190,7 @@ class LinkTable(Generic[L]):
             if len(self.links) - len(self.members) >= NON_MEMBERS_MAX:
                 reason = f"node {node} is not a member; too many non-members are linked"
                 return Refusal(reason, False)
-        return self._checks.judge(hello, self._hello_of(node))
+        return self._checks.check(hello, self._hello_of(node))
 
     def check_meant(self, hello: Hello) -> Refusal | None:
         """Refuse a valid peer that expected another node at this address."""
@@ -202,7 +202,7 @@ class LinkTable(Generic[L]):
         self, node: int, hello: Hello, refusal: Refusal | None
     ) -> tuple[DialOutcome, str]:
         """Classify the reply to the hello that was sent to ``node``."""
-        return self._checks.judge_answer(node, hello, refusal, self._hello_of(hello.node_id))
+        return self._checks.check_answer(node, hello, refusal, self._hello_of(hello.node_id))
 
     def _hello_of(self, node: int) -> Hello | None:
         connection = self._incoming.get(node)

@@ -124,7 +124,7 @@ class PeerChecks:
         self._started = started
         self._newest: dict[int, tuple[int, int]] = {}  # node -> (incarnation, boot nonce)
 
-    def judge(self, hello: Hello, linked: Hello | None) -> Refusal | None:
+    def check(self, hello: Hello, linked: Hello | None) -> Refusal | None:
         """Validate a peer's hello and remember the peer; return None if it may connect.
 
         Args:
@@ -136,11 +136,11 @@ class PeerChecks:
         Raises:
             RemoteProtocolError: the hello is malformed.
         """
-        refusal = self._judge_who(hello, linked)
+        refusal = self._refusal_of_node(hello, linked)
         reason = "" if refusal else self._why_not(hello.level, f"node {hello.node_id}")
         return Refusal(reason, is_final=True) if reason else refusal
 
-    def _judge_who(self, hello: Hello, linked: Hello | None) -> Refusal | None:
+    def _refusal_of_node(self, hello: Hello, linked: Hello | None) -> Refusal | None:
         own = self.own
         if common_version(own, hello) is None:
             older, newer = sorted((own, hello), key=lambda one: one.version)
@@ -171,9 +171,9 @@ class PeerChecks:
                 "nodes may have been given one id",
                 is_final=False,
             )
-        return self._judge_directory(hello) or self._judge_start(hello, linked)
+        return self._refusal_of_directory(hello) or self._refusal_of_start(hello, linked)
 
-    def judge_answer(
+    def check_answer(
         self, node_id: int, hello: Hello, refusal: Refusal | None, linked: Hello | None
     ) -> tuple[DialOutcome, str]:
         """Classify the reply of a dialled node; return the outcome and its reason.
@@ -182,7 +182,7 @@ class PeerChecks:
             node_id: the expected node.
             hello: of the node that answered.
             refusal: its verdict on this node; None: welcome.
-            linked: as for ``judge``.
+            linked: as for ``check``.
 
         Raises:
             RemoteProtocolError: the hello is malformed.
@@ -192,7 +192,7 @@ class PeerChecks:
             return DialOutcome.ANOTHER, f"{_WRONG_NODE}: it is node {hello.node_id}, not {node_id}"
         if refusal is not None and not hello.cluster_id:  # it has no cluster yet
             return DialOutcome.ANOTHER, f"{REFUSES}: {refusal.reason}"
-        objection = self._judge_who(hello, linked)
+        objection = self._refusal_of_node(hello, linked)
         if objection is not None and (
             objection.is_final or hello.cluster_id != self.own.cluster_id
         ):
@@ -207,7 +207,7 @@ class PeerChecks:
             return DialOutcome.REFUSED, reason
         return DialOutcome.LINKED, ""
 
-    def _judge_directory(self, hello: Hello) -> Refusal | None:
+    def _refusal_of_directory(self, hello: Hello) -> Refusal | None:
         try:
             directory_id = bytes.fromhex(hello.directory_id)
         except ValueError:
@@ -223,7 +223,7 @@ class PeerChecks:
             return Refusal(reason, is_final=False)
         return None
 
-    def _judge_start(self, hello: Hello, linked: Hello | None) -> Refusal | None:
+    def _refusal_of_start(self, hello: Hello, linked: Hello | None) -> Refusal | None:
         known_incarnation, known_nonce = self._newest.get(hello.node_id, (0, hello.boot_nonce))
         start, logged = start_of(hello.incarnation), self._incarnation_of(hello.node_id)
         newest = known_incarnation

@@ -25,18 +25,18 @@ def founds_with_a_majority(patches: Patches) -> None:
 @GROUP.mutant("dissertation §3.8")
 def links_to_old_copies(patches: Patches) -> None:
     """A peer that presents an older incarnation than one already seen is refused."""
-    patches.put(PeerChecks, "_judge_start", lambda _self, _hello, _linked: None)
+    patches.put(PeerChecks, "_refusal_of_start", lambda _self, _hello, _linked: None)
 
 
 @GROUP.mutant("a network that does not say that a machine is gone")
 def stops_whoever_comes_back_early(patches: Patches) -> None:
     """A node whose previous link still seems to be up is told to wait, not to stop."""
 
-    def judge_start(self: PeerChecks, hello: Hello, linked: Hello | None) -> Refusal | None:
+    def refusal_of_start(self: PeerChecks, hello: Hello, linked: Hello | None) -> Refusal | None:
         refusal: Refusal | None = original(self, hello, linked)
         return refusal and refusal._replace(is_final=True)
 
-    original = patches.put(PeerChecks, "_judge_start", judge_start)
+    original = patches.put(PeerChecks, "_refusal_of_start", refusal_of_start)
 
 
 @GROUP.mutant("dissertation §3.8")

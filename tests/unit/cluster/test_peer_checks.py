@@ -20,7 +20,7 @@ def checks() -> PeerChecks:
             raise WrongDirectory(f"node {node_id} has another directory")
 
     made = PeerChecks(OWN, check_directory)
-    assert made.judge(TWO, None) is None
+    assert made.check(TWO, None) is None
     return made
 
 
@@ -32,7 +32,7 @@ def test_the_node_that_was_meant_is_believed(
     refusal: Refusal | None, answered: DialOutcome
 ) -> None:
     """It welcomes this node, refuses it for now, or says that its directory is the wrong one."""
-    found, words = checks().judge_answer(2, TWO, refusal, None)
+    found, words = checks().check_answer(2, TWO, refusal, None)
     assert found is answered
     assert words == (f"refuses this node: {refusal.reason}" if refusal else "")
 
@@ -53,9 +53,9 @@ def test_the_node_that_was_meant_is_believed(
 def test_words_of_a_node_that_is_refused_itself_stop_nobody(hello: Hello) -> None:
     """Whatever it says: the node that was meant must be at another address."""
     for refusal in (LATER, FOR_EVER):
-        assert checks().judge_answer(2, hello, refusal, None)[0] is DialOutcome.ANOTHER
+        assert checks().check_answer(2, hello, refusal, None)[0] is DialOutcome.ANOTHER
     if hello.cluster_id:
-        assert checks().judge_answer(2, hello, None, None)[0] is DialOutcome.ANOTHER
+        assert checks().check_answer(2, hello, None, None)[0] is DialOutcome.ANOTHER
 
 
 def test_who_cannot_be_linked_for_now_is_at_the_right_address() -> None:
@@ -63,7 +63,7 @@ def test_who_cannot_be_linked_for_now_is_at_the_right_address() -> None:
     restarted = TWO._replace(incarnation=10, boot_nonce=3)
     for hello, linked in ((restarted, TWO), (TWO._replace(version=900, version_min=900), None)):
         for refusal in (None, FOR_EVER):
-            assert checks().judge_answer(2, hello, refusal, linked)[0] is DialOutcome.REFUSED
+            assert checks().check_answer(2, hello, refusal, linked)[0] is DialOutcome.REFUSED
 
 
 def test_the_log_knows_an_old_copy_that_nobody_here_met() -> None:
@@ -72,15 +72,15 @@ def test_the_log_knows_an_old_copy_that_nobody_here_met() -> None:
     made = PeerChecks(
         OWN, lambda *_: None, lambda node: log.get(node, 0), lambda *start: heard.append(start)
     )
-    copy = made.judge(TWO._replace(incarnation=7), None)
+    copy = made.check(TWO._replace(incarnation=7), None)
     assert copy is not None
     assert copy.is_final
     assert "says this is start 7 of its data directory, but start 8 was seen" in copy.reason
-    assert made.judge(TWO, None) is None  # its first batch of this start is still to come
+    assert made.check(TWO, None) is None  # its first batch of this start is still to come
     log[2] = 10
-    assert made.judge(TWO._replace(incarnation=10, boot_nonce=7), None) is None  # it has come
-    assert made.judge(TWO._replace(node_id=3), None) is None  # removed: it links, and is told so
-    assert made.judge(TWO._replace(node_id=4), None) is None  # directories are told apart by id
+    assert made.check(TWO._replace(incarnation=10, boot_nonce=7), None) is None  # it has come
+    assert made.check(TWO._replace(node_id=3), None) is None  # removed: it links, and is told so
+    assert made.check(TWO._replace(node_id=4), None) is None  # directories are told apart by id
     assert heard == [(2, 9), (2, 10), (3, 9), (4, 9)]
 
 
@@ -89,8 +89,8 @@ def test_a_node_whose_release_is_too_old_is_told_to_stop_and_is_at_the_right_add
     made = PeerChecks(
         OWN, lambda *_: None, why_not=lambda level, who: "" if level else f"{who}: too old"
     )
-    assert made.judge(TWO, None) == Refusal("node 2: too old", is_final=True)
-    assert made.judge_answer(2, TWO, None, None) == (DialOutcome.REFUSED, "node 2: too old")
+    assert made.check(TWO, None) == Refusal("node 2: too old", is_final=True)
+    assert made.check_answer(2, TWO, None, None) == (DialOutcome.REFUSED, "node 2: too old")
     newer = TWO._replace(level=1)
-    assert made.judge(newer, None) is None
-    assert made.judge_answer(2, newer, None, None) == (DialOutcome.LINKED, "")
+    assert made.check(newer, None) is None
+    assert made.check_answer(2, newer, None, None) == (DialOutcome.LINKED, "")

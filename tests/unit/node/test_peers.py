@@ -330,23 +330,23 @@ def test_a_stray_directory_stops_no_healthy_node() -> None:
 def test_incarnations_and_boot_nonces_unmask_copies() -> None:
     """An older start, a second process of one start and a second live start are all refused."""
     checks = PeerChecks(hello(1), lambda *_: None)
-    assert checks.judge(hello(2), None) is None
-    assert checks.judge(hello(2), hello(2)) is None
-    older = checks.judge(hello(2, incarnation=2), None)
+    assert checks.check(hello(2), None) is None
+    assert checks.check(hello(2), hello(2)) is None
+    older = checks.check(hello(2, incarnation=2), None)
     assert older is not None
     assert older.is_final
     assert "old copy" in older.reason
-    twin = checks.judge(hello(2, boot_nonce=9), None)
+    twin = checks.check(hello(2, boot_nonce=9), None)
     assert twin is not None
     assert twin.is_final
     assert "copied" in twin.reason
-    second = checks.judge(hello(2, incarnation=4, boot_nonce=5), hello(2))
+    second = checks.check(hello(2, incarnation=4, boot_nonce=5), hello(2))
     assert second is not None
     assert not second.is_final
     assert "copied and both are running" in second.reason
-    assert checks.judge(hello(2), None) is None  # the copy did not displace the original
-    assert checks.judge(hello(2, incarnation=4, boot_nonce=5), None) is None
-    assert checks.judge(hello(3), None) is None
+    assert checks.check(hello(2), None) is None  # the copy did not displace the original
+    assert checks.check(hello(2, incarnation=4, boot_nonce=5), None) is None
+    assert checks.check(hello(3), None) is None
 
 
 def test_nodes_without_a_common_version_refuse_each_other_in_words(
@@ -383,7 +383,7 @@ def test_a_malformed_directory_id_is_a_protocol_error(directory_id: str) -> None
     """A hello with a bad directory id never reaches the disk's memory."""
     checks = PeerChecks(hello(1), lambda *_: pytest.fail("asked the disk"))
     with pytest.raises(RemoteProtocolError):
-        checks.judge(hello(2, directory_id=directory_id), None)
+        checks.check(hello(2, directory_id=directory_id), None)
 
 
 def test_verdicts_survive_the_wire() -> None:

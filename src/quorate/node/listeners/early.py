@@ -32,7 +32,7 @@ class _NoLinks(PeerChecks):
         self._reason = reason
         self._dialled = dialled
 
-    def judge(self, hello: Hello, linked: Hello | None) -> Refusal | None:  # noqa: ARG002
+    def check(self, hello: Hello, linked: Hello | None) -> Refusal | None:  # noqa: ARG002
         self._dialled(hello)
         who = "a new node" if self.own.node_id == NO_ID else f"node {self.own.node_id}"
         return Refusal(f"{who} {self._reason}", is_final=False)
