@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from quorate.consensus.entry import Damage, Entry, EntryKind, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.raft.codec import encode_hard_state
-from quorate.consensus.raft.lease_restart import may_have_promised
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 from support.raft_cluster import RaftCluster
@@ -89,16 +90,11 @@ def test_the_disk_shows_that_nobody_else_can_have_led(
 ) -> None:
     """Its own newest vote, given when nobody else voted: anything less, and it keeps a promise."""
     recovered = Recovered(encode_hard_state(term, vote), snapshot, entries)
-    state = RaftState(
-        node_id=1,
-        configuration=BOTH,
-        recovered=recovered,
-        settings=LEASES,
-        draw=lambda _: 0,
-        now_ms=0,
+    start = partial(
+        RaftState, node_id=1, configuration=BOTH, settings=LEASES, draw=lambda _: 0, now_ms=0
     )
+    state = start(recovered=recovered)
     assert state.configuration == ALONE
-    assert may_have_promised(state, recovered) is expected
     assert state.promise.is_kept(0) is expected
     recovered.damage = Damage(is_hard_state_known=True, reason="a record is gone")
-    assert may_have_promised(state, recovered), "what is lost may have said otherwise"
+    assert start(recovered=recovered).promise.is_kept(0), "the lost entries may show otherwise"

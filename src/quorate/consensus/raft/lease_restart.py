@@ -5,7 +5,7 @@ timeout. This includes a sole voter, which may have become one only a moment ago
 removed itself may not know yet that the removal is committed, and still serve lease reads. A sole
 voter elects itself, so only its promise keeps it from committing entries that this leader lacks.
 
-A node that has always been alone need not wait. Its disk proves that if
+A node that has always been alone need not wait. An undamaged disk proves that if
 
     * its newest vote is for itself, and
     * the configuration in force when the term of that vote began had no other voter.
@@ -17,24 +17,20 @@ snapshot covers the beginning of the term, there is no proof, and the node waits
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from quorate.consensus.entry import Recovered
-from quorate.consensus.raft.configurations import configuration_at
-
-if TYPE_CHECKING:
-    from quorate.consensus.raft.state import RaftState
+from quorate.consensus.log import Log
+from quorate.consensus.raft.configurations import Configurations, configuration_at
 
 
-def may_have_promised(state: RaftState, recovered: Recovered) -> bool:
+def may_have_promised(
+    node_id: int, term: int, voted_for: int, log: Log, configurations: Configurations
+) -> bool:
     """Whether a leader may still hold a lease based on a promise from before this restart."""
-    log, term, node_id = state.log, state.term, state.node_id
-    if recovered.damage is not None or (term and state.voted_for != node_id):
+    if term and voted_for != node_id:
         return True
     before = log.last_index  # the last index before the term began
     if term and log.last_epoch == term:
         if log.base_epoch == term:
             return True
         before = log.first_index_of_epoch_at(before) - 1
-    since, configuration = configuration_at(state.configurations, before)
+    since, configuration = configuration_at(configurations, before)
     return since > before or configuration.voters != (node_id,) or bool(configuration.outgoing)

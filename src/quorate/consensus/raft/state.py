@@ -151,7 +151,11 @@ class RaftState:
         is_alone = self.configuration.voters == (node_id,) and not self.configuration.outgoing
         if is_alone:
             self.timer.deadline_ms = now_ms  # a sole voter campaigns at once
-        if not is_alone or may_have_promised(self, recovered):
+        if (
+            not is_alone
+            or recovered.damage is not None
+            or may_have_promised(node_id, self.term, self.voted_for, self.log, self.configurations)
+        ):
             self.promise.give()  # it may have promised before the restart; matters only for leases
 
     # ---- start ---------------------------------------------------------------------------------
