@@ -131,7 +131,7 @@ class HardStatePersisted(NamedTuple):
 
 
 class ReadBarrier(NamedTuple):
-    """Ask for a linearizable read point. Answered by ``barriers`` or ``barriers_failed``.
+    """Ask for a read barrier. Answered by ``barriers`` or ``barriers_failed``.
 
     May be asked of any node; a follower's engine asks its leader (Raft dissertation §6.4).
     """

@@ -71,7 +71,7 @@ class Inspector:
     """Describes any engine."""
 
     def vocabulary(self) -> dict[str, str]:
-        """The engine's word for an epoch, and its reason for each kind of step.
+        """The engine's name for an epoch, and its reason for each kind of step.
 
         The keys are listed in docs/run-page.md.
         """

@@ -78,7 +78,7 @@ def paxos_accepts_below_its_promise(patches: Patches) -> None:
 
 @GROUP.mutant("Paxos Made Simple §2.5")
 def paxos_answers_before_its_disk(patches: Patches) -> None:
-    """An accepted value is on disk before the acceptor says so."""
+    """An accepted value is on disk before the acceptor acknowledges it."""
 
     def on_accept(self: PaxosEngine, sender: int, message: Accept) -> None:
         accept(self, sender, message)

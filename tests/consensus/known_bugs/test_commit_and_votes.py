@@ -44,7 +44,7 @@ from support.raft_cluster import RaftCluster
 
 @catches("commits-beyond-what-is-verified")
 def test_kb_01_no_entry_is_committed_while_a_snapshot_arrives() -> None:
-    """Pieces of a snapshot verify nothing: a divergent tail below leaderCommit stays unapplied."""
+    """Chunks of a snapshot verify nothing: a divergent tail below leaderCommit stays unapplied."""
     cluster = RaftCluster(3)
     cluster.prepare(2, [1, 1, 1])
     meta = SnapshotMeta(9, 2, cluster.configuration.encode())

@@ -103,7 +103,7 @@ def test_kb_62_a_former_leader_that_asks_for_votes_is_not_refused_for_its_own_sa
 
 
 @catches(refuses_everybody_while_a_leader_is_known)
-def test_kb_63_a_hand_over_is_not_refused_for_the_sake_of_the_old_leader() -> None:
+def test_kb_63_a_transfer_is_not_refused_for_the_sake_of_the_old_leader() -> None:
     """Voters who heard their leader a moment ago still vote for the one it names."""
     cluster = RaftCluster(5)
     cluster.elect(1)

@@ -100,7 +100,7 @@ def remembers_a_transfer_beyond_the_leadership(patches: Patches) -> None:
 
 @catches(remembers_a_transfer_beyond_the_leadership)
 def test_kb_f4_a_transfer_that_ended_with_the_leadership_is_over() -> None:
-    """Deposed in the middle of a hand-over and elected again, a leader takes proposals."""
+    """Deposed in the middle of a transfer and elected again, a leader takes proposals."""
     cluster = RaftCluster(3)
     cluster.elect(1)
     cluster.drop_if = lambda letter: letter.to == 3
@@ -174,7 +174,7 @@ def follows_appends_while_a_snapshot_is_stored(patches: Patches) -> None:
 
 @catches(follows_appends_while_a_snapshot_is_stored)
 def test_kb_f8_a_heartbeat_commits_nothing_while_a_snapshot_is_stored() -> None:
-    """Between the last piece and its confirmation the old log stands still."""
+    """Between the last chunk and its confirmation the old log stands still."""
     cluster = RaftCluster(3, instant_disk=False)
     cluster.step(2, Received(1, Append(1, 0, 0, 0, batches(1, 3, 1))))
     persist_all(cluster, 2)
@@ -191,7 +191,7 @@ def test_kb_f8_a_heartbeat_commits_nothing_while_a_snapshot_is_stored() -> None:
 
 @catches("takes-the-state-back-to-an-older-snapshot")
 def test_kb_f9_a_snapshot_whose_last_answer_was_lost_is_not_waited_for_for_ever() -> None:
-    """The leader repeats the last piece; the receiver, already beyond it, says that it is done."""
+    """The leader repeats the last chunk; the receiver, already beyond it, says that it is done."""
     cluster = RaftCluster(3, settings=EngineSettings(log_keep_entries=0, snapshot_chunk_bytes=8))
     cluster.elect(1)
     cluster.crash(3)

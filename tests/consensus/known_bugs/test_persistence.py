@@ -1,4 +1,4 @@
-"""Known bugs 21 to 30: what is on disk before what is said. The list is docs/known-bugs.md."""
+"""Known bugs 21 to 30: what is on disk before a message leaves. The list is docs/known-bugs.md."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def test_kb_21_term_vote_and_data_survive_a_restart_of_all() -> None:
 
 @catches("writes-the-log-without-fsync")
 def test_kb_22_what_was_answered_is_on_disk_and_not_in_a_cache() -> None:
-    """A power failure right after the disk said yes takes neither vote nor entries."""
+    """A power failure right after the disk confirmed takes neither vote nor entries."""
     for seed in FATES:
         disk = VirtualDisk()
         store, _ = open_store(disk)
@@ -270,14 +270,14 @@ def test_a_snapshot_ahead_of_the_log_starts_from_the_real_store_too() -> None:
 def truncates_in_several_groups(patches: Patches) -> None:
     persist = Store.persist
 
-    def piecewise(self: Store, steps: list[Persist]) -> None:
+    def in_groups(self: Store, steps: list[Persist]) -> None:
         for step in steps:
             if step.truncate_from is not None:
                 for index in range(self._wal.state.next_index - 1, step.truncate_from - 1, -20):
                     persist(self, [Persist(step.sequence, truncate_from=index)])
             persist(self, [step])
 
-    patches.put(Store, "persist", piecewise)
+    patches.put(Store, "persist", in_groups)
 
 
 @catches(truncates_in_several_groups)

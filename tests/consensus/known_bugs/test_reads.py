@@ -108,7 +108,7 @@ def keeps_reads_when_leadership_ends(patches: Patches) -> None:
 
 @catches(keeps_reads_when_leadership_ends)
 def test_kb_58_a_read_does_not_outlive_the_leadership_that_took_its_index() -> None:
-    """Handed over and back, a leader does not answer at an index from its earlier term."""
+    """After a transfer and back, a leader does not answer at an index from its earlier term."""
     cluster = RaftCluster(3)
     cluster.elect(1)
     cluster.drop_if = lambda letter: isinstance(letter.message, HeartbeatReply)
@@ -128,7 +128,7 @@ def test_kb_58_a_read_does_not_outlive_the_leadership_that_took_its_index() -> N
 
 @catches("reads-before-the-read-point-is-applied")
 def test_kb_59_a_read_is_not_served_by_a_state_machine_that_stopped() -> None:
-    """A read point beyond what was applied is never released, whatever the reason."""
+    """A read barrier beyond what was applied is never released, whatever the reason."""
     bench = Bench(node_id=1)
     bench.commit_sub(b"good")
     bench.replica.take()

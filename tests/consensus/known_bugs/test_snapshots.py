@@ -175,7 +175,7 @@ def candidates_ignore_snapshots(patches: Patches) -> None:
 
 @catches(candidates_ignore_snapshots)
 def test_kb_48_a_candidate_takes_a_snapshot() -> None:
-    """A piece of a snapshot comes from this term's leader: the candidacy is over."""
+    """A chunk of a snapshot comes from this term's leader: the candidacy is over."""
     cluster = RaftCluster(3)
     for forced in (False, True):
         state = cluster.nodes[3].state
@@ -276,11 +276,11 @@ def test_kb_52_an_entry_that_cannot_be_read_is_never_replaced_by_nothing() -> No
     """A member that needs forgotten entries gets a snapshot, never an Append from the beginning."""
     cluster = with_snapshot(1, away=3)
     cluster.start(3)
-    begun: list[int] = []
+    previous: list[int] = []
 
     def look(letter: Letter) -> bool:
         if isinstance(letter.message, Append) and letter.to == 3:
-            begun.append(letter.message.prev_index)
+            previous.append(letter.message.prev_index)
         return False
 
     cluster.drop_if = look
@@ -289,7 +289,7 @@ def test_kb_52_an_entry_that_cannot_be_read_is_never_replaced_by_nothing() -> No
     cluster.propose(1, "d")
     cluster.run(300)
     assert cluster.nodes[3].applied == ["a", "b", "c", "d"]
-    assert min(begun) >= 4
+    assert min(previous) >= 4
 
 
 def vouches_for_what_is_committed(patches: Patches) -> None:

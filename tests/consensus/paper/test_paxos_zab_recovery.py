@@ -1,6 +1,6 @@
 """Rules that the papers do not need, because there a node stores and sends its state in one step.
 
-Here a log arrives in pieces, a full disk writes the hard state ahead of the entries, and a disk can
+Here a log arrives in chunks, a full disk writes the hard state ahead of the entries, and a disk can
 lose data. Each scenario runs once as it is, and once without the rule that it is about.
 """
 

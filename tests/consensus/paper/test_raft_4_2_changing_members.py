@@ -128,11 +128,11 @@ def test_ra_5_a_blank_node_catches_up_without_a_vote_and_is_promoted() -> None:
 
 
 def promotes_after_any_round(patches: Patches) -> None:
-    judge = membership._check_catch_up
+    check = membership._check_catch_up
 
     def generous(state: RaftState, leading: LeaderState, peer, turn) -> str:  # type: ignore[no-untyped-def]
         turn.started_ms = state.now_ms
-        return judge(state, leading, peer, turn)
+        return check(state, leading, peer, turn)
 
     patches.put(membership, "_check_catch_up", generous)
 
@@ -167,7 +167,7 @@ def waits_for_ever(patches: Patches) -> None:
 
 @catches(waits_for_ever)
 def test_4_2_1_a_member_that_cannot_be_reached_is_given_up() -> None:
-    """The plan ends with words that say who, and everything is as before."""
+    """The plan ends with a reason that names the member, and everything is as before."""
     cluster = elected(catch_up_patience_ms=2000)
     assert cluster.run_change(1, add(4), ms=3000) is ChangeOutcome.GIVEN_UP
     assert "node 4 cannot be reached" in cluster.answers["change 1"][-1].reason

@@ -226,7 +226,7 @@ def test_a_pause_of_our_own_is_not_held_against_the_others() -> None:
     assert cluster.nodes[1].leadership.epoch == 1
 
 
-def test_two_late_ticks_in_a_row_do_judge() -> None:
+def test_two_late_ticks_in_a_row_count_as_a_timeout() -> None:
     """The grace is for one tick only: a driver with a slow clock still elects a leader."""
     cluster = RaftCluster(3)
     cluster.run(6000, step_ms=300)

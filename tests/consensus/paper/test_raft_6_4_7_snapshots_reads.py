@@ -45,7 +45,7 @@ def behind(settings: EngineSettings = SMALL) -> RaftCluster:
 
 
 def test_ra_6_7_a_far_follower_catches_up_without_any_timer() -> None:
-    """RA-6, §7: the snapshot in pieces, then the log; every step follows from an answer."""
+    """RA-6, §7: the snapshot in chunks, then the log; every step follows from an answer."""
     cluster = behind()
     cluster.tell_opened(1, 3)
     cluster.settle()
@@ -89,22 +89,22 @@ def test_7_log_keep_bytes_bounds_what_stays_in_memory() -> None:
     assert cluster.nodes[3].disk.snapshot is not None
 
 
-def test_5_1_every_piece_resets_the_election_timer() -> None:
+def test_5_1_every_chunk_resets_the_election_timer() -> None:
     """Dissertation §5.1: a long transfer must not look like a silent leader."""
     cluster = RaftCluster(3)
     meta = SnapshotMeta(9, 1, cluster.configuration.encode())
     state = cluster.nodes[3].state
-    for piece in range(10):
+    for chunk in range(10):
         cluster.now_ms += 400
         state.now_ms = cluster.now_ms
-        cluster.step(3, Received(1, InstallChunk(1, meta, piece, b"x", is_last=False)))
+        cluster.step(3, Received(1, InstallChunk(1, meta, chunk, b"x", is_last=False)))
         assert state.timer.deadline_ms > cluster.now_ms
     assert state.incoming is not None
     assert state.incoming.next_offset == 10
 
 
-def test_7_a_piece_that_does_not_follow_is_answered_with_the_place_to_go_on() -> None:
-    """Doubled and reordered pieces are harmless, a restarted receiver starts over."""
+def test_7_a_chunk_that_does_not_follow_is_answered_with_the_place_to_go_on() -> None:
+    """Doubled and reordered chunks are harmless, a restarted receiver starts over."""
     cluster = RaftCluster(3)
     meta = SnapshotMeta(9, 1, cluster.configuration.encode())
     for offset, answer in ((5, 0), (0, 2), (0, 2), (2, 4), (9, 4)):
@@ -114,12 +114,12 @@ def test_7_a_piece_that_does_not_follow_is_answered_with_the_place_to_go_on() ->
         assert [letter.message for letter in cluster.network] == [reply]
 
 
-def puts_pieces_of_two_snapshots_together(patches: Patches) -> None:
+def puts_chunks_of_two_snapshots_together(patches: Patches) -> None:
     patches.put(snapshots, "_same_snapshot", lambda state, _message: state.incoming)
 
 
-@catches(puts_pieces_of_two_snapshots_together)
-def test_ra_6_7_pieces_of_another_snapshot_of_the_same_index_start_over() -> None:
+@catches(puts_chunks_of_two_snapshots_together)
+def test_ra_6_7_chunks_of_another_snapshot_of_the_same_index_start_over() -> None:
     """RA-6, §7: the same index is not the same bytes; without identity, only one leader's are."""
     cluster = RaftCluster(3)
     meta = SnapshotMeta(9, 1, cluster.configuration.encode())
@@ -141,7 +141,7 @@ def test_ra_6_7_pieces_of_another_snapshot_of_the_same_index_start_over() -> Non
 
 
 def test_ra_6_7_a_receiver_that_restarts_asks_only_for_what_is_missing() -> None:
-    """RA-6, §7: no piece that is durable there travels again, but for the first that finds out."""
+    """RA-6, §7: no chunk that is durable there travels again, but for the first that finds out."""
     cluster = behind()
     cluster.tell_opened(1, 3)
     while cluster.nodes[3].disk.incoming == b"":
@@ -157,7 +157,7 @@ def test_ra_6_7_a_receiver_that_restarts_asks_only_for_what_is_missing() -> None
     assert cluster.nodes[3].applied == ["a", "b", "c"]
 
 
-def test_ra_6_7_an_answer_that_fits_no_piece_does_not_stop_the_transfer() -> None:
+def test_ra_6_7_an_answer_that_fits_no_chunk_does_not_stop_the_transfer() -> None:
     """RA-6: asked for a place beyond the end, the leader finds nothing there and begins again."""
     cluster = behind()
     cluster.tell_opened(1, 3)
@@ -181,7 +181,7 @@ def sends_snapshots_as_fast_as_it_can(patches: Patches) -> None:
 
 @catches(sends_snapshots_as_fast_as_it_can)
 def test_ra_6_7_a_leader_sends_snapshots_no_faster_than_it_may() -> None:
-    """RA-6: the pieces of a second are bounded; who leads then starts with a tenth of that."""
+    """RA-6: the chunks of a second are bounded; who leads then starts with a tenth of that."""
     settings = EngineSettings(
         snapshot_chunk_bytes=1, log_keep_entries=0, snapshot_send_bytes_per_second=40
     )
@@ -197,7 +197,7 @@ def test_ra_6_7_a_leader_sends_snapshots_no_faster_than_it_may() -> None:
 
 
 def test_ra_6_7_a_rate_so_low_that_it_looks_like_silence_does_not_begin_again() -> None:
-    """RA-6: a member that waits for its next piece is not silent, however long it waits."""
+    """RA-6: a member that waits for its next chunk is not silent, however long it waits."""
     settings = EngineSettings(
         snapshot_chunk_bytes=2, log_keep_entries=0, snapshot_send_bytes_per_second=2
     )
@@ -238,8 +238,8 @@ def test_7_an_outdated_snapshot_changes_nothing() -> None:
     assert cluster.nodes[3].disk.snapshot is None
 
 
-def test_7_the_log_stands_still_while_the_last_piece_is_being_stored() -> None:
-    """Between the last piece and its confirmation Appends and elections wait."""
+def test_7_the_log_stands_still_while_the_last_chunk_is_being_stored() -> None:
+    """Between the last chunk and its confirmation Appends and elections wait."""
     cluster = RaftCluster(3, instant_disk=False)
     meta = SnapshotMeta(9, 1, cluster.configuration.encode())
     cluster.step(3, Received(1, InstallChunk(1, meta, 0, b"[]", is_last=True)))
@@ -352,7 +352,7 @@ def test_6_4_a_forwarded_read_fails_when_nobody_answers_or_the_leader_changes() 
 
 
 def test_6_4_an_echo_of_a_round_that_never_was_is_ignored() -> None:
-    """A leader believes only echoes of rounds it has begun."""
+    """A leader believes only echoes of rounds that it started."""
     cluster = RaftCluster(3)
     cluster.elect(1)
     cluster.step(1, Received(2, HeartbeatReply(1, 999)))

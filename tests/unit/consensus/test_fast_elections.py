@@ -99,7 +99,7 @@ def test_a_deposed_leader_does_not_disturb_its_successor(engine):
     assert (cluster.leader(), cluster.nodes[successor].state.term) == (successor, epoch)
 
 
-def test_a_leader_that_hands_over_does_not_compete_with_its_target(engine):
+def test_a_leader_that_transfers_leadership_does_not_compete_with_its_target(engine):
     """The target's epoch may reach it by another way than the request for its vote."""
     cluster = RaftCluster(settings=PATIENT, engine=engine)
     cluster.elect(1)

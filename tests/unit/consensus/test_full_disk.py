@@ -34,8 +34,8 @@ def writes(cluster: RaftCluster, count: int = 20) -> int:
     return max(node.state.commit_index for node in cluster.nodes.values()) - before
 
 
-def test_a_leader_with_a_full_disk_hands_over_and_no_time_is_lost() -> None:
-    """By a hand-over, within a tick: no election timeout passes."""
+def test_a_leader_with_a_full_disk_transfers_leadership_and_no_time_is_lost() -> None:
+    """By a transfer, within a tick: no election timeout passes."""
     cluster = filled(1)
     cluster.run(50)
     assert cluster.leader() in (2, 3)
@@ -126,7 +126,7 @@ def stuck(voters: int = 3) -> RaftCluster:
     return cluster
 
 
-def said(cluster: RaftCluster) -> list[object]:
+def take_sent(cluster: RaftCluster) -> list[object]:
     """What node 2 has sent since."""
     letters, cluster.network = cluster.network, []
     return [letter.message for letter in letters if letter.sender == 2]
@@ -134,19 +134,19 @@ def said(cluster: RaftCluster) -> list[object]:
 
 @catches("takes-entries-for-durable-with-the-vote")
 def test_a_vote_is_told_when_it_is_durable_though_entries_before_it_are_not() -> None:
-    """And nothing is said of these before they are."""
+    """The entries are acknowledged only when they are durable too."""
     cluster = stuck()
     ask = VoteRequest(2, 1, 1, is_pre_vote=False, is_forced=True)
     cluster.step(2, Received(3, ask))
-    assert said(cluster) == [], "it is not durable yet"
+    assert take_sent(cluster) == [], "it is not durable yet"
     cluster.persist_without_space(2)
-    assert said(cluster) == [VoteReply(2, 2, is_pre_vote=False, is_granted=True)]
+    assert take_sent(cluster) == [VoteReply(2, 2, is_pre_vote=False, is_granted=True)]
     cluster.step(2, Received(3, Append(2, 1, 1, 0, [])))
-    assert said(cluster) == []
+    assert take_sent(cluster) == []
     assert cluster.nodes[2].state.disk.durable_index == 0
     while cluster.persist(2):
         pass
-    assert AppendReply(2, 1) in said(cluster)
+    assert AppendReply(2, 1) in take_sent(cluster)
 
 
 @catches("takes-entries-for-durable-with-the-vote")
@@ -155,9 +155,9 @@ def test_a_candidate_wins_though_its_own_entries_wait_for_space() -> None:
     cluster = stuck()
     cluster.campaign(2)
     cluster.step(2, Received(3, VoteReply(1, 2, is_pre_vote=True, is_granted=True)))
-    said(cluster)
+    take_sent(cluster)
     cluster.persist_without_space(2)
-    assert said(cluster).count(VoteRequest(2, 1, 1, is_pre_vote=False, is_forced=False)) == 2
+    assert take_sent(cluster).count(VoteRequest(2, 1, 1, is_pre_vote=False, is_forced=False)) == 2
     cluster.step(2, Received(3, VoteReply(2, 2, is_pre_vote=False, is_granted=True)))
     state = cluster.nodes[2].state
     assert (state.role, state.disk.durable_index, state.leading.matches[2]) == (Role.LEADER, 0, 0)
@@ -185,9 +185,9 @@ def test_an_older_vote_that_became_durable_allows_nothing() -> None:
         if pending.persist.hard_state is not None
     ]
     cluster.step(2, HardStatePersisted(first))
-    assert said(cluster) == []
+    assert take_sent(cluster) == []
     cluster.step(2, HardStatePersisted(second))
-    assert said(cluster) == [VoteReply(3, 3, is_pre_vote=False, is_granted=True)]
+    assert take_sent(cluster) == [VoteReply(3, 3, is_pre_vote=False, is_granted=True)]
 
 
 def writes_older_votes_behind_newer_ones(patches: Patches) -> None:

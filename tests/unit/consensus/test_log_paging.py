@@ -41,8 +41,8 @@ def test_memory_is_bounded_and_the_disk_keeps_everything() -> None:
     assert cluster.nodes[leader].engine.statistics().first_index == 1
 
 
-def test_a_member_that_lags_is_sent_entries_from_the_disk_piece_by_piece() -> None:
-    """No snapshot, no more than one piece at a time, and in the end it is as any other."""
+def test_a_member_that_lags_is_sent_entries_from_the_disk_chunk_by_chunk() -> None:
+    """No snapshot, no more than one chunk at a time, and in the end it is as any other."""
     cluster, leader, late = lagging()
     cluster.heal()
     cluster.run(300)

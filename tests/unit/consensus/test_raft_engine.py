@@ -147,7 +147,7 @@ def test_statistics_name_the_role_and_the_members() -> None:
 
 
 def test_transfer_on_a_follower_is_ignored() -> None:
-    """Only a leader has something to hand over."""
+    """Only a leader has leadership to transfer."""
     cluster = RaftCluster(3)
     cluster.step(2, TransferLeadership(1))
     assert sum(cluster.nodes[2].state.ignored.values()) == 1

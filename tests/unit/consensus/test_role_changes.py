@@ -72,7 +72,7 @@ def test_a_lost_majority_and_a_newer_epoch_are_told_apart() -> None:
     assert causes(cluster, paused).get(gained, 0) == before.get(gained, 0) + 1
 
 
-def test_a_hand_over_is_no_failure() -> None:
+def test_a_transfer_is_no_failure() -> None:
     """Both sides of a transfer name it."""
     cluster = RaftCluster()
     cluster.elect(1)
@@ -84,7 +84,7 @@ def test_a_hand_over_is_no_failure() -> None:
     assert causes(cluster, 1)["follower", "leadership handed over"] == 1
 
 
-def test_a_hand_over_that_was_given_up_explains_nothing_later() -> None:
+def test_a_transfer_that_was_given_up_explains_nothing_later() -> None:
     """The target never takes over; leadership that is lost afterwards has its real cause."""
     cluster = RaftCluster()
     cluster.elect(1)
@@ -100,7 +100,7 @@ def test_a_hand_over_that_was_given_up_explains_nothing_later() -> None:
 
 
 def test_a_follower_knows_how_far_it_is_behind() -> None:
-    """The leader says with its first word how much is committed, long before it is here."""
+    """The leader's first message shows how much is committed, long before it is here."""
     cluster = RaftCluster()
     cluster.elect(1)
     cluster.run(200)

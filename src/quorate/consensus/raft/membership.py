@@ -85,7 +85,7 @@ def refusal_reason(state: RaftState) -> str:
     if not leading.is_term_committed:
         return "this node has just become leader and has committed nothing yet; try again"
     if leading.transfer.target:
-        return "leadership is being handed over; ask the next leader"
+        return "leadership is being transferred; ask the next leader"
     if state.configuration.is_changing or not is_committed(state):
         return f"another change is under way: {describe(state) or 'its last step'}"
     return ""

@@ -160,7 +160,7 @@ class StudyEngine(ABC):
 
     @abstractmethod
     def describe_promises(self) -> str:
-        """The durable state in the words of the paper."""
+        """The durable state in the terms of the paper."""
 
     # ---- events --------------------------------------------------------------------------------
 

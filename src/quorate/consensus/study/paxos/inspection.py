@@ -1,4 +1,4 @@
-"""The rules and messages of Multi-Paxos in Lamport's words, for tools that show a run.
+"""The rules and messages of Multi-Paxos in Lamport's terms, for tools that show a run.
 
 Nothing in an engine depends on this module. The messages of ``raft/`` are described in
 ``raft/inspection.py``.

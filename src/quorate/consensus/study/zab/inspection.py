@@ -1,4 +1,4 @@
-"""ZAB's rules and messages in the words of its paper, for tools that show a run.
+"""ZAB's rules and messages in the terms of its paper, for tools that show a run.
 
 Nothing in an engine depends on this module. The messages of ``raft/`` are described in
 ``raft/inspection.py``.

@@ -30,14 +30,14 @@ def preferring(node: int) -> RaftCluster:
 
 
 def test_a_preferred_member_that_keeps_up_is_given_leadership() -> None:
-    """After an election timeout of keeping up, by a hand-over: no proposal is lost."""
+    """After an election timeout of keeping up, by a transfer: no proposal is lost."""
     cluster = preferring(3)
     for number in range(100):
         cluster.run(10)
         if cluster.leader():
             cluster.propose(cluster.leader(), f"{number}")
     assert cluster.leader() == 3
-    assert cluster.nodes[3].state.term == 2, "one hand-over, and no election besides"
+    assert cluster.nodes[3].state.term == 2, "one transfer, and no election besides"
 
 
 def prefers_whoever_is_named(patches: Patches) -> None:
@@ -46,7 +46,7 @@ def prefers_whoever_is_named(patches: Patches) -> None:
 
 @catches(prefers_whoever_is_named)
 def test_a_preferred_member_that_cannot_be_reached_is_not_waited_for() -> None:
-    """Proposals are taken all the time: nobody hands over to who does not answer."""
+    """Proposals are taken all the time: no transfer goes to a node that does not answer."""
     cluster = preferring(3)
     cluster.isolate([1, 2], [3])
     for _ in range(300):
@@ -59,7 +59,7 @@ def tries_again_at_once(patches: Patches) -> None:
 
 
 @catches(tries_again_at_once)
-def test_a_hand_over_that_fails_is_not_tried_again_at_once() -> None:
+def test_a_transfer_that_fails_is_not_tried_again_at_once() -> None:
     """Each attempt holds proposals up; the next one waits for ten timeouts."""
     cluster = preferring(3)
     cluster.drop_if = lambda letter: type(letter.message).__name__ == "TimeoutNow"
@@ -93,7 +93,7 @@ def leads_with_the_others_disks(patches: Patches) -> None:
 
 
 @catches(leads_with_the_others_disks)
-def test_a_leader_whose_disk_stands_still_hands_over() -> None:
+def test_a_leader_whose_disk_stands_still_transfers_leadership() -> None:
     """hashicorp/raft 614: it could go on with the others' disks for ever, one fault from the end.
 
     Commits do not need the leader's disk, so nothing else would make it step down.
