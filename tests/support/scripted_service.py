@@ -34,7 +34,7 @@ class Story:
     Attributes:
         dialled: the nodes that it wanted to reach, in order.
         asked: requests on the present connection, not taken by the test yet.
-        handshake: what it said first there.
+        handshake: the first frame that it sent there.
         states, finished: what its callers heard.
     """
 

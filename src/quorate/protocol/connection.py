@@ -1,4 +1,4 @@
-"""Framing of a client connection: splits bytes into *parts*, each a frame or a run of writes.
+"""Framing of a client connection: splits bytes into frames; consecutive writes stay together.
 
 Sans-IO: no socket, no clock, no session. Finds frame boundaries, checks lengths and classifies
 frames by opcode, without parsing their bodies. A chunk is the unit of work:
@@ -8,7 +8,7 @@ leader, into the log and to apply. Cost: 0.25 µs a frame, a tuple per run of wr
 Invariants:
     * the length of a frame is checked before any of it is kept, so a connection never holds more
       than one frame of ``frame_bytes_max`` plus one chunk
-    * parts come in the order of the bytes; frames before a bad one are still delivered
+    * frames come in the order of the bytes; frames before a bad one are still delivered
     * after ``BROKEN``, ``WORD`` or ``CLOSE`` nothing more is delivered
 """
 
@@ -34,7 +34,7 @@ _FRAME_BYTES_MIN: Final = 8
 
 
 class FrameKind(IntEnum):
-    """How the service must handle a part.
+    """How the service must handle a frame.
 
     ``WRITES`` holds one frame or more; all frames keep their length prefix.
     """
@@ -58,7 +58,8 @@ class FrameKind(IntEnum):
     UNDECIDED = 16  # writes that may be over that cap, and wait; likewise
 
 
-Parts: TypeAlias = list[tuple[FrameKind, bytes]]
+FrameList: TypeAlias = list[tuple[FrameKind, bytes]]
+"""Frames with their kinds; a run of writes is one item."""
 
 _WATCH_REQUESTS: Final = (
     OpCode.SET_WATCHES,
@@ -83,7 +84,7 @@ _KINDS: Final[dict[int, FrameKind]] = {
 
 
 class ClientConnection:
-    """Splits one client's bytes into parts.
+    """Splits one client's bytes into frames.
 
     Args:
         frame_bytes_max: longest frame accepted, without its length prefix.
@@ -124,8 +125,8 @@ class ClientConnection:
         self._held = bytearray()  # an incomplete frame
         self._needed_bytes = 4
 
-    def receive(self, chunk: bytes) -> Parts:
-        """Consume untrusted bytes; return the parts that they complete."""
+    def receive(self, chunk: bytes) -> FrameList:
+        """Consume untrusted bytes; return the frames that they complete."""
         if self._held:
             self._held += chunk
             self._unfinished.grow(len(chunk))
@@ -135,14 +136,14 @@ class ClientConnection:
             self.drop()
         if self._ended:
             return []
-        parts: Parts = []
+        frames: FrameList = []
         position = 0
         if not self._connected:
-            position = self._connect(chunk, parts)
+            position = self._connect(chunk, frames)
             if not self._connected:
-                return parts
-        self._split(chunk, position, parts)
-        return parts
+                return frames
+        self._split(chunk, position, frames)
+        return frames
 
     def drop(self) -> None:
         """Discard the incomplete frame, if any."""
@@ -157,33 +158,33 @@ class ClientConnection:
 
     # ---- before the handshake ------------------------------------------------------------------
 
-    def _connect(self, chunk: bytes, parts: Parts) -> int:
+    def _connect(self, chunk: bytes, frames: FrameList) -> int:
         """Read a four-letter word or the handshake; return the position after it."""
         if len(chunk) < 4:
             self._hold(chunk, 0, 4)
             return 0
         word = chunk[:4]
         if word in WORDS:
-            self._end(parts, FrameKind.WORD, word)
+            self._end(frames, FrameKind.WORD, word)
             return 0
         (length,) = _LENGTH.unpack_from(chunk)
         if word in _HTTP:
-            self._break(parts, "it speaks HTTP, which is for the admin address")
+            self._break(frames, "it speaks HTTP, which is for the admin address")
             return 0
         if not CONNECT_BYTES_MIN <= length <= min(CONNECT_BYTES_MAX, self.frame_bytes_max):
-            self._break(parts, f"it opened with a frame of {length} bytes; a handshake has 44-45")
+            self._break(frames, f"it opened with a frame of {length} bytes; a handshake has 44-45")
             return 0
         stop: int = 4 + length
         if stop > len(chunk):
             self._hold(chunk, 0, stop)
             return 0
         self._connected = True
-        parts.append((FrameKind.CONNECT, chunk[4:stop]))
+        frames.append((FrameKind.CONNECT, chunk[4:stop]))
         return stop
 
     # ---- after the handshake -------------------------------------------------------------------
 
-    def _split(self, data: bytes, position: int, parts: Parts) -> None:
+    def _split(self, data: bytes, position: int, frames: FrameList) -> None:
         """The hot loop: classify the frames of ``data`` from ``position`` on."""
         end = len(data)
         limit = self._short_bytes_max
@@ -204,17 +205,17 @@ class ClientConnection:
                     run = position
             else:
                 if run >= 0:
-                    parts.append((writes, data[run:position]))
+                    frames.append((writes, data[run:position]))
                     run = -1
                 if kind is reads:
-                    parts.append((reads, data[position:stop]))
-                elif self._split_rare(kind, opcode, data[position:stop], parts):
+                    frames.append((reads, data[position:stop]))
+                elif self._split_rare(kind, opcode, data[position:stop], frames):
                     return
             position = stop
         if run >= 0:
-            parts.append((FrameKind.WRITES, data[run:position]))
+            frames.append((FrameKind.WRITES, data[run:position]))
         if position < end:
-            self._hold_rest(data, position, parts)
+            self._hold_rest(data, position, frames)
 
     def _is_allowed(self, length: int) -> bool:
         return _FRAME_BYTES_MIN <= length <= self.frame_bytes_max
@@ -223,17 +224,19 @@ class ClientConnection:
         kind = _KINDS.get(opcode)
         return FrameKind.REFUSED if kind is FrameKind.WRITES and self._is_refused(frame) else kind
 
-    def _split_rare(self, kind: FrameKind | None, opcode: int, frame: bytes, parts: Parts) -> bool:
+    def _split_rare(
+        self, kind: FrameKind | None, opcode: int, frame: bytes, frames: FrameList
+    ) -> bool:
         """Add a frame that is neither write nor read; return whether it was the last."""
         if kind is FrameKind.BROKEN:
-            self._break(parts, f"opcode {opcode} outside a multi")
+            self._break(frames, f"opcode {opcode} outside a multi")
             return True
-        parts.append((FrameKind.UNKNOWN if kind is None else kind, frame))
+        frames.append((FrameKind.UNKNOWN if kind is None else kind, frame))
         if kind is FrameKind.CLOSE:
-            self._end(parts)
+            self._end(frames)
         return self._ended
 
-    def _hold_rest(self, data: bytes, position: int, parts: Parts) -> None:
+    def _hold_rest(self, data: bytes, position: int, frames: FrameList) -> None:
         """Buffer an incomplete frame, validating its length first if that has arrived."""
         if len(data) - position < 4:
             self._hold(data, position, 4)
@@ -241,7 +244,7 @@ class ClientConnection:
         (length,) = _LENGTH.unpack_from(data, position)
         if not self._is_allowed(length):
             self._break(
-                parts, f"a frame of {length} bytes; 8 to {self.frame_bytes_max} are allowed"
+                frames, f"a frame of {length} bytes; 8 to {self.frame_bytes_max} are allowed"
             )
             return
         self._hold(data, position, 4 + length)
@@ -254,11 +257,11 @@ class ClientConnection:
             self._unfinished.begin(self._number, len(self._held))
         self._needed_bytes = needed_bytes
 
-    def _break(self, parts: Parts, reason: str) -> None:
-        self._end(parts, FrameKind.BROKEN, reason.encode())
+    def _break(self, frames: FrameList, reason: str) -> None:
+        self._end(frames, FrameKind.BROKEN, reason.encode())
 
-    def _end(self, parts: Parts, kind: FrameKind | None = None, part: bytes = b"") -> None:
+    def _end(self, frames: FrameList, kind: FrameKind | None = None, data: bytes = b"") -> None:
         self._ended = True
         assert not self._held
         if kind is not None:
-            parts.append((kind, part))
+            frames.append((kind, data))

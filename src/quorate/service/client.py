@@ -39,7 +39,7 @@ from collections import deque
 from enum import IntEnum
 from typing import Final, Protocol, TypeAlias
 
-from quorate.protocol.connection import ClientConnection, FrameKind, Parts
+from quorate.protocol.connection import ClientConnection, FrameKind, FrameList
 from quorate.protocol.extensions import SocketAddress
 from quorate.service.authenticator import Credentials
 from quorate.service.counters import Traffic
@@ -233,12 +233,12 @@ class Client:
         if self.held or not self._admit(kind, frames, handler):
             self.held.append((kind, frames))
 
-    def replace_held(self, parts: Parts, handler: RequestHandler) -> None:
+    def replace_held(self, runs: FrameList, handler: RequestHandler) -> None:
         """Put these in place of the first held request, and go on."""
         self.outstanding_bytes -= len(self.held.popleft()[1])
-        for part in reversed(parts):
-            self.outstanding_bytes += len(part[1])
-            self.held.appendleft(part)
+        for run in reversed(runs):
+            self.outstanding_bytes += len(run[1])
+            self.held.appendleft(run)
         self.advance(handler)
 
     @property

@@ -12,7 +12,7 @@ Requests are parsed only if the bytes on their way could matter for the space th
 
 Invariants:
     * a write that adds nothing is never refused
-    * parts keep the order of the frames
+    * splitting a run keeps the order of its frames
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-from quorate.protocol.connection import FrameKind, Parts
+from quorate.protocol.connection import FrameKind, FrameList
 from quorate.protocol.integers import int32_at
 from quorate.replication.log_state import LEVEL_WITH_REFUSALS
 from quorate.service.client import Client, RequestHandler
@@ -66,10 +66,10 @@ class DataCap:
             client.take_in(FrameKind.UNDECIDED, run, handler)
             return
         self._forget_applied(max(in_log_bytes, client.outstanding_bytes))
-        for kind, part in self.split(run, client.session):
+        for kind, frames in self.split(run, client.session):
             if kind is FrameKind.UNDECIDED:
                 self.waiting[client.number] = client
-            client.take_in(kind, part, handler)
+            client.take_in(kind, frames, handler)
 
     def decide_waiting(self, in_log_bytes: int, handler: RequestHandler) -> None:
         """Measure the objects, and check the writes that wait again."""
@@ -80,15 +80,15 @@ class DataCap:
             held = client.held
             while held and held[0][0] is FrameKind.UNDECIDED:
                 run = held[0][1]
-                parts = self.split(run, client.session)
-                if parts[0][0] is FrameKind.UNDECIDED:
+                runs = self.split(run, client.session)
+                if runs[0][0] is FrameKind.UNDECIDED:
                     if self._growth_bytes:
                         self.is_draining = True
                         return
                     break
                 del self.waiting[client.number]  # the others go first at the next tick
                 self.waiting[client.number] = client
-                client.replace_held(parts, handler)
+                client.replace_held(runs, handler)
             if not any(kind is FrameKind.UNDECIDED for kind, _frames in held):
                 del self.waiting[client.number]
 
@@ -99,9 +99,9 @@ class DataCap:
             self._request_bytes -= request_bytes
             self._growth_bytes -= growth_bytes
 
-    def split(self, run: bytes, session: Session | None) -> Parts:
+    def split(self, run: bytes, session: Session | None) -> FrameList:
         """Split writes into ``WRITES`` for the log, ``NO_SPACE``, and an ``UNDECIDED`` rest."""
-        parts: Parts = []
+        runs: FrameList = []
         logged: list[bytes] = []
         before_bytes = self._growth_bytes
         at = size = 0
@@ -119,16 +119,16 @@ class DataCap:
                 if self._state.level >= LEVEL_WITH_REFUSALS and (short := over_cap_form(frame)):
                     logged.append(short)
                 else:
-                    size += _flush(logged, parts)
-                    parts.append((FrameKind.NO_SPACE, frame))
+                    size += _flush(logged, runs)
+                    runs.append((FrameKind.NO_SPACE, frame))
             at += len(frame)
-        size += _flush(logged, parts)
+        size += _flush(logged, runs)
         if at < len(run):
-            parts.append((FrameKind.UNDECIDED, run[at:]))
+            runs.append((FrameKind.UNDECIDED, run[at:]))
         if size:
             self._admitted.append((size, self._growth_bytes - before_bytes))
             self._request_bytes += size
-        return parts
+        return runs
 
     def _excess_bytes(self, growth: Growth) -> int:
         """By how much a write would pass its limit, after those on their way."""
@@ -144,10 +144,10 @@ class DataCap:
         return expected_bytes - self.bytes_max - reserve_bytes
 
 
-def _flush(frames: list[bytes], parts: Parts) -> int:
-    """Move the frames to the parts, as one run; return its size."""
+def _flush(frames: list[bytes], runs: FrameList) -> int:
+    """Move the frames to ``runs``, as one run; return its size."""
     run = b"".join(frames)
     if run:
-        parts.append((FrameKind.WRITES, run))
+        runs.append((FrameKind.WRITES, run))
         frames.clear()
     return len(run)

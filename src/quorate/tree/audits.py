@@ -21,12 +21,11 @@ from typing import Final, NamedTuple
 
 from quorate.objects.host import Marked
 from quorate.objects.running import Unusable
-from quorate.protocol.zookeeper import EventType
 from quorate.tree import objects, unaudited
 from quorate.tree.paths import parent_of
 from quorate.tree.restore import read_znode
 from quorate.tree.state import Frozen, State
-from quorate.tree.watching import EventSink, fire_created, fire_deleted
+from quorate.tree.watching import DATA_CHANGED, EventSink, fire_created, fire_deleted
 from quorate.tree.znode import ObjectZnode, Znode, encode_record, hash_record
 
 MARK: Final = 1
@@ -45,7 +44,6 @@ PARKED_BYTES_MAX: Final = 2 << 20
 """If an object's parked calls are larger, a repair removes them."""
 
 _PARENT: Final = Struct(">qqiq")  # as of which zxid; pzxid, cversion, sequence
-_DATA_CHANGED: Final = int(EventType.DATA_CHANGED)
 
 
 class Audit(NamedTuple):
@@ -202,7 +200,7 @@ def settle(state: State, watches: EventSink, path: bytes, copy: bytes) -> None:
         if each not in old:
             fire_created(watches, each, parent_of(each), state.zxid, added.acl, above.acl)
         elif each in watches.data or watches.recursive:
-            watches.fire(watches.data, _DATA_CHANGED, each, state.zxid, added.acl)
+            watches.fire(watches.data, DATA_CHANGED, each, state.zxid, added.acl)
     objects.publish(state)
     host.reports.append(("object_repaired", {"path": path.decode()}))
 

@@ -51,10 +51,10 @@ from quorate.tree.objects import (
     run,
 )
 from quorate.tree.parked_calls import park, wake, why_not_parked, withdraw
-from quorate.tree.paths import is_valid_path, parent_of
+from quorate.tree.paths import SYSTEM, is_valid_path, parent_of
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
-from quorate.tree.state import SYSTEM, State, Transaction
+from quorate.tree.state import State, Transaction
 from quorate.tree.writes import require
 from quorate.tree.znode import ObjectZnode, Stored, Znode
 

@@ -8,13 +8,11 @@ from quorate.objects.wire import (
     STATE_BYTES_MAX,
     pack_call,
 )
-from quorate.protocol.zookeeper import EventType
 from quorate.tree.paths import parent_of
 from quorate.tree.state import State, Transaction, count_child_change
-from quorate.tree.watching import EventSink, fire_created
+from quorate.tree.watching import DATA_CHANGED, EventSink, fire_created
 from quorate.tree.znode import ObjectZnode, Znode, next_version
 
-_DATA_CHANGED: Final = int(EventType.DATA_CHANGED)
 SEED_SHIFT: Final = 12  # one transaction may answer every parked call, each with its own seed
 
 EXACT_BYTES: Final = 4_096
@@ -94,7 +92,7 @@ def changed(
     znode.mzxid, znode.mtime = zxid, date_ms
     znode.version = next_version(znode.version)
     if path in watches.data or watches.recursive:
-        watches.fire(watches.data, _DATA_CHANGED, path, zxid, znode.acl)
+        watches.fire(watches.data, DATA_CHANGED, path, zxid, znode.acl)
 
 
 def bring_up_to_date(

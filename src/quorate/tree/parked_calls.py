@@ -197,7 +197,7 @@ def _unlist(waiting: dict[bytes, list[bytes]], asked: bytes, child_path: bytes) 
 def withdraw(state: State, txn: Transaction, path: bytes, token: int, may_forget: bool) -> bytes:
     """Remove the session's parked call, or return its answer if it has happened.
 
-    An answer stays until the caller says that it has it, since this reply may be lost.
+    An answer stays until the caller acknowledges it, since this reply may be lost.
     """
     child_path = _child_path(path, txn.session, token)
     znode, child = state.objects.get(path), state.znodes.get(child_path)

@@ -16,6 +16,8 @@ from typing import Final, TypeVar
 
 _Value = TypeVar("_Value")
 
+SYSTEM: Final = b"/zookeeper"
+
 _PLAIN: Final = bytes(range(0x20, 0x2E)) + bytes(range(0x30, 0x7F))
 """Printable ASCII except dot and slash: valid anywhere in a name."""
 

@@ -35,7 +35,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple, Protocol
 
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.tree.paths import found_above
+from quorate.tree.paths import SYSTEM, found_above
 from quorate.tree.refused import Refused
 from quorate.tree.znode import Stored, Znode, data_of, data_size_of
 
@@ -44,7 +44,6 @@ BELOW_QUOTA: Final = QUOTA + b"/"
 
 _LIMITS: Final = b"zookeeper_limits"
 _STATS: Final = b"zookeeper_stats"
-_SYSTEM: Final = b"/zookeeper"
 _EXCESSES_MAX: Final = 100
 
 LEVELS_MAX: Final = 16
@@ -362,4 +361,4 @@ def _target(path: bytes) -> bytes:
 
 def _is_countable(target: bytes) -> bool:
     """The root has no quota, as in ZooKeeper; nor has ``/zookeeper``, which holds the stats."""
-    return target != b"" and target != _SYSTEM and not target.startswith(_SYSTEM + b"/")
+    return target != b"" and target != SYSTEM and not target.startswith(SYSTEM + b"/")

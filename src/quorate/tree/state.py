@@ -31,7 +31,7 @@ from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
 from quorate.tree.digest import Digest
 from quorate.tree.footprint import acl_bytes, data_factor, footprint_bytes
-from quorate.tree.paths import parent_of
+from quorate.tree.paths import SYSTEM, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
 from quorate.tree.refused import Refused
 from quorate.tree.reply_cache import ReplyCache
@@ -49,7 +49,6 @@ from quorate.tree.znode import (
 )
 
 ROOT: Final = b"/"
-SYSTEM: Final = b"/zookeeper"
 CONFIG: Final = b"/zookeeper/config"
 
 UNDELETABLE: Final = frozenset({ROOT, SYSTEM, CONFIG, QUOTA})

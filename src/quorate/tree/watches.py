@@ -25,14 +25,13 @@ from collections.abc import Hashable, Iterator, Mapping
 from enum import IntEnum
 from typing import Any, Final, Protocol, TypeAlias
 
-from quorate.protocol.zookeeper import EventType, WatchType, encode_event
+from quorate.protocol.zookeeper import WatchType, encode_event
 from quorate.tree.acl import OPEN_ACL, READ, Acl
 from quorate.tree.paths import found_above
-from quorate.tree.watching import Watches
+from quorate.tree.watching import DELETED, Watches
 
 _ONE_SHOT: Final = 1
 _PERSISTENT: Final = 2
-_DELETED: Final = int(EventType.DELETED)
 
 WATCHES_MAX: Final = 4_000_000
 """About 1 GB."""
@@ -274,9 +273,9 @@ class ClientWatches(Watches):
             if self.recursive:
                 for holders in found_above(path, self.recursive):
                     notified.update(holders)
-            if event_type == _DELETED:
+            if event_type == DELETED:
                 self._notified, self._notified_of = notified, (path, zxid)
-        elif event_type == _DELETED and self._notified_of == (path, zxid):
+        elif event_type == DELETED and self._notified_of == (path, zxid):
             notified = {
                 watcher: bits for watcher, bits in notified.items() if watcher not in self._notified
             }

@@ -93,8 +93,10 @@ class DeferredWatches(EventSink):
         self._fired.clear()
 
 
+# Plain ints: an enum member costs a hot path more than the comparison it is used in.
 _CREATED: Final = int(EventType.CREATED)
-_DELETED: Final = int(EventType.DELETED)
+DELETED: Final = int(EventType.DELETED)
+DATA_CHANGED: Final = int(EventType.DATA_CHANGED)
 _CHILDREN_CHANGED: Final = int(EventType.CHILDREN_CHANGED)
 
 
@@ -113,8 +115,8 @@ def fire_deleted(
 ) -> None:
     """Report that ``path`` was deleted."""
     if path in watches.data or watches.recursive:
-        watches.fire(watches.data, _DELETED, path, zxid, acl)
+        watches.fire(watches.data, DELETED, path, zxid, acl)
     if path in watches.children:
-        watches.fire(watches.children, _DELETED, path, zxid, acl)
+        watches.fire(watches.children, DELETED, path, zxid, acl)
     if parent_path in watches.children:
         watches.fire(watches.children, _CHILDREN_CHANGED, parent_path, zxid, parent_acl)

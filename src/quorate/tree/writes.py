@@ -20,7 +20,6 @@ from quorate.protocol.zookeeper import (
     TTL_MS_MAX,
     TTL_OWNER,
     ErrorCode,
-    EventType,
 )
 from quorate.replication.log_state import LEVEL_WITH_COUNTERS, LEVEL_WITH_RECIPE_PATHS
 from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
@@ -28,7 +27,7 @@ from quorate.tree.paths import is_valid_name, is_valid_path
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, UNDELETABLE, State, Transaction, count_child_change
-from quorate.tree.watching import EventSink, fire_created, fire_deleted
+from quorate.tree.watching import DATA_CHANGED, EventSink, fire_created, fire_deleted
 from quorate.tree.znode import (
     RECIPE_OWNER,
     VERSION_MAX,
@@ -40,9 +39,6 @@ from quorate.tree.znode import (
     pack_new,
     version_of,
 )
-
-# Plain ints: an enum member costs a hot path more than the comparison it is used in.
-_DATA_CHANGED: Final = int(EventType.DATA_CHANGED)
 
 _EPHEMERAL: Final = 1
 _SEQUENTIAL: Final = 2
@@ -94,7 +90,7 @@ def set_data(
     znode.version = present + 1 if present != VERSION_MAX else VERSION_MIN
     watches = txn.watches
     if path in watches.data or watches.recursive:
-        watches.fire(watches.data, _DATA_CHANGED, path, txn.zxid, acl)
+        watches.fire(watches.data, DATA_CHANGED, path, txn.zxid, acl)
     return znode
 
 

@@ -1,4 +1,4 @@
-"""Splitting a client's bytes into pieces."""
+"""Splitting a client's bytes into frames."""
 
 from struct import pack
 
@@ -24,21 +24,21 @@ def test_neighbouring_writes_stay_one_slice():
     """A chunk of writes is given back as the very bytes that came."""
     connection = connected()
     chunk = SET * 16
-    ((kind, piece),) = connection.receive(chunk)
+    ((kind, frame),) = connection.receive(chunk)
     assert kind is FrameKind.WRITES
-    assert piece is chunk
+    assert frame is chunk
 
 
 def test_a_read_splits_a_run():
-    """Order is kept, and every read is a piece."""
-    pieces = connected().receive(SET + SET + GET + GET + SET)
-    assert [kind for kind, _ in pieces] == [
+    """Order is kept, and every read stands alone."""
+    frames = connected().receive(SET + SET + GET + GET + SET)
+    assert [kind for kind, _ in frames] == [
         FrameKind.WRITES,
         FrameKind.READ,
         FrameKind.READ,
         FrameKind.WRITES,
     ]
-    assert pieces[0][1] == SET + SET
+    assert frames[0][1] == SET + SET
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def test_a_read_splits_a_run():
     ],
 )
 def test_requests_are_sorted_by_what_has_to_happen(opcode, kind):
-    """Each kind of request has its piece; what clients may not send is unknown."""
+    """Each kind of request has its frame kind; what clients may not send is unknown."""
     assert [k for k, _ in connected().receive(encode_request(1, opcode))] == [kind]
 
 
@@ -65,18 +65,18 @@ def test_requests_are_sorted_by_what_has_to_happen(opcode, kind):
     cuts=st.lists(st.integers(1, 50), max_size=60),
 )
 def test_where_chunks_are_cut_does_not_matter(requests, cuts):
-    """The bytes of all pieces, joined, are the bytes sent, in order, whatever the chunks."""
+    """The bytes of all frames, joined, are the bytes sent, in order, whatever the chunks."""
     stream = b"".join(encode_request(i, opcode, body) for i, (opcode, body) in enumerate(requests))
     whole = connected().receive(stream)
     connection = connected()
-    rest, pieces = stream, []
+    rest, frames = stream, []
     for cut in cuts:
-        pieces += connection.receive(rest[:cut])
+        frames += connection.receive(rest[:cut])
         rest = rest[cut:]
-    pieces += connection.receive(rest)
-    assert b"".join(piece for _, piece in pieces) == stream
-    reads = [piece for piece in pieces if piece[0] is not FrameKind.WRITES]
-    assert reads == [piece for piece in whole if piece[0] is not FrameKind.WRITES]
+    frames += connection.receive(rest)
+    assert b"".join(frame for _, frame in frames) == stream
+    reads = [frame for frame in frames if frame[0] is not FrameKind.WRITES]
+    assert reads == [frame for frame in whole if frame[0] is not FrameKind.WRITES]
     assert connection.held_bytes == 0
 
 
@@ -91,10 +91,10 @@ def test_never_more_is_held_than_one_frame(chunks):
 
 @pytest.mark.parametrize("length", [-1, 0, 7, 1001])
 def test_a_bad_length_is_found_before_its_frame_has_come(length):
-    """Four bytes are enough to say no; frames before are delivered, nothing after."""
+    """Four bytes are enough to refuse it; frames before are delivered, nothing after."""
     connection = connected()
-    pieces = connection.receive(SET + pack(">i", length))
-    assert [kind for kind, _ in pieces] == [FrameKind.WRITES, FrameKind.BROKEN]
+    frames = connection.receive(SET + pack(">i", length))
+    assert [kind for kind, _ in frames] == [FrameKind.WRITES, FrameKind.BROKEN]
     assert connection.held_bytes == 0
     assert connection.receive(SET) == []
 
@@ -114,7 +114,7 @@ def test_a_slow_sender_of_a_long_frame_costs_linear_time():
     assert connection.receive(frame[-1:]) == [(FrameKind.WRITES, frame)]
 
 
-def test_words_are_told_from_handshakes():
+def test_four_letter_words_are_told_from_handshakes():
     """Four letters that are a word end the conversation; other letters are garbage."""
     assert ClientConnection().receive(b"ruok\n") == [(FrameKind.WORD, b"ruok")]
     assert ClientConnection().receive(b"wchs") == [(FrameKind.WORD, b"wchs")]
@@ -124,6 +124,6 @@ def test_words_are_told_from_handshakes():
 def test_nothing_follows_close_session():
     """Bytes behind closeSession are not looked at."""
     connection = connected()
-    pieces = connection.receive(encode_request(1, -11) + SET)
-    assert [kind for kind, _ in pieces] == [FrameKind.CLOSE]
+    frames = connection.receive(encode_request(1, -11) + SET)
+    assert [kind for kind, _ in frames] == [FrameKind.CLOSE]
     assert connection.receive(SET) == []

@@ -24,7 +24,7 @@ def connect(version=0, zxid=7, timeout_ms=9, session_id=5, password=b"p" * 16, t
 
 @pytest.mark.parametrize(("tail", "has_read_only"), [(b"", False), (b"\0", True), (b"\1", True)])
 def test_both_forms_are_read(tail, has_read_only):
-    """44 bytes are the old form, 45 the new one; the byte's value says nothing to us."""
+    """44 bytes are the old form, 45 the new one; the byte's value is ignored."""
     request = parse_connect(connect(tail=tail))
     assert request == ConnectRequest(7, 9, 5, b"p" * 16, has_read_only, tail == b"\x01")
 

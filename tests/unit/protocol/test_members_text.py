@@ -1,4 +1,4 @@
-"""Members in ZooKeeper's words: what is written is read again, and nonsense is refused."""
+"""Members in ZooKeeper's format: what is written is read again, and nonsense is refused."""
 
 import pytest
 from hypothesis import given
@@ -69,6 +69,6 @@ def test_nonsense_is_refused(text):
 
 
 @pytest.mark.parametrize("data", [None, b"", b"anything", b"\xff", b"server.1=\nversion=zz"])
-def test_a_text_that_somebody_wrote_by_hand_says_nothing(data):
+def test_a_text_that_somebody_wrote_by_hand_is_ignored(data):
     """The superuser may write anything there; then there are no members and version 0."""
     assert decode_members(data) == ((), 0)

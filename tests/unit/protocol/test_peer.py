@@ -76,7 +76,7 @@ def test_strangers_get_an_error_and_little_memory(data):
 
 
 def test_a_long_frame_is_refused_before_it_is_kept():
-    """The length is enough to say no: before the hello a small one, afterwards the setting."""
+    """The length is enough to refuse it: before the hello a small one, afterwards the setting."""
     with pytest.raises(RemoteProtocolError, match="at most 1024"):
         PeerConnection().receive(frame(HELLO_CHANNEL, bytes(1100))[:12])
     with pytest.raises(RemoteProtocolError, match="at most 10000"):
@@ -84,7 +84,7 @@ def test_a_long_frame_is_refused_before_it_is_kept():
     assert opened().receive(frame(1, bytes(9_999))) == [(1, bytes(9_999))]
 
 
-def test_whoever_only_asks_may_say_little():
+def test_a_peer_that_only_asks_may_send_little():
     """A hello without a cluster, which anybody can send, buys 64 KiB and not 64 MiB."""
     asker = HELLO._replace(cluster_id="", address="")
     connection = PeerConnection()

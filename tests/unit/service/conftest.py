@@ -181,7 +181,7 @@ class Cluster:
         return client
 
     def gather(self):
-        """Take batches and read points of all nodes; commit nothing."""
+        """Take batches and read barriers of all nodes; commit nothing."""
         for node, service in self.services.items():
             while (payload := service.submissions.take_batch()) is not None:
                 self.log.append((node, payload))
@@ -204,7 +204,7 @@ class Cluster:
                 )
 
     def release(self):
-        """Reach all read points."""
+        """Reach all read barriers."""
         barriers, self.barriers = self.barriers, []
         for node, token in barriers:
             self.service(node).barrier_released(token)

@@ -41,14 +41,14 @@ class Neighbour:
 
 
 @pytest.mark.parametrize("case", BEFORE_THE_HANDSHAKE, ids=lambda case: case.name)
-@pytest.mark.parametrize("in_pieces", [False, True], ids=["at once", "in pieces"])
-def test_nonsense_instead_of_a_handshake(make_cluster, frames, case, in_pieces):
+@pytest.mark.parametrize("in_chunks", [False, True], ids=["at once", "in chunks"])
+def test_nonsense_instead_of_a_handshake(make_cluster, frames, case, in_chunks):
     """It is closed without an answer, or waits until its time is over; nothing of it is kept."""
     cluster = make_cluster(handshake_timeout_ms=1_000)
     neighbour = Neighbour(cluster, frames)
     client = cluster.client()
-    for piece in [case.sent[:3], case.sent[3:]] if in_pieces else [case.sent]:
-        client.send(piece)
+    for chunk in [case.sent[:3], case.sent[3:]] if in_chunks else [case.sent]:
+        client.send(chunk)
         cluster.run()
     assert client.closed == (case.outcome is CLOSED)
     assert neighbour.is_well()

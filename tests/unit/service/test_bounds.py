@@ -63,7 +63,7 @@ def test_a_half_open_connection_is_closed(make_cluster, frames):
 
 
 def test_refused_connections_are_counted_for_mntr(cluster):
-    """Who accepts connections says so; ``mntr`` shows it as ``connection_rejected``."""
+    """The listener reports them; ``mntr`` shows it as ``connection_rejected``."""
     cluster.service().connections.counters.refused += 1
     assert cluster.service().statistics().connections_refused == 1
 
@@ -115,7 +115,7 @@ def test_reads_of_much_data_do_not_fill_the_memory(make_cluster, frames):
 
 
 def test_a_client_that_does_not_read_is_not_served_more(make_cluster, frames):
-    """While the driver says congested, reads wait and reading is paused."""
+    """While the driver reports congestion, reads wait and reading is paused."""
     cluster = make_cluster()
     client = cluster.connected()
     service = cluster.service()
@@ -210,14 +210,14 @@ def test_impossible_settings_are_refused_with_a_reason():
         ServiceSettings(super_digest="boss")
 
 
-def test_words_are_answered_and_hung_up(cluster, frames):
-    """A word in one piece or byte by byte, with or without a line end."""
+def test_four_letter_words_are_answered_and_hung_up(cluster, frames):
+    """A word in one chunk or byte by byte, with or without a line end."""
     cluster.service().words.view.info = lambda: ServerInfo(mode="follower", node_id=1)
     cluster.connected()
-    for pieces in ([b"ruok"], [b"r", b"u", b"o", b"k"], [b"ruok\n"]):
+    for chunks in ([b"ruok"], [b"r", b"u", b"o", b"k"], [b"ruok\n"]):
         client = cluster.client()
-        for piece in pieces:
-            client.send(piece)
+        for chunk in chunks:
+            client.send(chunk)
         cluster.flush()
         assert (client.received, client.closed) == (b"imok", True)
     client = cluster.client()

@@ -49,7 +49,7 @@ def test_a_goodbye_names_address_and_session(cluster):
         ("its session is over", "unknown"),
     ],
 )
-def test_a_handshake_that_fails_says_why(cluster, frames, reason, sent):
+def test_a_handshake_that_fails_gives_the_reason(cluster, frames, reason, sent):
     """Nonsense, a client that is ahead of this node, a session that nobody has."""
     cluster.connected().ask(frames.create(1, b"/a"))
     sent = {
@@ -63,7 +63,7 @@ def test_a_handshake_that_fails_says_why(cluster, frames, reason, sent):
     assert told(cluster) == [(client.number, reason)]
 
 
-def test_limits_say_which_they_are(make_cluster, frames):
+def test_each_limit_has_its_own_reason(make_cluster, frames):
     """Too many watches, no handshake in time."""
     cluster = make_cluster(watches_per_connection_max=1, handshake_timeout_ms=1_000)
     greedy, silent = cluster.connected(), cluster.client()
@@ -90,7 +90,7 @@ def test_a_session_that_moves_or_ends_takes_its_connection_along(make_cluster, f
 
 
 def test_without_a_leader_clients_are_let_go_with_that_reason(cluster):
-    """A node that is cut off says so when it lets its clients go."""
+    """A node that is cut off gives that reason when it disconnects its clients."""
     client = cluster.connected(timeout_ms=6_000)
     cluster.service().availability.set_serving(False, cluster.now_ms)
     cluster.pass_ms(2_100)
@@ -107,21 +107,21 @@ def test_every_reason_is_counted_from_zero():
 
 
 @pytest.mark.parametrize(
-    ("sent", "words"),
+    ("sent", "details"),
     [
         (b"GET / HTTP/1.1\r\n\r\n", "it speaks HTTP, which is for the admin address"),
         (pack(">i", 2**31 - 1), "it opened with a frame of 2147483647 bytes"),
         (pack(">i24xi16x", 44, 17), "the handshake's length does not match its password length"),
     ],
 )
-def test_who_speaks_something_else_is_told_apart_in_the_log(cluster, sent, words):
-    """One reason to count, and words about what came."""
+def test_who_speaks_something_else_is_told_apart_in_the_log(cluster, sent, details):
+    """One reason to count, and details about what came."""
     client = cluster.client()
     client.send(sent)
     cluster.run()
     [closed] = cluster.service().connections.take_closed_connections()
     assert closed.reason == "does not speak the protocol"
-    assert closed.details.startswith(words)
+    assert closed.details.startswith(details)
 
 
 def test_no_new_sessions_beyond_the_limit(make_cluster, frames):

@@ -264,7 +264,7 @@ def test_no_request_makes_the_estimate_raise():
         at = draw.randrange(len(body))
         body[at : at + 4] = draw.choice([b"\xff" * 4, bytes(4), draw.randbytes(4), b""])
         frame = wire.Part(part.opcode, bytes(body[: draw.randrange(2 * len(body))])).frame(1)
-        assert [piece for _, piece in cap.split(frame, None)] == [frame]
+        assert [run for _, run in cap.split(frame, None)] == [frame]
 
 
 def test_writes_of_clients_that_hang_up_still_count():

@@ -103,7 +103,7 @@ def test_a_response_without_a_challenge_fails(make, frames, data):
 
 
 def test_a_node_without_users_refuses_sasl(make, frames):
-    """It says so at once instead of letting clients guess."""
+    """The node refuses at once instead of letting clients guess."""
     client = make().connected(node=2)
     assert [r.error for r in client.ask(token(frames, 1, b""))] == [AUTH_FAILED]
     assert client.closed

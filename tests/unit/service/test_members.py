@@ -163,7 +163,7 @@ def test_everything_behind_it_waits_and_pings_do_not(three, frames):
 
 
 def test_syncs_of_others_are_served_during_a_reconfiguration(three, frames):
-    """A reconfiguration is no read point: it takes nobody's place."""
+    """A reconfiguration is no read barrier: it takes nobody's place."""
     for _ in range(4):
         superuser(three, frames).ask(reconfig(frames, 1, JOINING))
     assert [reply.xid for reply in three.connected(node=2).ask(frames.sync(9))] == [9]

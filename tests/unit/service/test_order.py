@@ -85,7 +85,7 @@ def test_failed_requests_keep_their_place_zk_3(cluster, frames):
 
 
 def test_a_sync_waits_and_everything_behind_it_waits_zk_2(cluster, frames):
-    """A read behind a sync is answered only when the read point is reached."""
+    """A read behind a sync is answered only when the read barrier is reached."""
     client = cluster.connected()
     client.send(frames.sync(1, b"/x") + frames.get(2, b"/zookeeper") + frames.ping())
     cluster.gather()
@@ -100,7 +100,7 @@ def test_a_sync_waits_and_everything_behind_it_waits_zk_2(cluster, frames):
 
 
 def test_a_write_behind_a_sync_is_not_submitted_before_it_zk_3(cluster, frames):
-    """A write pipelined behind a sync reaches the log after the read point."""
+    """A write pipelined behind a sync reaches the log after the read barrier."""
     client = cluster.connected()
     client.send(frames.sync(1) + frames.create(2, b"/a") + frames.exists(3, b"/a"))
     cluster.gather()
@@ -112,7 +112,7 @@ def test_a_write_behind_a_sync_is_not_submitted_before_it_zk_3(cluster, frames):
 
 
 def test_a_released_sync_still_waits_for_the_writes_before_it(cluster, frames):
-    """A read point that is reached early does not let a sync overtake a write."""
+    """A read barrier that is reached early does not let a sync overtake a write."""
     client = cluster.connected()
     client.send(frames.create(1, b"/a") + frames.sync(2) + frames.get(3, b"/a"))
     cluster.gather()

@@ -1,4 +1,4 @@
-"""A node without a quorum, read by clients that said it would do."""
+"""A node without a quorum, read by clients that accept a read-only node."""
 
 from struct import pack
 

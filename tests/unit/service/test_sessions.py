@@ -199,7 +199,7 @@ def test_an_expiry_from_another_epoch_does_nothing(cluster):
 
 
 def test_a_leader_without_knowledge_of_the_logs_time_expires_all_the_same(make_cluster):
-    """A first proposal may be judged late; the leader asks again and is then right."""
+    """A first proposal may be applied too late; the leader asks again and is then right."""
     cluster = make_cluster()
     client = cluster.connected(timeout_ms=4_000)
     service = cluster.service()
@@ -351,7 +351,7 @@ def test_a_client_that_is_ahead_of_the_whole_cluster_is_told_its_session_is_over
 
 
 def test_a_client_that_is_only_ahead_of_its_node_keeps_its_session(cluster, frames):
-    """A read point that was requested before the handshake proves nothing."""
+    """A read barrier that was requested before the handshake proves nothing."""
     old = cluster.connected()
     cluster.connected().send(frames.sync(1))
     cluster.gather()
