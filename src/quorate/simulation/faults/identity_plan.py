@@ -12,12 +12,15 @@ from dataclasses import replace
 from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.simulation.faults.actions import LISTS, Action
 from quorate.simulation.faults.draft import MS, SECOND, Draft
+from quorate.simulation.model.links import LinkQuality
 from quorate.simulation.scenario import Scenario
 from quorate.simulation.world import Rng
 
 _SUCCESSIONS = ("recover", "restore")
 CLONES_SHARE = 0.1
 """Share of runs with clones, among those without other kinds of fault."""
+REQUESTS_SHARE = 0.5
+"""Share of runs with one of the stories of membership requests."""
 
 
 def draw_identity(rng: Rng, scenario: Scenario, *, is_alone: bool) -> tuple[Scenario, list[Action]]:
@@ -54,6 +57,10 @@ def draw_identity(rng: Rng, scenario: Scenario, *, is_alone: bool) -> tuple[Scen
         kind = rng.pick(kinds)
         kind(draft, at_us, founders)
         at_us += rng.between(50 * MS, 2 * gap_us)
+    if scenario.engine == DEFAULT_ENGINE and rng.chance(REQUESTS_SHARE):
+        story = rng.pick(_REQUESTS)
+        story(draft, rng.draw(draft.duration_us // 2), machines + 1)
+        scenario = replace(scenario, spares=scenario.spares + (story is _join_at_old_address))
     return scenario, draft.actions
 
 
@@ -173,6 +180,37 @@ def _clone(draft: Draft) -> None:
         at_us += draft.span(100 * MS, 5 * SECOND)
 
 
+# ---- membership requests -------------------------------------------------------------------------
+
+
+def _lose_requests(draft: Draft, at_us: int, _: int) -> None:
+    """Connections break while nodes forward requests to the leader."""
+    draft.add(at_us, "link-quality", LinkQuality(loss=0.2))
+    for _request in range(12):
+        at_us += draft.span(5 * MS, 100 * MS)
+        draft.add(at_us, "prefer", draft.node(), draft.rng.draw(3))
+    draft.add(at_us, "link-quality", LinkQuality())
+
+
+def _remove_unseen(draft: Draft, at_us: int, _: int) -> None:
+    """A member is removed while it or the leader is cut off; then it is to be added again."""
+    node, away_us = draft.node(), draft.span(SECOND, 3 * SECOND)
+    if draft.rng.chance(0.5):
+        draft.add(at_us, "isolate", node)
+    else:
+        draft.add(at_us, "strike-leader", "isolate", away_us)
+    draft.add(at_us + MS, "remove-member", node)
+    draft.add(at_us + away_us, "heal")
+    draft.add(at_us + away_us, "add-member", node)
+
+
+def _join_at_old_address(draft: Draft, at_us: int, spare: int) -> None:
+    """A node asks to join at the address that the log still has for a member."""
+    draft.add(at_us, "move", draft.node(), spare)
+    draft.add(at_us + draft.rng.between(SECOND, 12 * SECOND), "add-member", spare)
+
+
+_REQUESTS = (_lose_requests, _remove_unseen, _join_at_old_address)
 _KINDS: tuple[Callable[[Draft, int, int], None], ...] = (
     _move, _move_all, _move_while_peer_is_down, _unmount, _old_copy, _reinstall, _recover,
 )  # fmt: skip

@@ -527,7 +527,7 @@ class VirtualCluster:
         host = self.hosts[node]
         if self.outsiders is None or not host.is_removed or self.outsiders.is_displaced(node):
             return
-        if self._may_lose_directory(host):
+        if not host.alive and self._may_lose_directory(host):
             self._harm(node).disk.wipe()
             self.checkers.durability.forget(node)
             host.retired = None

@@ -1,0 +1,23 @@
+"""Membership requests travel over the simulated network, and their answers are true."""
+
+import pytest
+
+from quorate.simulation.model.links import LinkQuality
+
+from .test_addresses import SECOND, run_of
+
+
+def test_a_lost_request_or_answer_has_an_unknown_outcome():
+    """Other requests are accepted meanwhile."""
+    run = run_of(*(f"at {2000 + 50 * n}ms prefer 1 {n % 2}" for n in range(20)), seconds=4)
+    run.world.at(2 * SECOND, lambda: run.cluster.link_quality(LinkQuality(loss=0.2)))
+    run.run()
+    assert {202, 504} <= set(run.checkers.requests.codes)
+
+
+@pytest.mark.parametrize(("fault", "voters"), [("heal", (1, 2, 3)), ("kill 2", (1, 3, 4))])
+def test_a_node_at_the_logged_address_of_a_member_replaces_it_only_if_it_is_dead(fault, voters):
+    """The member has moved, and the log does not have its new address yet."""
+    run = run_of("at 1s move 2 4", f"at 7s {fault}", "at 8s add-member 4", spares=1, seconds=10)
+    run.run()
+    assert run.cluster.hosts[1].configuration().voters == voters
