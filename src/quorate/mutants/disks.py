@@ -16,7 +16,7 @@ from quorate.errors import DiskFailed
 from quorate.mutants.mutant import Group as MutantGroup
 from quorate.mutants.mutant import Patches
 from quorate.protocol import peer
-from quorate.simulation.model import cluster, host, links
+from quorate.simulation.model import host, links
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.simulation.model.host import SMALL_STORAGE, Host
 from quorate.storage import record, recovery, snapshot_file, store
@@ -290,7 +290,7 @@ def restores_damaged_snapshots(patches: Patches) -> None:
     """A snapshot's bytes are checked before they become state."""
     patches.put(snapshot_file, "crc32", lambda *_: 0)
     # A compressed payload has a checksum of its own.
-    patches.put(cluster, "SMALL_STORAGE", replace(SMALL_STORAGE, snapshot_compression=0))
+    patches.put(host, "SMALL_STORAGE", replace(SMALL_STORAGE, snapshot_compression=0))
 
 
 @GROUP.mutant("dissertation §3.8")
