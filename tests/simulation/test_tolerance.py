@@ -52,7 +52,7 @@ ALL_BUT_ABSENT = [each for each in tolerance.CONDITIONS if each != "absent"]
     ("conditions", "links", "seed"),
     [
         pytest.param(ALL_BUT_ABSENT, True, 13, id="counts-only-answering-voters"),
-        pytest.param([], True, 47, id="ignores-links"),
+        pytest.param([], True, 12, id="ignores-links"),
         pytest.param(["disk_stalled"], False, 49, id="ignores-stalled-disks"),
         pytest.param(["disk_full"], False, 57, id="ignores-full-disks"),
     ],
