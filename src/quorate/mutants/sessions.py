@@ -205,7 +205,7 @@ def renames_resumed_sessions(patches: Patches) -> None:
     def finish(self: Handshakes, client: Client, session: Session) -> None:
         with Patches() as reply:
             if session.session_id != self._tree.zxid:  # else it was opened just now
-                encode = reply.put(
+                encode: Any = reply.put(
                     handshake,
                     "encode_connected",
                     lambda ms, number, *rest, **flags: encode(ms, number + 1_000, *rest, **flags),

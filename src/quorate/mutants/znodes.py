@@ -18,13 +18,13 @@ _SEQUENTIAL = 2
 @GROUP.mutant("ZooKeeper §2.2")
 def ignores_versions(patches: Patches) -> None:
     """A conditional write takes effect only at the version that it names."""
-    original = patches.put(requests, "set_data", lambda *given: original(*given[:-1], -1))
+    original: Any = patches.put(requests, "set_data", lambda *given: original(*given[:-1], -1))
 
 
 @GROUP.mutant("ZooKeeper: multi")
 def does_half_a_multi(patches: Patches) -> None:
     """A multi that is refused undoes its earlier parts."""
-    original = patches.put(multi, "_apply_part", lambda *given: original(*given[:-1], []))
+    original: Any = patches.put(multi, "_apply_part", lambda *given: original(*given[:-1], []))
 
 
 @GROUP.mutant("ZooKeeper: sequential znodes")
@@ -49,7 +49,7 @@ def counts_sequence_numbers_down(patches: Patches) -> None:
 @GROUP.mutant("ZooKeeper §2.2")
 def hides_a_child(patches: Patches) -> None:
     """A read lists all children of a znode."""
-    original = patches.put(reads, "child_names", lambda *given: original(*given)[:-1])
+    original: Any = patches.put(reads, "child_names", lambda *given: original(*given)[:-1])
 
 
 @GROUP.mutant("ZooKeeper §2.3")
@@ -66,6 +66,6 @@ def submits_requests_twice(patches: Patches) -> None:
 @GROUP.mutant("ZooKeeper §2.3")
 def submits_for_another_session(patches: Patches) -> None:
     """A request enters the log in the name of the session that sent it."""
-    original = patches.put(
+    original: Any = patches.put(
         service, "encode_frames_head", lambda session_id, *rest: original(session_id + 10**6, *rest)
     )
