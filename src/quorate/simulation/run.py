@@ -25,7 +25,7 @@ from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.faults.actions import Action, format_action, method_name
 from quorate.simulation.model.cluster import Costs, VirtualCluster
 from quorate.simulation.model.dialled_links import DialledLinks
-from quorate.simulation.model.host import Build, WrapEngine
+from quorate.simulation.model.host import INITIALISING, Build, WrapEngine
 from quorate.simulation.observer import Observer
 from quorate.simulation.properties import Violation
 from quorate.simulation.scenario import Scenario, Step
@@ -36,6 +36,9 @@ from quorate.simulation.world import World
 CLUSTER_ID = b"simulated-cluste"
 CALM_STEP_US = 200_000
 LEADER_US = 5_000_000
+START_UP_US = 100_000_000
+"""Longer than all timeouts of a backfill."""
+
 FRAMES_SHOWN = 3
 
 
@@ -123,6 +126,7 @@ class Run:
         self.cluster.on_down = self.workload.on_down
         for host in self.cluster.hosts.values():
             host.on_turn = self.workload.on_turn
+            host.is_id_auto = bool(scenario.settings.auto_ids)
         self.workload.enter(Stage(scenario, self.world, self.cluster, self.checkers))
         if self.cluster.outsiders is not None:
             self.cluster.outsiders.build_for = self._build_for
@@ -167,6 +171,7 @@ class Run:
         for queue in self._step_queues.values():
             queue.clear()
         self.cluster.end_faults()
+        self._wait_for_starts()
         end_us = world.now_us + scenario.calm_us
         if isinstance(self.cluster.links, DialledLinks):
             self._wait_for_leaders(self.cluster.links)
@@ -176,7 +181,19 @@ class Run:
             self.checkers.conduct.damaged_nodes_are_repaired(
                 host.node_id, is_repaired=not host.is_being_repaired
             )
+        for host in self.cluster.hosts.values():
+            if host.is_id_auto and not self.cluster.leaderless():
+                self.checkers.identity.starts_come_to_an_end(host.node_id, host.waits_for)
         self.workload.check()
+
+    def _wait_for_starts(self) -> None:
+        """Check that the steps of start-up that have a timeout end; recovery is timed from then."""
+        end_us = self.world.now_us + START_UP_US
+        for host in self.cluster.hosts.values():
+            while host.waits_for not in ("", INITIALISING):
+                if self.world.now_us > end_us:
+                    self.checkers.identity.starts_come_to_an_end(host.node_id, host.waits_for)
+                self.world.run(CALM_STEP_US)
 
     def _wait_for_leaders(self, links: DialledLinks) -> None:
         """Check that every cluster elects a leader in time, unless a disk was damaged."""

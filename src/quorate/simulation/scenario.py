@@ -70,6 +70,7 @@ class RunSettings:
         message_us: processing time per peer message, and again per kilobyte of it.
         founding: 1: nodes begin with empty data directories, found their cluster and dial each
             other at addresses; 0: they know each other from the beginning.
+        auto_ids: 1: with ``founding``, nodes run with ``--id auto``; new ids need spares.
     """
 
     election_timeout_ms: int = 150
@@ -87,6 +88,7 @@ class RunSettings:
     link_bytes_per_ms: int = 0
     message_us: int = 0
     founding: int = 0
+    auto_ids: int = 0
 
 
 @dataclass(frozen=True, slots=True)

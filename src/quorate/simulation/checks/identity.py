@@ -63,6 +63,18 @@ class IdentityChecker:
         """A node with its own, intact directory stops only if it is removed."""
         return None if is_excused else f"node {node} stops: {reason}"
 
+    @safety("documentation: the wrong volume")
+    def wrong_volumes_do_not_serve(self, node: int, waited_us: int) -> str | None:
+        """Another cluster's only node serves here only after 10 seconds without an answer."""
+        if waited_us >= 10_000_000:
+            return None
+        return f"node {node} serves from the wrong volume after {waited_us / 1e6:.1f} s"
+
+    @liveness("documentation: damaged disks, --id auto")
+    def starts_come_to_an_end(self, node: int, waits_for: str) -> str | None:
+        """Backfill and the check of listed peers give up in time; a led cluster gives out ids."""
+        return f"node {node} still {waits_for}" if waits_for else None
+
     @liveness("documentation: moving machines")
     def clusters_serve_soon(self, leaderless: list[str], waited_us: int) -> str | None:
         """With intact disks and one correct address list, a leader is elected within 5 seconds.

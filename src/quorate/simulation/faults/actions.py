@@ -220,7 +220,9 @@ _SHAPES: dict[str, tuple[_Shape, ...]] = {
     "settings": (_NODE, _LIST),
     "unmount": (_NODE,),
     "old-copy": (_NODE,),
+    "wrong-volume": (_NODE,),
     "mount": (_NODE,),
+    "replace-disk": (_NODE,),
     "reinstall": (_NODE,),
     "clone": (_NODE, _SPAN),
     "recover": (_NODE, _NODES),
@@ -230,9 +232,7 @@ _SHAPES: dict[str, tuple[_Shape, ...]] = {
 ACTIONS = tuple(_SHAPES)
 """Names of all actions."""
 
-FOUNDED = frozenset(
-    {"move", "settings", "unmount", "old-copy", "mount", "reinstall", "clone", "recover", "restore"}
-)
+FOUNDED = frozenset(ACTIONS[ACTIONS.index("move") :])
 """Actions that require ``set founding 1``."""
 
 

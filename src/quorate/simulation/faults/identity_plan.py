@@ -22,6 +22,11 @@ CLONES_SHARE = 0.1
 REQUESTS_SHARE = 0.5
 """Share of runs with one of the stories of membership requests."""
 
+AUTO_IDS_SHARE = 0.25
+"""Share of runs with ``--id auto``, among those in which no operator adds members."""
+
+_AUTO_IDS_MAX = 4
+
 
 def draw_identity(rng: Rng, scenario: Scenario, *, is_alone: bool) -> tuple[Scenario, list[Action]]:
     """Split the nodes into founders and joiners, and draw identity faults.
@@ -33,9 +38,14 @@ def draw_identity(rng: Rng, scenario: Scenario, *, is_alone: bool) -> tuple[Scen
     """
     election_us = scenario.settings.election_timeout_ms * MS
     draft = Draft(rng, scenario.nodes, scenario.duration_us, election_us)
+    may_join = scenario.engine == DEFAULT_ENGINE
+    if may_join and not scenario.spares and rng.chance(AUTO_IDS_SHARE):
+        _replace_disks(draft)
+        settings = replace(scenario.settings, founding=1, auto_ids=1)
+        return replace(scenario, spares=_AUTO_IDS_MAX, settings=settings), draft.actions
     founders = min(scenario.nodes, rng.pick((9, 9, 1, 2, 3)))
     allowed = _KINDS
-    if scenario.engine != DEFAULT_ENGINE:  # fixed membership: no node joins or is replaced
+    if not may_join:
         founders = scenario.nodes
         allowed = tuple(kind for kind in _KINDS if kind is not _reinstall)
     machines = scenario.nodes + scenario.spares
@@ -49,6 +59,9 @@ def draw_identity(rng: Rng, scenario: Scenario, *, is_alone: bool) -> tuple[Scen
     )
     if is_alone and rng.chance(CLONES_SHARE):
         _clone(draft)
+        return scenario, draft.actions
+    if is_alone and founders == 1 and scenario.settings.hints and rng.chance(0.5):
+        _unmount_sole_founder(draft)
         return scenario, draft.actions
     kinds = rng.some(allowed, 1 + rng.draw(len(allowed)))
     gap_us = rng.pick((SECOND, 4 * SECOND, 12 * SECOND))
@@ -133,6 +146,44 @@ def _unmount(draft: Draft, at_us: int, founders: int) -> None:
         draft.add(at_us + draft.span(100 * MS, 8 * SECOND), "mount", node)
 
 
+def _unmount_sole_founder(draft: Draft) -> None:
+    """The only founder loses its volume; the members that joined it run, and notice at once."""
+    at_us = 6 * SECOND
+    while at_us < draft.duration_us:
+        draft.add(at_us, "unmount", 1)
+        at_us += draft.span(SECOND, 4 * SECOND)
+        draft.add(at_us, "mount", 1)
+        at_us += draft.span(2 * SECOND, 4 * SECOND)
+
+
+def _wrong_volume(draft: Draft, at_us: int, _: int) -> None:
+    """A machine runs for a while on the volume of a single node of another cluster."""
+    node = draft.node()
+    draft.add(at_us, "wrong-volume", node)
+    draft.add(at_us + draft.span(100 * MS, 15 * SECOND), "mount", node)
+
+
+def _replace_disks(draft: Draft) -> None:
+    """Machines get empty disks; some lose power while they start, or are removed while down."""
+    rng = draft.rng
+    at_us = rng.pick((rng.between(0, 2 * SECOND), rng.between(0, 6 * SECOND)))
+    while at_us < draft.duration_us:
+        node = draft.node()
+        if rng.chance(0.25):
+            draft.add(at_us, "kill", node)
+            draft.add(at_us + SECOND, "remove-member", node)
+            at_us += draft.span(SECOND, 5 * SECOND)
+            draft.add(at_us, "restart", node)
+            at_us += 4 * SECOND
+        draft.add(at_us, "replace-disk", node)
+        if rng.chance(0.4):
+            at_us += draft.span(MS, SECOND)
+            draft.add(at_us, "crash", node)
+            draft.add(at_us, "restart-and-crash", node, rng.draw(12))
+            draft.add(at_us + SECOND, "restart", node)
+        at_us += draft.span(500 * MS, 8 * SECOND)
+
+
 def _old_copy(draft: Draft, at_us: int, _: int) -> None:
     """A node restarts several times; then an old backup replaces its directory."""
     node = draft.node()
@@ -213,4 +264,5 @@ def _join_at_old_address(draft: Draft, at_us: int, spare: int) -> None:
 _REQUESTS = (_lose_requests, _remove_unseen, _join_at_old_address)
 _KINDS: tuple[Callable[[Draft, int, int], None], ...] = (
     _move, _move_all, _move_while_peer_is_down, _unmount, _old_copy, _reinstall, _recover,
+    _wrong_volume,
 )  # fmt: skip

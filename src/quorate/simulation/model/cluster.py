@@ -33,6 +33,7 @@ from quorate.simulation.model.outsiders import Outsiders, is_led
 from quorate.simulation.model.peer_ports import PeerPorts
 from quorate.simulation.model.start_up import first_configuration
 from quorate.simulation.world import World
+from quorate.storage.identity import Identity, save_identity
 
 FILLED_SLACK_BYTES = 2_000
 
@@ -127,6 +128,7 @@ class VirtualCluster:
             host.on_read = None if self._traffic is None else self._traffic.on_read
             host.on_down = self._host_down
             host.on_up = self._host_up
+            host.on_other_id = self._continue_under_new_id
             host.listed = host.listed or {node: each.address for node, each in self.hosts.items()}
             host.on_moment = self._reached
 
@@ -508,6 +510,10 @@ class VirtualCluster:
         """A node is started again with a copy of its directory from before its last starts."""
         self._exchange_directory(node, lambda outsiders: outsiders.put_old_copy(node))
 
+    def wrong_volume(self, node: int) -> None:
+        """A node is started again with the directory of another cluster's only node."""
+        self._exchange_directory(node, lambda outsiders: outsiders.put_foreign(node))
+
     def mount(self, node: int) -> None:
         """The right data directory is in its place again, and its node is started."""
         self._exchange_directory(node, lambda outsiders: outsiders.mount(node))
@@ -532,6 +538,31 @@ class VirtualCluster:
             self.checkers.durability.forget(node)
             host.retired = None
             self.restart(node)
+
+    def replace_disk(self, node: int) -> None:
+        """The machine at this node's first address is started again with an empty disk."""
+        for number, host in self.hosts.items():
+            if host.address == _first_address(node):
+                if host.is_removed:
+                    self.reinstall(number)
+                else:
+                    self.wipe(number)
+                    self.restart(number)
+                return
+
+    def _continue_under_new_id(self, host: Host, identity: Identity) -> None:
+        """The spare with the id that ``--id auto`` gave takes over address and directory.
+
+        Checkers and workloads know a host by one id. Without such a spare, the machine stays off.
+        """
+        host.is_leaving = True
+        host.give_up(f"its machine has become node {identity.node_id}")
+        host.disk.wipe()
+        spare = self.hosts.get(identity.node_id)
+        if spare is not None and not spare.life and not spare.is_harmed:
+            spare.address, host.address = host.address, spare.address
+            save_identity(spare.disk, identity)
+            self.restart(spare.number)
 
     def clone(self, node: int, duration_us: int) -> None:
         """A copy of a running machine runs beside it for the duration."""

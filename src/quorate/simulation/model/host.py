@@ -61,7 +61,12 @@ from quorate.simulation.model.clocks import DiskTiming, VirtualClock
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.simulation.model.peer_ports import PeerPorts
 from quorate.simulation.model.runner import VirtualRunner
-from quorate.simulation.model.start_up import BACKFILL_TIMEOUTS, backfill, initialise
+from quorate.simulation.model.start_up import (
+    BACKFILL_TIMEOUTS,
+    backfill,
+    check_listed_peers,
+    initialise,
+)
 from quorate.simulation.observer import Observer
 from quorate.simulation.world import World
 from quorate.storage.identity import Identity, load_identity
@@ -72,6 +77,7 @@ from quorate.storage.space import SpaceGauge, next_write
 from quorate.storage.store import Store
 
 BACKFILLING = "asks the others for what its damaged log lacks"
+CHECKING = "asks whether the nodes in its settings belong to its cluster"
 INITIALISING = "asks the others which cluster it belongs to"
 
 TICK_US = 10_000
@@ -129,6 +135,7 @@ class Host:
         on_class_missing: called with the error when it has stopped for lack of other code.
         on_read: called with the core and each peer message, before the core reads it.
         on_up: called when a delayed start completes.
+        on_other_id: called instead of starting, if the directory has got another node id.
         runner: runs the tasks of its process.
         waits_for: what its start-up waits for; empty if none does.
         backfill_timeouts: what a start with a damaged log draws from.
@@ -141,9 +148,11 @@ class Host:
         has_power: whether the machine runs, with or without a process.
         address: its peer address.
         listed: the node ids and addresses in its settings, as an operator wrote them.
+        is_id_auto: whether it runs with ``--id auto``.
         joins: whether its settings say that it joins a cluster.
         outsider: its description if it is not part of the cluster (``outsiders.py``), else empty.
         is_old_copy: this outsider runs on a member's directory from an earlier start.
+        is_foreign: this outsider runs on the directory of a single node of another cluster.
         is_leaving: the operator asked for its removal.
         is_removed: the node was removed from its cluster.
         joins_as: the role it asks for; None: it waits for the operator to add it.
@@ -166,9 +175,9 @@ class Host:
         self.has_power = True
         self.address = f"node-{node_id}"
         self.listed: dict[int, str] = {}
-        self.joins = False
+        self.joins = self.is_id_auto = False
         self.outsider = ""
-        self.is_old_copy = False
+        self.is_old_copy = self.is_foreign = False
         self.is_leaving = False
         self.is_removed = False
         self.joins_as: MemberRole | None = MemberRole.VOTER
@@ -189,6 +198,7 @@ class Host:
         self.on_class_missing: Callable[[Host, Exception], None] | None = None
         self.on_read: Callable[[Any, int, int, bytes], None] | None = None
         self.on_up: Callable[[Host], None] = lambda _: None
+        self.on_other_id: Callable[[Host, Identity], None] = lambda _host, _identity: None
         self.runner = VirtualRunner(world, ports, self, self._task_failed)
         self.waits_for = ""
         self.backfill_timeouts = BACKFILL_TIMEOUTS
@@ -257,8 +267,13 @@ class Host:
                 if identity is None or not identity.is_founded:
                     self.waits_for = INITIALISING
                     identity = yield from initialise(self, identity)
+                if identity.node_id != self.node_id:
+                    self.on_other_id(self, identity)
+                    return
                 cluster_id = identity.cluster_id
             store, recovered = yield from self._open_store(cluster_id)
+            if self._settings.is_founded:
+                yield from self._check_cluster(store.identity, recovered)
             self.waits_for = ""
             self._run(store, recovered)
         except (SettingsError, StorageError) as error:
@@ -297,6 +312,17 @@ class Host:
             self.waits_for = BACKFILLING
             yield from backfill(self, identity, found, timeouts)
         return open_it(may_repair=True)
+
+    def _check_cluster(self, identity: Identity, recovered: Recovered) -> Task[None]:
+        self.waits_for, started_us = CHECKING, self._world.now_us
+        checking, checker = check_listed_peers(self, identity, recovered), self._checkers.identity
+        if self.is_foreign:
+            yield from checking
+            checker.wrong_volumes_do_not_serve(self.node_id, self._world.now_us - started_us)
+        else:
+            checker.one_list_founds_one_cluster(identity)
+            with suppress(WrongDirectory):  # it exits; the operator corrects the list and restarts
+                yield from checking
 
     def _start_failed(self, error: SettingsError | StorageError) -> None:
         is_too_old = isinstance(error, ReleaseTooOld) and self.on_class_missing is not None
@@ -349,7 +375,6 @@ class Host:
             store.identity.cluster_id.hex(), store.entries_between
         ).answer
         if self._settings.is_founded:
-            self._checkers.identity.one_list_founds_one_cluster(store.identity)
             self.recovered = recovered
             self.on_open(self)
         self.core = self._build(self, store, recovered, make_engine)

@@ -1,7 +1,7 @@
 """Outsiders: nodes with a wrong data directory, clones and recovered clusters.
 
-They model an unmounted volume, a restored old backup, a machine copied while running, and a
-recovery from a cluster that is still alive. Each outsider is a host with its own disk and no
+They model an unmounted or wrong volume, a restored old backup, a machine copied while running, and
+a recovery from a cluster that is still alive. Each outsider is a host with its own disk and no
 clients, on the cluster's network. The cluster must neither admit it nor be disrupted by it.
 
 Only detectable cases are injected: some node always remains that can tell the outsider from the
@@ -29,7 +29,7 @@ from quorate.simulation.model.dialled_links import DialledLinks
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.simulation.model.host import Build, Host, HostSettings
 from quorate.simulation.world import World
-from quorate.storage.identity import load_identity
+from quorate.storage.identity import Identity, load_identity, save_identity
 from quorate.storage.inspection import inspect_directory
 from quorate.storage.survivor import Survivor, read_survivor
 from quorate.storage.transplant import NewDirectory, transplant
@@ -135,6 +135,19 @@ class Outsiders:
                 self.at(number).is_old_copy = True
                 return True
         return False
+
+    def put_foreign(self, number: int) -> bool:
+        """Substitute the directory of another cluster's only node; False if no peer is listed."""
+        host = self._hosts[number]
+        founders = [each for each in self._hosts.values() if not each.joins]
+        if set(host.listed) == {host.node_id} or not all(each.is_founded for each in founders):
+            return False
+        disk, random_id = VirtualDisk(), partial(self._rng.bytes, 16)
+        founding = f"{host.node_id}={host.address}"
+        save_identity(disk, Identity(random_id(), host.node_id, random_id(), founding=founding))
+        self._displace(host, disk, "the wrong volume")
+        self.at(number).is_foreign = True
+        return True
 
     def mount(self, number: int) -> bool:
         """Put the right directory back; return False if it is already in place."""

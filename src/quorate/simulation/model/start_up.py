@@ -8,11 +8,13 @@ from __future__ import annotations
 from typing import Protocol
 
 from quorate.cluster.addresses import addresses_of, cluster_text
+from quorate.cluster.auto_id import found_or_join
 from quorate.cluster.backfill import Timeouts, backfill_log
-from quorate.cluster.founding import found
+from quorate.cluster.founding import check_peer_cluster, found
 from quorate.cluster.joining import JOINED, JoinSettings, ask_permission
 from quorate.cluster.steps import Task, random_bytes, sleep
 from quorate.consensus.change import MemberRole
+from quorate.consensus.entry import EntryKind, Recovered
 from quorate.consensus.membership import Configuration
 from quorate.errors import CorruptData, NoQuorum
 from quorate.replication.log_state import LEVEL_MAX
@@ -33,6 +35,7 @@ class Installation(Protocol):
     node_id: int
     address: str
     listed: dict[int, str]
+    is_id_auto: bool
     joins: bool
     joins_as: MemberRole | None
 
@@ -40,12 +43,15 @@ class Installation(Protocol):
 def join_settings(host: Installation) -> JoinSettings:
     """How a node asks to join."""
     seeds = tuple(address for address in host.listed.values() if address != host.address)
-    return JoinSettings(seeds, (host.joins_as or MemberRole.VOTER).value, LEVEL_MAX)
+    role = host.joins_as or MemberRole.VOTER
+    return JoinSettings(seeds, role.value, LEVEL_MAX, host.is_id_auto)
 
 
 def initialise(host: Installation, identity: Identity | None) -> Task[Identity]:
     """Found or join a cluster, with a directory that belongs to none."""
     disk, node_id, address = host.disk, host.node_id, host.address
+    if host.is_id_auto:
+        return (yield from found_or_join(disk, address, dict(host.listed), join_settings(host)))
     while host.joins and (identity is None or not identity.is_restored):
         try:
             return (yield from ask_permission(disk, node_id, address, join_settings(host)))
@@ -73,6 +79,20 @@ def backfill(
         listed=host.listed,
         timeouts=timeouts,
     )
+
+
+def check_listed_peers(host: Installation, identity: Identity, recovered: Recovered) -> Task[None]:
+    """If the directory's node is the only voter, check whose nodes the settings name.
+
+    Raises:
+        WrongDirectory: those of another cluster.
+    """
+    logged = [recovered.snapshot.configuration] if recovered.snapshot is not None else []
+    logged += [each.payload for each in recovered.entries if each.kind == EntryKind.CONFIGURATION]
+    newest = Configuration.decode(logged[-1]) if logged else first_configuration(identity)
+    if newest.voters == (host.node_id,) and recovered.damage is None:
+        others = [address for node, address in host.listed.items() if node != host.node_id]
+        yield from check_peer_cluster(identity, host.address, others)
 
 
 def first_configuration(identity: Identity) -> Configuration:
