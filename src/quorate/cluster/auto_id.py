@@ -7,11 +7,11 @@ takes.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol
 
 from quorate.cluster.addresses import cluster_text
 from quorate.cluster.founding import EMPTY_DIRECTORY, LISTEN_SECONDS, ask_founders, found
 from quorate.cluster.joining import JoinSettings, ask_any_member, join_request, prepare_joiner
+from quorate.cluster.local_node import LocalNode
 from quorate.cluster.node_ids import settled_members
 from quorate.cluster.peer_checks import early_hello
 from quorate.cluster.seats import ANY_ID, NO_ID, Choice, Step, choose_step, shows_removal
@@ -26,7 +26,6 @@ from quorate.cluster.steps import (
     random_bytes,
     sleep,
 )
-from quorate.consensus.membership import Configuration
 from quorate.errors import WrongDirectory
 from quorate.events import SEAT_WAITS
 from quorate.protocol.peer import Hello
@@ -40,19 +39,6 @@ _OLD_LEADER = (
     "the leader runs a release that cannot choose an id: upgrade it, or move leadership to a node "
     "of this release (`quorate cluster transfer`)"
 )
-
-
-class Server(Protocol):
-    """The server methods that this module uses."""
-
-    def status(self) -> dict[str, Any]:
-        """The server's status."""
-
-    def health(self) -> dict[str, Any]:
-        """The cheap part of the status."""
-
-    def configuration(self) -> Configuration:
-        """The current configuration."""
 
 
 def found_or_join(
@@ -182,19 +168,20 @@ class _ClusterSearch:
 
 
 def confirm_membership(
-    server: Server, why_not_ready: Callable[[], str], own: Hello, settings: JoinSettings
+    node: LocalNode, is_ready: Callable[[], bool], settings: JoinSettings
 ) -> Task[bool]:
     """Return True once the node serves, or False if the leader shows that it was removed.
 
     A node that was away may know no member any more that could tell it so over a link.
     """
+    own = node.own
     request = join_request(settings, own, dry_run=True)
     doubt_at = (yield from now()) + _DOUBT_SECONDS
-    while why_not_ready() or server.health()["standing"] == "removed":
+    while not is_ready() or node.engine().membership.standing == "removed":
         yield from sleep(_READY_POLL_SECONDS)
         if (yield from now()) > doubt_at:
-            is_member = own.node_id in settled_members(server.configuration())
-            member_at = server.status()["configuration_index"] if is_member else None
+            is_member = own.node_id in settled_members(node.configuration())
+            member_at = node.engine().membership.index if is_member else None
             hello, answer = yield from ask_any_member(settings.seeds, own, request)
             if hello and hello.cluster_id == own.cluster_id and shows_removal(answer, member_at):
                 return False

@@ -27,6 +27,7 @@ from quorate.mutants import (
     replicas,
     sessions,
     snapshots,
+    start_up,
     zab,
     znodes,
 )
@@ -48,6 +49,7 @@ GROUPS: tuple[Group, ...] = (
     load.GROUP,
     identity.GROUP,
     member_requests.GROUP,
+    start_up.GROUP,
     locks.GROUP,
     jobs.GROUP,
     objects.GROUP,

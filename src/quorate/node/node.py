@@ -175,8 +175,8 @@ class Node:
             answer=self._runner.answer_with(self._answer),
             security=security.peers,
         )
-        self._local = self._make_local_node(rows)
-        self._members = Members(self._local, bootstrap.listed, store.note_members)
+        self.local = self._make_local_node(rows)
+        self._members = Members(self.local, bootstrap.listed, store.note_members)
         self._certificates = CertificateCheck(own, security.peers, self._peers.table.members_linked)
         driver.connect(
             clients=self._clients,
@@ -332,7 +332,7 @@ class Node:
             "peer_listen": str(self._bootstrap.peer_listen or ""),
             "cluster_id": self._bootstrap.cluster_id.hex(),
             "cluster": {
-                str(node): str(address) for node, address in sorted(self._local.addresses().items())
+                str(node): str(address) for node, address in sorted(self.local.addresses().items())
             },
             "incarnation": start_of(self._store.identity.incarnation),
             "linked": self._peers.linked(),
