@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from quorate.cluster.addresses import addresses_of, parse_address
+from quorate.cluster.auto_id import confirm_membership
 from quorate.cluster.link_table import LinkTable
 from quorate.cluster.local_node import LocalNode
 from quorate.cluster.members import Members
@@ -75,6 +76,13 @@ class MemberTasks:
     def start(self) -> None:
         """Start the tasks."""
         self._host.runner.start(self._run())
+        if self._host.is_id_auto:
+            self._host.runner.start(self._confirm())
+
+    def _confirm(self) -> Task[None]:
+        node = self._node
+        if not (yield from confirm_membership(node, node.is_serving, join_settings(self._host))):
+            self._stop(WasRemoved(f"node {node.own.node_id} has missed its removal"))
 
     def _run(self) -> Task[None]:
         host, node = self._host, self._node
