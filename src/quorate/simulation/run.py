@@ -209,7 +209,8 @@ class Run:
     def _is_settled(self) -> bool:
         if self._acting or any(host.is_being_repaired for host in self.cluster.members()):
             return False
-        if any(h.is_starting and not h.is_leaving for h in self.cluster.hosts.values()):
+        starting = [host for host in self.cluster.hosts.values() if host.is_starting]
+        if any(host.is_id_auto or not host.is_leaving for host in starting):
             return False
         return self.workload.is_settled()
 
