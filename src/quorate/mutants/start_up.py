@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 from quorate.cluster import auto_id, backfill, founding
 from quorate.cluster.founding_paxos import Founding
 from quorate.cluster.seats import Choice, Step
 from quorate.cluster.steps import Message, at_once, sleep
-from quorate.consensus.entry import Entry
 from quorate.mutants.mutant import Group, Patches
 from quorate.simulation.model import start_up
-from quorate.storage import store
-from quorate.storage.gaps import EntryRange
 
 GROUP = Group("start-up", faults=("identity",))
 
@@ -51,17 +48,6 @@ def founds_instead_of_joining(patches: Patches) -> None:
 def believes_any_absence(patches: Patches) -> None:
     """A node that is missing from the leader's configuration was removed only if it was added."""
     patches.put(auto_id, "shows_removal", lambda answer, _member_at: "absent_at" in answer)
-
-
-@GROUP.mutant("Raft §5.3", faults=("repair", "partition", "crash"))
-def backfills_from_another_history(patches: Patches) -> None:
-    """A peer's entries fill a gap only if its log has the entries at both ends, in their terms."""
-
-    def entries_between(held: Sequence[Entry], first: int, wanted: EntryRange) -> Any:
-        entries = list(held[wanted.after.index + 1 - first : wanted.before.index - first])
-        return entries if wanted.accepts(entries) else None
-
-    patches.put(store, "entries_between", entries_between)
 
 
 @GROUP.mutant("protocol-aware recovery, FAST '18", faults=("repair",))

@@ -393,7 +393,7 @@ class VirtualCluster:
 
         ``end-of-wal`` damages the newest two groups of the WAL, so the last vote may be lost.
         """
-        if not self.operator.may_harm(node):
+        if not self._may_damage(node):
             return
         host = self._harm(node)
         if what == ROT_AT_END:
@@ -403,17 +403,17 @@ class VirtualCluster:
 
     def decay(self, node: int, what: str) -> None:
         """Some sectors of a stored file cannot be read until they are written again."""
-        if self.operator.may_harm(node):
+        if self._may_damage(node):
             self._harm(node).disk.decay(self.hosts[node].rng.draw, what)
 
     def misdirect_write(self, node: int) -> None:
         """The next write lands somewhere else, and is confirmed."""
-        if self.operator.may_harm(node):
+        if self._may_damage(node):
             self._harm(node).disk.misdirect_next_write(self.hosts[node].rng.draw)
 
     def lose_write(self, node: int) -> None:
         """The next write is acknowledged but never reaches the disk."""
-        if self.operator.may_harm(node):
+        if self._may_damage(node):
             self._harm(node).disk.lose_next_write()
 
     def wipe(self, node: int) -> None:
@@ -427,6 +427,11 @@ class VirtualCluster:
         if len(self.hosts) > self._nodes and host.retired is None and self.outsiders is None:
             # Members that never met the old directory would take the new one for it.
             host.retired = "its directory is lost, and others are to be added in its place"
+
+    def _may_damage(self, node: int) -> bool:
+        """Founding needs every founder, so none is damaged before a leader was elected."""
+        is_founded = self.outsiders is None or bool(self.checkers.engine.leaders)
+        return is_founded and self.operator.may_harm(node)
 
     def _may_lose_directory(self, host: Host) -> bool:
         """Whether this node can lose its directory without a second cluster being founded."""
