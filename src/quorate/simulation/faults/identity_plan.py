@@ -178,9 +178,8 @@ def _replace_disks(draft: Draft) -> None:
         if rng.chance(0.5):  # its peers notice at once
             draft.add(at_us, "kill", node)
         draft.add(at_us, "replace-disk", node)
-        if rng.chance(0.3):  # the first new node has an id, but takes long to be added
-            draft.add(at_us, "slow-node", len(draft.nodes) + 1, LinkQuality(loss=0.6))
-            draft.add(at_us + draft.span(4 * SECOND, 14 * SECOND), "heal")
+        if rng.chance(0.3):  # the first new node gets its id, but cannot catch up
+            draft.add(at_us, "stall-disk", len(draft.nodes) + 1, draft.span(4 * SECOND, 9 * SECOND))
         if rng.chance(0.4):
             at_us += draft.span(MS, SECOND)
             draft.add(at_us, "crash", node)
