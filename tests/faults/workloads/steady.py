@@ -29,7 +29,8 @@ class SteadyWrites(Workload):
         versions: the acknowledged version of each session's znode.
         lost_connections: a message for each.
         gap_ms: the longest time without any acknowledged write, since ``mark``.
-        session_gap_ms: the longest time that one session waited, moves included.
+        session_gap_ms: the longest time that one session waited, moves included. With many
+            sessions it also includes their threads waiting for each other.
     """
 
     name = "steady"
