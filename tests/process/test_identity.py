@@ -32,7 +32,7 @@ def test_a_wiped_node_is_refused_by_the_others_and_stops(tmp_path: Path) -> None
         shutil.rmtree(victim.data)
         victim.start()
         assert victim.wait() == 5
-        assert "begun with another data directory of node" in victim.log
+        assert "founded with another data directory of node" in victim.log
         assert "let a new node join" in victim.log
         with client(cluster.servers) as kazoo:
             kazoo.create("/still", b"here")
