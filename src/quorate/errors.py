@@ -12,6 +12,7 @@ The branch answers the question that callers of a distributed system ask first: 
     │   ├── Refused                the final answer of the service, or of a replicated class
     │   │   └── CallFailed         a call does not fit its class, or exceeds a limit
     │   ├── NotYet                 raised by a command, to make its caller wait
+    │   ├── NotLeader              this node is not the leader; names the leader, if known
     │   ├── NoQuorum               too few members can be reached
     │   └── Overloaded             a bound was reached; try again later
     ├── OutcomeUnknown             may or may not have happened; retry only with the same identity
@@ -125,6 +126,15 @@ class NotYet(DidNotHappen):
         super().__init__(*args)
         if retry_ms is not None:
             self.retry_ms = max(1, -int(-retry_ms // 1))
+
+
+class NotLeader(DidNotHappen):
+    """Only the leader can do this. ``leader`` is the node to ask, 0 when unknown."""
+
+    def __init__(self, leader: int = 0) -> None:
+        where = f"ask node {leader}" if leader else "no leader is known yet; try again"
+        super().__init__(f"this node does not lead: {where}")
+        self.leader = leader
 
 
 class NoQuorum(DidNotHappen):

@@ -6,13 +6,14 @@ import pickle
 import pytest
 
 from quorate.client.errors import NoNode
-from quorate.errors import BadInput, NoQuorum, QuorateError, Unreadable
+from quorate.errors import BadInput, NoQuorum, NotLeader, QuorateError, Unreadable
 
 
 @pytest.mark.parametrize(
     "error",
     [
         NoQuorum("two of three are gone"),
+        NotLeader(2),
         BadInput("history.jsonl", 7, "no JSON"),
         Unreadable("wal-1.q", 4096),
         NoNode("get /a: there is no such znode", "/a", None),
