@@ -539,7 +539,7 @@ class Engine:
 
     def _set_timer(self) -> None:
         due_ms = self.core.deadline_ms
-        if due_ms is not None and self.core.participants.holders:
+        if due_ms is not None and self.core.lease_keeper.holders:
             due_ms = min(due_ms, now_ms() + LOOK_MS)
         if self._timer is not None:
             if due_ms is not None and due_ms >= self._timer_ms:

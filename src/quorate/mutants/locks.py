@@ -17,6 +17,7 @@ from quorate.client.core import groups, lease, participant, requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.groups import PartyCore
 from quorate.client.core.lease import Lease
+from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.participant import Participant, Stage, Steps
 from quorate.client.core.participants import Participants
 from quorate.client.core.session import SessionCore
@@ -389,7 +390,7 @@ def holds_beyond_its_lease(patches: Patches) -> None:
 @GROUP.mutant("Chubby §2.8")
 def never_renews_its_lease(patches: Patches) -> None:
     """A holder that writes nothing renews its lease with probes."""
-    patches.put(Participants, "_renewal_due_ms", property(lambda self: self._core.lease.until_ms))
+    patches.put(LeaseKeeper, "_renewal_due_ms", property(lambda self: self._core.lease.until_ms))
 
 
 @SCRIPTED.mutant("Chubby §2.8")

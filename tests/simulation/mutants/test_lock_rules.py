@@ -14,6 +14,7 @@ from quorate.client.core import contender as contender_module
 from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease import Lease
+from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.participant import Participant, Stage
 from quorate.client.core.participants import Participants
 from quorate.client.core.session import SessionCore
@@ -346,7 +347,7 @@ def test_on_zookeeper_a_hold_lasts_half_a_timeout():
 
 
 def revives_a_lapsed_hold(patches):
-    patches.put(Participants, "check_lease", lambda _self: None)
+    patches.put(LeaseKeeper, "check_lease", lambda _self: None)
 
 
 @catches(revives_a_lapsed_hold)

@@ -136,9 +136,9 @@ class ContenderCore(Participant):
     def _set_stage(self, stage: Stage) -> None:
         super()._set_stage(stage)
         if stage is Stage.HOLDING:
-            self.core.participants.holders[self] = None
+            self.core.lease_keeper.holders[self] = None
         else:
-            self.core.participants.holders.pop(self, None)
+            self.core.lease_keeper.holders.pop(self, None)
 
     def _may_retry(self, error: QuorateError) -> bool:
         if not (self.wait or self.was_granted) and isinstance(error, (Unreachable, Overloaded)):

@@ -24,6 +24,8 @@ The client cannot see the tick. It assumes that a timeout is at least two ticks,
 enforces unless ``minSessionTimeout`` is lowered, and that the leader pings on time. Behind
 ``observerMasters`` a note waits for two pings, so the timeout must be at least four ticks.
 
+``lease_keeper.py`` renews the lease, and ends the holds when it runs out.
+
 Invariant: ``until_ms`` is earlier than any moment at which the service may end the session.
 """
 

@@ -1,16 +1,14 @@
-"""Runs the participants of one session, and renews the lease while any of them holds a lock.
+"""Runs the participants of one session: its locks, jobs and other recipes.
 
 Participants advance only in ``advance``, never from within the processing of a reply, so they may
 submit requests freely. The work of a turn does not grow with the number of sleeping participants.
 
-Invariants:
-    * a wake-up is never lost: one that comes during a request ends the next sleep at once
-    * a hold that outlasts the lease is lost before any later proof is counted
+Invariant: a wake-up is never lost: one that comes during a request ends the next sleep at once.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -18,7 +16,6 @@ from quorate.client.core.participant import Participant, Steps
 from quorate.errors import QuorateError
 
 if TYPE_CHECKING:
-    from quorate.client.core.contender import ContenderCore
     from quorate.client.core.session import SessionCore
 
 
@@ -36,19 +33,16 @@ class Participants:
     """All participants of one client.
 
     Attributes:
-        holders: those that depend on the lease.
         changed: those whose stage changed since the last ``SessionCore.take``.
         ready: those that can take a step.
     """
 
     def __init__(self, core: SessionCore) -> None:
-        self.holders: dict[ContenderCore, None] = {}
         self.changed: dict[Participant, None] = {}
         self.ready: dict[Participant, None] = {}
         self._core = core
         self._runs: dict[Participant, _Run] = {}
         self._timers: dict[Participant, int] = {}
-        self._probe_ms: int | None = None  # when the probe without a successful reply was sent
 
     def __len__(self) -> int:
         return len(self._runs)
@@ -111,14 +105,9 @@ class Participants:
 
     # ---- time ----------------------------------------------------------------------------------
 
-    def deadlines_ms(self, *, is_connected: bool) -> list[int]:
-        """When ``tick``, ``check_lease`` or ``renew`` is due."""
-        deadlines_ms = list(self._timers.values())
-        if self.holders:
-            deadlines_ms.append(self._core.lease.until_ms)
-            if is_connected:
-                deadlines_ms.append(self._renewal_due_ms)
-        return deadlines_ms
+    def deadlines_ms(self) -> Iterable[int]:
+        """When ``tick`` is due."""
+        return self._timers.values()
 
     def tick(self) -> None:
         """Wake the participants whose time has come."""
@@ -126,70 +115,25 @@ class Participants:
             if due_ms <= self._core.now_ms:
                 self.wake(participant)
 
-    def check_lease(self) -> None:
-        """End all holds if the lease has run out."""
-        if self.holders and self._core.now_ms >= self._core.lease.until_ms:
-            self._lose_all("the service did not confirm the session in time")
-
-    @property
-    def _renewal_due_ms(self) -> int:
-        """Probe after a quarter of the lease; give this node and the others half the rest each."""
-        lease = self._core.lease
-        if self._probe_ms is None:
-            return max(lease.proved_ms + lease.span_ms // 4, lease.useful_ms)
-        return max(self._probe_ms, lease.proved_ms) + lease.span_ms * 3 // 8
-
-    def renew(self) -> bool:
-        """Send a probe if one is due; return False if the client should try another node."""
-        now_ms = self._core.now_ms
-        if not self.holders or now_ms < self._renewal_due_ms:
-            return True
-        if self._probe_ms is not None:
-            return False
-        self._probe_ms = now_ms
-        holder = next(iter(self.holders))
-        probe = holder.probe()
-        probe.then = partial(self._on_probe, holder)
-        self._core.traffic.send(probe)  # ahead of the queue, which may be long
-        return True
-
-    def _on_probe(
-        self, holder: ContenderCore, _zxid: int, _value: object, error: QuorateError | None
-    ) -> None:
-        assert self._probe_ms is not None
-        if error is None:
-            self._core.lease.prove(self._probe_ms, self._core.now_ms)
-            self._probe_ms = None
-        elif holder.is_refuted_by(error):
-            self._probe_ms = None
-
     # ---- the session ---------------------------------------------------------------------------
-
-    def disconnected(self) -> None:
-        """Forget the probe of a lost connection."""
-        self._probe_ms = None
 
     def end_session(self) -> None:
         """End all holds; the other participants notice that their znodes are gone."""
-        self._lose_all("the session has expired")
+        self._core.lease_keeper.end_holds("the session has expired")
         for participant in self._runs:
             self.wake(participant)
 
     def wind_down(self, error: QuorateError) -> None:
         """End all holds and waits, because the client closes when their work has ended."""
-        self._lose_all("the client was closed")
+        self._core.lease_keeper.end_holds("the client was closed")
         for participant in self._runs:
             participant.wind_down(error)
             self.wake(participant)
 
     def end(self, error: QuorateError) -> None:
         """Stop all participants because the client is closing."""
-        self._lose_all("the client was closed")
+        self._core.lease_keeper.end_holds("the client was closed")
         for participant in self._runs:
             participant.end(error)
         for table in (self._runs, self._timers, self.ready):
             table.clear()
-
-    def _lose_all(self, reason: str) -> None:
-        for holder in list(self.holders):
-            holder.lose(reason)

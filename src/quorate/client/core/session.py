@@ -24,6 +24,7 @@ from typing import Any, Final
 from quorate.client.core.effects import Effects, Phase, SessionSettings
 from quorate.client.core.frames import Frames
 from quorate.client.core.host_selector import Endpoint, HostSelector, Rng
+from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.made_paths import MadePaths
 from quorate.client.core.participant import Participant
 from quorate.client.core.participants import Participants
@@ -64,6 +65,7 @@ class SessionCore:
         watching: the watches.
         traffic: the requests.
         lease: until when the session is certain to live.
+        lease_keeper: renews it for the holders of locks.
         participants: the locks and other recipes in progress.
         made_paths: the paths of recipes that this client has to remove.
         call_tokens: names the calls of replicated objects.
@@ -80,6 +82,7 @@ class SessionCore:
         self.watching = Watching()
         self.traffic = Traffic(settings)
         self.lease = self.traffic.lease
+        self.lease_keeper = LeaseKeeper(self)
         self.participants = Participants(self)
         self.made_paths = MadePaths(self)
         self.is_lingering = False
@@ -113,7 +116,7 @@ class SessionCore:
             error = self.failure or ClientClosed("this client is closed")
             self.traffic.finish(request, None, error)
         else:
-            if self.participants.holders:
+            if self.lease_keeper.holders:
                 request.is_bound = True
             self.traffic.submit(request, now_ms)
 
@@ -135,14 +138,14 @@ class SessionCore:
         """Release a participant or cancel its wait. It cleans up by itself; idempotent."""
         self.now_ms = now_ms
         participant.core = self  # a caller may be interrupted before ``enter``
-        self.participants.check_lease()
+        self.lease_keeper.check_lease()
         participant.leave()
         self.participants.wake(participant)
 
     def wake(self, participant: Participant, now_ms: int) -> None:
         """Let a participant see what its caller has changed."""
         self.now_ms = now_ms
-        self.participants.check_lease()
+        self.lease_keeper.check_lease()
         self.participants.wake(participant)
 
     def unwatch(self, inbox: WatchInbox) -> None:
@@ -204,7 +207,7 @@ class SessionCore:
         self.now_ms = now_ms
         if not self._was_paused:  # otherwise these bytes may be older than the session's timeout
             self._heard_ms = now_ms
-        self.participants.check_lease()
+        self.lease_keeper.check_lease()
         try:
             for frame in self._frames.receive(chunk):
                 if self._phase is Phase.HANDSHAKING:
@@ -219,7 +222,7 @@ class SessionCore:
     def tick(self, now_ms: int) -> None:
         """Handle timeouts and pings. Due at ``deadline_ms``; an earlier call is harmless."""
         self.now_ms = now_ms
-        self.participants.check_lease()
+        self.lease_keeper.check_lease()
         self.participants.tick()
         if self._sweeps:
             self.made_paths.sweep()
@@ -232,7 +235,7 @@ class SessionCore:
             timeout_ms = self.session.timeout_ms
             if now_ms - self._heard_ms >= timeout_ms * 2 // 3:
                 self._drop(f"silent for {now_ms - self._heard_ms} ms")
-            elif not self.participants.renew():
+            elif not self.lease_keeper.renew():
                 self._drop("it did not confirm the session in time")
             elif now_ms - self._sent_ms >= timeout_ms // 3:
                 self.traffic.ping(now_ms)
@@ -288,8 +291,9 @@ class SessionCore:
         if self._sweeps:
             due_ms = min(due_ms, self.made_paths.due_ms)
         if self.participants:
-            is_connected = self._phase is Phase.READY
-            due_ms = min([due_ms, *self.participants.deadlines_ms(is_connected=is_connected)])
+            due_ms = min([due_ms, *self.participants.deadlines_ms()])
+        if self.lease_keeper.holders:
+            due_ms = min(due_ms, self.lease_keeper.due_ms(is_connected=self._phase is Phase.READY))
         for request in self.traffic.pending():
             return min(due_ms, request.deadline_ms)
         return due_ms
@@ -358,7 +362,7 @@ class SessionCore:
         self._phase = Phase.BACKOFF
         self._phase_due_ms = self.now_ms + self._hosts.wait_ms()
         self._limit_backoff()
-        self.participants.disconnected()
+        self.lease_keeper.disconnected()
         self._frames = Frames()
         self._dial = None
         self.traffic.requeue(self.last_failure)

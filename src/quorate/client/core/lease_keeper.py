@@ -1,0 +1,81 @@
+"""Renews the lease while a lock is held, and ends every hold when the lease runs out.
+
+``lease.py`` computes how long the lease lasts.
+
+Invariant: a hold that outlasts the lease is lost before any later proof is counted.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from quorate.errors import QuorateError
+
+if TYPE_CHECKING:
+    from quorate.client.core.contender import ContenderCore
+    from quorate.client.core.session import SessionCore
+
+
+class LeaseKeeper:
+    """The holds of one client.
+
+    Attributes:
+        holders: the contenders that depend on the lease.
+    """
+
+    def __init__(self, core: SessionCore) -> None:
+        self.holders: dict[ContenderCore, None] = {}
+        self._core = core
+        self._probe_ms: int | None = None  # when the probe without a successful reply was sent
+
+    def due_ms(self, *, is_connected: bool) -> int:
+        """When ``check_lease`` or ``renew`` is due, if there are holders."""
+        until_ms = self._core.lease.until_ms
+        return min(until_ms, self._renewal_due_ms) if is_connected else until_ms
+
+    def check_lease(self) -> None:
+        """End all holds if the lease has run out."""
+        if self.holders and self._core.now_ms >= self._core.lease.until_ms:
+            self.end_holds("the service did not confirm the session in time")
+
+    def end_holds(self, reason: str) -> None:
+        """Tell every holder that it has lost its hold."""
+        for holder in list(self.holders):
+            holder.lose(reason)
+
+    @property
+    def _renewal_due_ms(self) -> int:
+        """Probe after a quarter of the lease; give this node and the others half the rest each."""
+        lease = self._core.lease
+        if self._probe_ms is None:
+            return max(lease.proved_ms + lease.span_ms // 4, lease.useful_ms)
+        return max(self._probe_ms, lease.proved_ms) + lease.span_ms * 3 // 8
+
+    def renew(self) -> bool:
+        """Send a probe if one is due; return False if the client should try another node."""
+        now_ms = self._core.now_ms
+        if not self.holders or now_ms < self._renewal_due_ms:
+            return True
+        if self._probe_ms is not None:
+            return False
+        self._probe_ms = now_ms
+        holder = next(iter(self.holders))
+        probe = holder.probe()
+        probe.then = partial(self._on_probe, holder)
+        self._core.traffic.send(probe)  # ahead of the queue, which may be long
+        return True
+
+    def _on_probe(
+        self, holder: ContenderCore, _zxid: int, _value: object, error: QuorateError | None
+    ) -> None:
+        assert self._probe_ms is not None
+        if error is None:
+            self._core.lease.prove(self._probe_ms, self._core.now_ms)
+            self._probe_ms = None
+        elif holder.is_refuted_by(error):
+            self._probe_ms = None
+
+    def disconnected(self) -> None:
+        """Forget the probe of a lost connection."""
+        self._probe_ms = None
