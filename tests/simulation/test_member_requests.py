@@ -21,3 +21,13 @@ def test_a_node_at_the_logged_address_of_a_member_replaces_it_only_if_it_is_dead
     run = run_of("at 1s move 2 4", f"at 7s {fault}", "at 8s add-member 4", spares=1, seconds=10)
     run.run()
     assert run.cluster.hosts[1].configuration().voters == voters
+
+
+@pytest.mark.parametrize("node", [1, 2, 3])
+def test_a_request_is_not_carried_out_by_a_cluster_that_has_the_leaders_old_address(node):
+    """It was recovered from a copy, so it has a member with that id too."""
+    requests = [f"at {2000 + 20 * n}ms prefer {node} 1" for n in range(1, 10)]
+    run = run_of(f"at 2s recover 1 {node}", *requests, seconds=3)
+    run.run()
+    (recovered,) = [host for host in run.cluster.ports.machines.values() if host.number == 101]
+    assert recovered.configuration().priorities == ()

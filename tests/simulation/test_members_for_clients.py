@@ -5,13 +5,11 @@ from struct import pack
 
 import pytest
 
-from quorate.cluster.reconfig import read_request, request_of
-from quorate.consensus.engine import ChangeMembership, ChangeOutcome
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.members_text import decode_members
-from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import Part, create, get
-from quorate.service.controls import NodeAddresses, ReconfigDone
+from quorate.service.controls import NodeAddresses
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
 from support.ensemble import SimulatedEnsemble
@@ -29,46 +27,18 @@ def reconfig(joining):
 
 
 class Ensemble(SimulatedEnsemble):
-    """Three nodes that know where clients reach them, and messengers for their reconfigurations."""
+    """Three nodes that know where clients reach them."""
 
     def __init__(self, seed):
-        super().__init__(seed, settings=SETTINGS)
-        self.asked = {}  # change under way -> (host, its life, token)
-        for host in self.hosts.values():
-            host.on_turn = self.after_turn
+        super().__init__(seed, settings=SETTINGS, is_founded=True)
         self.start()
+        self.run_until(lambda: self.leader() and len(self.cluster.living()) == 3)
         for node in self.hosts:
             self.introduce(node)
-        self.run_until(lambda: self.leader() != 0)
 
     def introduce(self, node):
         for other in self.hosts:
             self.hosts[node].call(partial(_introduce, other=other))
-
-    def after_turn(self, host, turn):
-        self.sockets.on_turn(host, turn)
-        for request in turn.reconfig_requests:
-            self.world.after(200, partial(self.bring, host, host.life, request))
-        for answer in turn.membership:
-            if answer.outcome is not ChangeOutcome.ACCEPTED:
-                self.world.after(200, partial(self.bring_back, answer))
-
-    def bring(self, host, life, request):
-        leader = self.leader()
-        if not leader:
-            self.world.after(10_000, partial(self.bring, host, life, request))
-            return
-        core = self.hosts[leader].core
-        change = read_request(request_of(request)).change(core.configuration())
-        token = len(self.asked)
-        self.asked[token] = (host, life, request.token)
-        self.hosts[leader].call(partial(_change, token=token, change=change))
-
-    def bring_back(self, answer):
-        host, life, token = self.asked[answer.token]
-        code = ErrorCode.OK if answer.outcome is ChangeOutcome.DONE else None
-        if host.alive and host.life == life:
-            host.call(partial(_done, token=token, code=code, version=answer.index))
 
     def texts(self):
         """What each living node says about the members, and whether that is all the same."""
@@ -88,15 +58,7 @@ class Ensemble(SimulatedEnsemble):
 
 
 def _introduce(core, other):
-    core.control(NodeAddresses(other, f"n{other}:2281", f"n{other}:2181"))
-
-
-def _change(core, token, change):
-    core.control(ChangeMembership(token, change))
-
-
-def _done(core, token, code, version):
-    core.control(ReconfigDone(token, code, version))
+    core.control(NodeAddresses(other, f"10.0.0.{other}:2281", f"n{other}:2181"))
 
 
 def superuser(ensemble, node):
@@ -114,7 +76,7 @@ def test_a_reconfiguration_through_a_follower():
     watcher = Client(ensemble, other).ready()
     before = watcher.call(get(OpCode.GET_DATA, CONFIG, watch=True))
     client = superuser(ensemble, follower)
-    line = b"server.%d=n%d:2281:2282:observer;n%d:2181" % ((other,) * 3)
+    line = b"server.%d=10.0.0.%d:2281:2282:observer;n%d:2181" % ((other,) * 3)
     xids = [client.send(create(b"/a")), client.send(reconfig(line)), client.send(create(b"/b"))]
     client.wait(xids[-1])
     assert client.order == xids
@@ -135,7 +97,7 @@ def test_a_leader_that_dies_meanwhile_costs_a_connection_at_worst(seed):
     leader = ensemble.leader()
     follower, other = (node for node in ensemble.hosts if node != leader)
     client = superuser(ensemble, follower)
-    line = b"server.%d=n%d:2281:2282:observer;n%d:2181" % ((other,) * 3)
+    line = b"server.%d=10.0.0.%d:2281:2282:observer;n%d:2181" % ((other,) * 3)
     xid = client.send(reconfig(line))
     ensemble.world.run(500 + seed * 1_500)
     ensemble.crash(leader)
@@ -173,4 +135,5 @@ def test_a_node_without_a_quorum_is_read_until_the_quorum_is_back(led):
     ensemble.restart(others[0])
     ensemble.run_until(lambda: connection.closed)
     assert core.mode() != "read-only"
+    ensemble.run_until(core.is_serving)
     assert Client(ensemble, survivor).ready().call(create(b"/b")).error == 0

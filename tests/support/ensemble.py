@@ -13,7 +13,6 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.values import OPEN_ACL
 from quorate.consensus.entry import Recovered
-from quorate.consensus.membership import Configuration
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.model.client_process import ClientProcess
@@ -31,14 +30,24 @@ class SimulatedEnsemble:
     """Coordination servers 1 .. ``nodes`` in one World."""
 
     def __init__(
-        self, seed: int, *, nodes: int = 3, settings: ServerSettings | None = None
+        self,
+        seed: int,
+        *,
+        nodes: int = 3,
+        settings: ServerSettings | None = None,
+        is_founded: bool = False,
     ) -> None:
         self.world = World(seed)
         self.checkers = Checkers()
         self.settings = settings or ServerSettings()
-        self._configuration = Configuration.of(range(1, nodes + 1))
+        self._configuration = None  # the first members, unless they are the nodes
         self.cluster = VirtualCluster(
-            self.world, self.checkers, nodes=nodes, build=self._build, cluster_id=CLUSTER_ID
+            self.world,
+            self.checkers,
+            nodes=nodes,
+            build=self._build,
+            cluster_id=CLUSTER_ID,
+            is_founded=is_founded,
         )
         self.sockets = Sockets(self.world, self.cluster.hosts)
         self._route = Route("127.0.0.1", self.world.rng("clients"), sees_power_loss=True)
@@ -56,7 +65,7 @@ class SimulatedEnsemble:
             store,
             recovered,
             make_engine,
-            configuration=self._configuration,
+            configuration=self._configuration or self.cluster.first_configuration(host),
             settings=self.settings,
             checkers=self.checkers,
         )

@@ -66,6 +66,8 @@ class MembershipRequests:
             return response(400, "a malformed request")
         if not isinstance(operation, str) or operation not in self._handlers:
             return response(400, "an unknown request")
+        if reason := self._why_misdirected(request):
+            return response(503, reason)
         if has_fixed_membership(own.engine) and operation in ("change", "reconfigure", "join"):
             return response(409, fixed_membership(own.engine))  # final, unlike an engine's refusal
         leader = self._node.engine().leader
@@ -79,6 +81,13 @@ class MembershipRequests:
             self._node.audit(line)
         return answer
 
+    def _why_misdirected(self, request: Message) -> str:
+        """Why a forwarded request is not for this cluster; older releases do not name theirs."""
+        own = self._node.own
+        if request.get("for_cluster", own.cluster_id) == own.cluster_id:
+            return ""
+        return f"the leader's address now belongs to a node of cluster {own.cluster_id[:8]}"
+
     def _forward(self, leader: int, request: Message, hops: int) -> Task[Message]:
         if leader == NO_LEADER:
             return response(
@@ -90,7 +99,7 @@ class MembershipRequests:
                 503, f"node {leader} leads, but is unreachable from here; ask it directly"
             )
         seconds = _FORWARD_SECONDS + (RECONFIGURE_SECONDS if request["ask"] == "reconfigure" else 0)
-        forwarded = {**request, "hops": hops + 1}
+        forwarded = {**request, "hops": hops + 1, "for_cluster": self._node.own.cluster_id}
         try:
             _, answer = yield from ask(str(address), self._node.own, forwarded, seconds)
         except OutcomeUnknown as error:

@@ -17,6 +17,12 @@ def takes_a_lost_answer_for_a_refusal(patches: Patches) -> None:
 
 
 @GROUP.mutant("docs/membership.md")
+def obeys_another_cluster(patches: Patches) -> None:
+    """A forwarded request is carried out only in the cluster that it comes from."""
+    patches.put(MembershipRequests, "_why_misdirected", lambda _self, _request: "")
+
+
+@GROUP.mutant("docs/membership.md")
 def lets_operators_add_used_ids(patches: Patches) -> None:
     """An operator or a client cannot add a node id that was used before."""
     patches.put(MembershipRequests, "_why_not_these_ids", lambda _self, _change: "")

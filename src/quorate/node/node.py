@@ -68,7 +68,7 @@ from quorate.node.settings.compared_settings import compared_settings
 from quorate.node.settings.node_settings import NodeSettings, describe
 from quorate.node.settings.sources import service_links
 from quorate.node.turn_logger import TurnLogger
-from quorate.replication.eras import newest_in_log
+from quorate.replication.eras import known_incarnations
 from quorate.service.controls import Control, NodeAddresses, SetLimits
 from quorate.service.server import CoordinationServer
 from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
@@ -157,15 +157,13 @@ class Node:
         self._runner = Runner(security.peers)
         self._gaps = LogGapServer(own.cluster_id, store.entries_between)
         rows = MemberRows(era_of(own.incarnation), own.node_id, server.configuration())
-        logged = newest_in_log(recovered.entries)
         self._peers = PeerNetwork(
             server=server,
             wake=driver.wake_if_due,
             checks=PeerChecks(
                 own,
                 store.check_peer,
-                # The commit index is not known yet, but any logged batch proves its incarnation.
-                lambda node: max(server.incarnation_of(node), logged.get(node, 0)),
+                known_incarnations(server.incarnation_of, recovered.entries),
                 rows.started,
                 server.why_not_level,
             ),

@@ -7,7 +7,7 @@ incarnations from its log, before it knows which entries are committed.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import chain
 
 from quorate.consensus.entry import Entry, EntryKind
@@ -26,6 +26,17 @@ def newest_in_snapshot(chunks: Iterable[bytes]) -> int:
         return 0  # a witness's snapshot holds no data
     _, applied, _ = split_header(chunks)
     return applied.newest_incarnation()
+
+
+def known_incarnations(
+    applied: Callable[[int], int], entries: Iterable[Entry]
+) -> Callable[[int], int]:
+    """A node's newest incarnation, also from entries found at the start and not applied yet.
+
+    The commit index is not known then, but any logged batch proves its incarnation.
+    """
+    logged = newest_in_log(entries)
+    return lambda node: max(applied(node), logged.get(node, 0))
 
 
 def newest_in_log(entries: Iterable[Entry]) -> dict[int, int]:

@@ -7,6 +7,9 @@ from collections import Counter
 from quorate.cluster.steps import Message
 from quorate.simulation.properties import safety
 
+REQUEST = "request "
+"""The names of the operator's requests begin with this."""
+
 _WITHOUT_EFFECT = (400, 404, 409, 412, 503)
 
 
@@ -22,11 +25,14 @@ class RequestChecker:
         self._refused: dict[str, str] = {}
         self._accepted: set[str] = set()
 
-    def on_audit(self, line: Message) -> None:
-        """A leader has handled a request."""
+    def on_audit(self, outsider: str, line: Message) -> None:
+        """A leader has handled a request; ``outsider`` describes one of another cluster."""
+        (name,) = line["by"]
+        if name.startswith(REQUEST):
+            self.requests_stay_in_their_cluster(name, outsider)
         if line["operation"] == "change" and line["outcome"] != "unknown":
-            self._accepted.add(line["by"][0])
-            self.refused_changes_have_no_effect(line["by"][0])
+            self._accepted.add(name)
+            self.refused_changes_have_no_effect(name)
 
     def on_answer(self, name: str, answer: Message | None) -> None:
         """The operator has got an answer, or none."""
@@ -41,3 +47,8 @@ class RequestChecker:
         if name in self._refused and name in self._accepted:
             return f"a leader accepts {name}, whose answer is: {self._refused[name]}"
         return None
+
+    @safety("docs/membership.md")
+    def requests_stay_in_their_cluster(self, name: str, outsider: str) -> str | None:
+        """A forwarded request changes no other cluster, whoever has the leader's address now."""
+        return f"{outsider} carries out {name}" if outsider else None

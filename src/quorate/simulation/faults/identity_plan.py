@@ -221,6 +221,8 @@ def _recover(draft: Draft, at_us: int, _: int) -> None:
     rng = draft.rng
     members = rng.some(draft.nodes, 1 + rng.draw(len(draft.nodes)))
     draft.add(at_us, rng.pick(_SUCCESSIONS), draft.node(), tuple(sorted(members)))
+    for delay_ms in (40, 80, 120):  # followers may still forward to their leader's old address
+        draft.add(at_us + delay_ms * MS, "prefer", members[0], 1)
     _correct(draft, at_us)
 
 

@@ -33,7 +33,7 @@ from quorate.cluster.steps import Message
 from quorate.consensus.membership import Configuration
 from quorate.protocol.peer import Hello
 from quorate.replication.controls import LinkClosed, LinkOpened
-from quorate.replication.eras import newest_in_log
+from quorate.replication.eras import known_incarnations
 from quorate.simulation.checks.identity import IdentityChecker
 from quorate.simulation.model.host import Host
 from quorate.simulation.model.member_tasks import MemberTasks, Supervision
@@ -201,12 +201,8 @@ class Process:
         self._listed = dict(host.listed)
         configuration = host.configuration()
         self.hello = self._hello(configuration)
-        logged = newest_in_log(host.recovered.entries) if host.recovered is not None else {}
-
-        def incarnation_of(node: int) -> int:
-            known: int = host.core.incarnation_of(node)
-            return max(known, logged.get(node, 0))
-
+        entries = host.recovered.entries if host.recovered is not None else ()
+        incarnation_of = known_incarnations(host.core.incarnation_of, entries)
         rows = MemberRows(era_of(self.hello.incarnation), host.node_id, configuration)
         self.checks = PeerChecks(self.hello, self._check_directory, incarnation_of, rows.started)
         listed = {node: parse_address(address) for node, address in host.listed.items()}

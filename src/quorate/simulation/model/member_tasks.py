@@ -14,7 +14,7 @@ from quorate.cluster.members import Members
 from quorate.cluster.node_ids import MemberRows
 from quorate.cluster.steps import Task, sleep
 from quorate.consensus.engine import ChangeMembership, ChangeOutcome, MembershipAnswer
-from quorate.errors import QuorateError, WasRemoved
+from quorate.errors import QuorateError, SettingsError, WasRemoved
 from quorate.protocol.peer import Hello
 from quorate.service.controls import Control
 from quorate.simulation.checks.checkers import Checkers
@@ -68,7 +68,7 @@ class MemberTasks:
             founders=addresses_of(first_configuration(host.identity)),
             election_timeout_ms=replica.settings.election_timeout_ms,
             start=host.runner.start,
-            audit=supervision.checkers.requests.on_audit,
+            audit=partial(supervision.checkers.requests.on_audit, host.outsider),
         )
         listed = {node: parse_address(address) for node, address in host.listed.items()}
         self.members = host.members = Members(self._node, listed, host.note_members)
@@ -113,6 +113,8 @@ class MemberTasks:
             if not host.outsider:
                 self._supervision.checkers.membership.nodes_leave_only_once_removed(host.node_id)
             host.leave(str(error))
+        elif isinstance(error, SettingsError) and "data directory" in str(error):  # not its id
+            host.obey(str(error))
         else:  # it cannot join now, and exits
             host.kill()
             self._world.after(_RESTART_US, partial(self._supervision.restart, host))

@@ -23,6 +23,7 @@ from quorate.cluster.steps import Message
 from quorate.consensus.change import Change, MemberRole, NewMember
 from quorate.consensus.engine import ChangeMembership, TransferLeadership
 from quorate.simulation.checks.checkers import Checkers
+from quorate.simulation.checks.member_requests import REQUEST
 from quorate.simulation.model.host import Host
 from quorate.simulation.world import World
 
@@ -156,7 +157,7 @@ class Operator:
         if not hosts or hosts[0].members is None:
             return
         self.asked += 1
-        name = f"request {self.asked}"
+        name = f"{REQUEST}{self.asked}"
 
         def answered(answer: Message | None) -> None:
             self._requests.on_answer(name, answer)
