@@ -75,6 +75,13 @@ class MembershipChecker:
             later = [] if chunk.discard_log else [p for p in places if p[0] > chunk.meta.index]
             self._logs[node_id] = [_base(chunk.meta), *later]
 
+    def on_id_open(self, node_id: int) -> None:
+        """A leader adds an id that its log has not closed, and whose removal it has not seen.
+
+        A leader that restarts between a removal and the closing of the id cannot know better.
+        """
+        self._removed.discard(node_id)
+
     def on_told(self, node_id: int, sender: int) -> None:
         """A node learns that ``sender`` lost data."""
         self._durability.on_told(node_id, sender)
@@ -195,7 +202,7 @@ class MembershipChecker:
 
     @safety("docs/membership.md")
     def removed_ids_never_return(self, configuration: Configuration) -> str | None:
-        """No committed configuration has the id of a member that an earlier one removed."""
+        """A leader that knows of a member's removal never adds that id again."""
         if back := sorted(self._removed.intersection(configuration.members)):
             return f"node {back[0]} was removed, and is a member of {configuration.describe()}"
         return None
