@@ -1,8 +1,8 @@
 """The links of one process: which nodes it dials, at which addresses, and which it lets in.
 
 A process dials every other member. It dials a non-member while that node is connected to it (a
-*guest*), or while the settings name that node and no majority of the members is reachable. The
-real network and the simulated one supply the connections.
+*guest*), or while the settings name that node and it lacks a leader or a majority of the members.
+The real network and the simulated one supply the connections.
 """
 
 from __future__ import annotations
@@ -124,17 +124,18 @@ class LinkTable(Generic[L]):
             if is_news and self._is_started:
                 link.start()
 
-    def dial_non_members(self, *, is_member: bool) -> None:
-        """Dial the nodes that only the settings name, for as long as no majority is reachable.
+    def dial_non_members(self, *, is_member: bool, has_leader: bool) -> None:
+        """Dial the nodes that only the settings name, while a majority or a leader is missing.
 
         They may have replaced the members while this node was away; if it has also moved, they
-        cannot find it. A node that has lost its log knows no members, and dials all of them.
+        cannot find it. A node that has lost its log knows no members, and dials all of them. One
+        that has lost a part of it may reach a majority of outdated members, which elects nobody.
         """
         if self.is_closed:
             return
         size = len(self.members) + is_member
         has_majority = 2 * len(self.members_missing()) < size
-        wanted = [] if has_majority else sorted(self._listed)
+        wanted = [] if has_majority and has_leader else sorted(self._listed)
         self._close_except(self.members.union(wanted))
         for node in wanted:
             if node not in self.links:

@@ -27,7 +27,9 @@ def search_members(node: LocalNode) -> Task[None]:
     links, known, pause_seconds = node.links, list[int](), _PAUSE_SECONDS_MIN
     while True:
         yield from sleep(pause_seconds)
-        links.dial_non_members(is_member=node.role() != "none")
+        links.dial_non_members(
+            is_member=node.role() != "none", has_leader=bool(node.engine().leader)
+        )
         missing = links.members_missing()
         pause_seconds = min(2 * pause_seconds, _PAUSE_SECONDS_MAX)
         if missing != known:

@@ -6,6 +6,7 @@ import pytest
 
 from quorate.cluster.address_updates import update_addresses
 from quorate.cluster.addresses import WORKED_MS_MIN, Address, fingerprint
+from quorate.cluster.link_table import LinkTable
 from quorate.cluster.member_search import search_members
 from quorate.consensus.change import Change
 from support.scripted_node import ScriptedNode
@@ -71,3 +72,13 @@ def test_linked_peers_are_asked_where_missing_members_are():
     node.script.peers["b:2"] = lambda request: other.script.run(other.members.answer_peer(request))
     node.script.run_for(search_members(node.local), 1)
     assert [call.args for call in node.learn_addresses.mock_calls] == [({}, 4), ({3: "new:3"}, 2)]
+
+
+@pytest.mark.parametrize(("has_leader", "dialled"), [(True, [2]), (False, [2, 3])])
+def test_a_node_without_a_leader_also_dials_the_others_in_its_settings(has_leader, dialled):
+    """Its damaged log may lack a member that only its settings can find."""
+    listed = {2: Address("b", 2), 3: Address("c", 3)}
+    table = LinkTable(lambda _: Mock(book=Mock(addresses=())), Mock(own=PEER), listed, {})
+    table.set_members({2: listed[2]})
+    table.dial_non_members(is_member=True, has_leader=has_leader)
+    assert sorted(table.links) == dialled
