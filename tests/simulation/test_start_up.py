@@ -14,7 +14,7 @@ OUTCOMES = {
         *("was founded with another data directory", "looks for a member at"),
         *("is the right volume mounted", "has missed its removal"),
     ),
-    "repair,partition": (
+    "repair": (
         *("log_mended", "no peer has the missing entries", "no peer answered in time"),
         "no peer sent the missing entries in time",
     ),
@@ -40,9 +40,7 @@ def story_of(run):
 @pytest.mark.parametrize("faults", OUTCOMES)
 def test_seeds_reach_every_outcome_of_start_up(faults):
     """A path that no seed takes is not tested, however many seeds pass."""
-    options = ScenarioOptions(
-        duration_us=20_000_000, faults=tuple(faults.split(",")), workload="cells", clients=1
-    )
+    options = ScenarioOptions(duration_us=20_000_000, faults=(faults,), workload="cells")
     missing = set(OUTCOMES[faults])
     for seed in range(SEEDS_MAX):
         if missing:

@@ -28,6 +28,8 @@ def add_damage_plots(draft: Draft, rng: Rng, *, certain: bool) -> None:
     at_us = rng.between(200 * MS, 2 * SECOND)
     while at_us < draft.duration_us:
         at_us = max(at_us, rng.pick(PLOTS)(draft, at_us)) + rng.between(100 * MS, 2 * gap_us)
+    if rng.chance(0.5):
+        _nobody_to_ask(draft, rng.draw(draft.duration_us))
 
 
 def _rot(draft: Draft, at_us: int, victim: int) -> None:
@@ -57,6 +59,17 @@ def _lost_majority(draft: Draft, at_us: int) -> int:
     for node in rest:
         draft.add(back_us, "restart", node)
     return back_us
+
+
+def _nobody_to_ask(draft: Draft, at_us: int) -> None:
+    """A backfill fails: the node is still cut off, or the others have compacted what it lost."""
+    victim = draft.rng.pick(draft.victims)
+    draft.add(at_us, "isolate", victim)
+    at_us += draft.span(200 * MS, 6 * SECOND)
+    _rot(draft, at_us, victim)
+    draft.add(at_us, "kill", victim)
+    draft.add(at_us + MS, "restart", victim)
+    draft.add(at_us + draft.rng.pick((0, 9 * SECOND)), "heal")
 
 
 def _old_acknowledgements(draft: Draft, at_us: int) -> int:
