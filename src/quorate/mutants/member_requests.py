@@ -5,6 +5,7 @@ from __future__ import annotations
 from quorate.cluster import join_admission, membership_requests
 from quorate.cluster.members import Members
 from quorate.cluster.membership_requests import MembershipRequests
+from quorate.cluster.seats import check_seat
 from quorate.mutants.mutant import Group, Patches
 
 GROUP = Group("membership requests", faults=("identity",))
@@ -31,12 +32,12 @@ def lets_operators_add_used_ids(patches: Patches) -> None:
 @GROUP.mutant("docs/membership.md")
 def replaces_a_running_member(patches: Patches) -> None:
     """A node that joins at the address of a member replaces it only if that member is silent."""
-    original = patches.put(
-        join_admission, "check_seat", lambda *known, **_: original(*known, answering=(), linked=())
+    patches.put(
+        join_admission, "check_seat", lambda *a, **_: check_seat(*a, answering=(), linked=())
     )
 
 
-@GROUP.mutant("dissertation §4.2.2", ("identity", "membership"))
+@GROUP.mutant("dissertation §4.2.2")
 def leaves_before_its_removal_is_committed(patches: Patches) -> None:
     """A node retires its directory only when its removal cannot be rolled back."""
 

@@ -19,7 +19,7 @@ from quorate.simulation.world import Rng
 _SUCCESSIONS = ("recover", "restore")
 CLONES_SHARE = 0.1
 """Share of runs with clones, among those without other kinds of fault."""
-REQUESTS_SHARE = 0.5
+REQUESTS_SHARE = 0.7
 """Share of runs with one of the stories of membership requests."""
 
 AUTO_IDS_SHARE = 0.25
@@ -221,8 +221,6 @@ def _recover(draft: Draft, at_us: int, _: int) -> None:
     rng = draft.rng
     members = rng.some(draft.nodes, 1 + rng.draw(len(draft.nodes)))
     draft.add(at_us, rng.pick(_SUCCESSIONS), draft.node(), tuple(sorted(members)))
-    for delay_ms in (40, 80, 120):  # followers may still forward to their leader's old address
-        draft.add(at_us + delay_ms * MS, "prefer", members[0], 1)
     _correct(draft, at_us)
 
 
@@ -243,22 +241,37 @@ def _clone(draft: Draft) -> None:
 def _lose_requests(draft: Draft, at_us: int, _: int) -> None:
     """Connections break while nodes forward requests to the leader."""
     draft.add(at_us, "link-quality", LinkQuality(loss=0.2))
-    for _request in range(12):
-        at_us += draft.span(5 * MS, 100 * MS)
-        draft.add(at_us, "prefer", draft.node(), draft.rng.draw(3))
+    for _request in range(20):
+        at_us += draft.span(20 * MS, 100 * MS)
+        draft.add(at_us, "prefer", draft.node(), draft.rng.draw(100))
     draft.add(at_us, "link-quality", LinkQuality())
 
 
 def _remove_unseen(draft: Draft, at_us: int, _: int) -> None:
-    """A member is removed while it or the leader is cut off; then it is to be added again."""
+    """A member is removed while it is cut off or disks stall; then it is to be added again."""
     node, away_us = draft.node(), draft.span(SECOND, 3 * SECOND)
-    if draft.rng.chance(0.5):
+    is_cut_off = draft.rng.draw(2)
+    draft.add(at_us, "demote-member", node)  # then its removal is one entry
+    at_us += 2 * SECOND
+    if is_cut_off:
         draft.add(at_us, "isolate", node)
-    else:
-        draft.add(at_us, "strike-leader", "isolate", away_us)
+    for other in () if is_cut_off else draft.nodes:
+        draft.add(at_us, "stall-disk", other, 600 * MS)
     draft.add(at_us + MS, "remove-member", node)
     draft.add(at_us + away_us, "heal")
     draft.add(at_us + away_us, "add-member", node)
+
+
+def _recover_at_leader(draft: Draft, at_us: int, _: int) -> None:
+    """A recovered cluster takes the leader's address while followers still forward there."""
+    if any(action.name in _SUCCESSIONS for action in draft.actions):
+        return
+    node = draft.node()
+    draft.add(at_us, "prefer", node, 1)
+    at_us += 2 * SECOND
+    draft.add(at_us, "recover", node, (node,))
+    for delay_ms in range(20, 140, 20):
+        draft.add(at_us + delay_ms * MS, "prefer", node, 2)
 
 
 def _join_at_old_address(draft: Draft, at_us: int, spare: int) -> None:
@@ -267,7 +280,7 @@ def _join_at_old_address(draft: Draft, at_us: int, spare: int) -> None:
     draft.add(at_us + draft.rng.between(SECOND, 12 * SECOND), "add-member", spare)
 
 
-_REQUESTS = (_lose_requests, _remove_unseen, _join_at_old_address)
+_REQUESTS = (_lose_requests, _remove_unseen, _recover_at_leader, _join_at_old_address)
 _KINDS: tuple[Callable[[Draft, int, int], None], ...] = (
     _move, _move_all, _move_while_peer_is_down, _unmount, _old_copy, _reinstall, _recover,
     _wrong_volume,
