@@ -2,8 +2,10 @@
 
 import pytest
 
+from quorate.cluster.backfill import Timeouts
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
+from quorate.simulation.scenario import FORMAT, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 
 SEEDS_MAX = 200
@@ -15,7 +17,10 @@ OUTCOMES = {
         *("is the right volume mounted", "has missed its removal"),
     ),
     "repair": (
-        *("log_mended", "no peer has the missing entries", "no peer answered in time"),
+        *(
+            "log_mended",
+            "no peer has the missing entries",
+        ),
         "no peer sent the missing entries in time",
     ),
 }
@@ -47,3 +52,13 @@ def test_seeds_reach_every_outcome_of_start_up(faults):
             story = story_of(Run(draw_scenario(seed, options, workload_named)))
             missing = {outcome for outcome in missing if outcome not in story}
     assert not missing
+
+
+def test_a_node_that_reaches_no_peer_gives_up_its_backfill_and_is_repaired_later():
+    """Drawn plans rarely cut a node off for that long; the run checks the repair."""
+    writes = [f"client 1 at {number * 50}ms write a {number}" for number in range(1, 30)]
+    faults = ["isolate 1", "rot 1 wal", "kill 1", "restart 1"]
+    lines = [FORMAT, "seed 2", "workload cells", "nodes 3", "duration 8s", *writes]
+    run = Run(parse_scenario("\n".join(lines + [f"at 2s {fault}" for fault in faults]), "story"))
+    run.cluster.hosts[1].backfill_timeouts = (Timeouts(unanswered_seconds=1.0),)
+    assert "no peer answered in time" in story_of(run)
