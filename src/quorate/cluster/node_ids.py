@@ -25,7 +25,9 @@ from quorate.cluster.incarnations import (
     is_closing,
 )
 from quorate.cluster.steps import Signal
+from quorate.consensus.entry import EntryKind, Recovered
 from quorate.consensus.membership import Configuration
+from quorate.replication.eras import known_incarnations
 
 
 class Claim(Enum):
@@ -87,18 +89,21 @@ class MemberRows:
         era: the cluster's.
         node_id: this node; its own batches update its row.
         configuration: in force at the start.
+        left: the result of ``removed_in_log``.
 
     Attributes:
         changed: is set when rows may have become missing.
     """
 
-    def __init__(self, era: int, node_id: int, configuration: Configuration) -> None:
+    def __init__(
+        self, era: int, node_id: int, configuration: Configuration, left: Collection[int] = ()
+    ) -> None:
         self.changed = Signal()
         self._era = era
         self._node_id = node_id
         self._members = settled_members(configuration)
         self._starts: dict[int, int] = {}
-        self._left: frozenset[int] = frozenset()
+        self._left = frozenset(left) - set(configuration.members)
 
     def configured(self, configuration: Configuration) -> None:
         """Track the current configuration, including a rollback after log truncation."""
@@ -151,6 +156,29 @@ class MemberRows:
             for node, incarnation in missing.items()
             if node not in self._left or node not in informed
         }
+
+
+def removed_in_log(recovered: Recovered, era: int, applied: Callable[[int], int]) -> set[int]:
+    """The members that the entries after the snapshot remove; their ids may not be closed yet.
+
+    Without those that a recovery left behind: they had no row of this era, and their ids are free.
+
+    Args:
+        recovered: what the disk held at the start.
+        era: the cluster's.
+        applied: the row of a node id in the snapshot.
+    """
+    base, removed = recovered.snapshot, set[int]()
+    entries = [entry for entry in recovered.entries if base is None or entry.index > base.index]
+    members = settled_members(Configuration.decode(base.configuration)) if base else frozenset()
+    for position, entry in enumerate(entries):
+        if entry.kind == EntryKind.CONFIGURATION:
+            configuration = Configuration.decode(entry.payload)
+            if gone := members - set(configuration.members):
+                row_of = known_incarnations(applied, entries[:position])
+                removed.update(node for node in sorted(gone) if not is_free(row_of(node), era))
+            members = settled_members(configuration)
+    return removed
 
 
 def settled_members(configuration: Configuration) -> frozenset[int]:

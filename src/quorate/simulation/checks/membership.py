@@ -36,7 +36,7 @@ class MembershipChecker:
         self.changes = 0
         self.are_ids_unique = False
         self._committed = Configuration(())
-        self._removed: set[int] = set()  # by committed configurations
+        self._removed: dict[int, int] = {}  # node -> index of its committed removal
         self._durability = durability
         self._logs: dict[int, list[Place]] = {}  # node -> configurations of its log, base first
         self._known: set[tuple[int, int]] = set()  # (index, epoch) of configuration entries
@@ -75,12 +75,10 @@ class MembershipChecker:
             later = [] if chunk.discard_log else [p for p in places if p[0] > chunk.meta.index]
             self._logs[node_id] = [_base(chunk.meta), *later]
 
-    def on_id_open(self, node_id: int) -> None:
-        """A leader adds an id that its log has not closed, and whose removal it has not seen.
-
-        A leader that restarts between a removal and the closing of the id cannot know better.
-        """
-        self._removed.discard(node_id)
+    def on_id_open(self, leader: int, node_id: int) -> None:
+        """A leader adds an id that is not closed; a snapshot may have hidden its removal."""
+        if self._removed.get(node_id, 0) <= self._logs[leader][0][0]:
+            self._removed.pop(node_id, 0)
 
     def on_told(self, node_id: int, sender: int) -> None:
         """A node learns that ``sender`` lost data."""
@@ -110,11 +108,12 @@ class MembershipChecker:
                 self._delivered = entry.index
                 self.deliveries_have_a_quorum(node_id, entry, acted_on)
                 if entry.kind == EntryKind.CONFIGURATION:
-                    self._on_committed(Configuration.decode(entry.payload))
+                    self._on_committed(entry.index, Configuration.decode(entry.payload))
 
-    def _on_committed(self, configuration: Configuration) -> None:
+    def _on_committed(self, index: int, configuration: Configuration) -> None:
         self.changes += not configuration.is_changing
-        self._removed |= settled_members(self._committed) - set(configuration.members)
+        gone = settled_members(self._committed) - set(configuration.members)
+        self._removed |= dict.fromkeys(gone, index)
         self._committed = configuration
         if self.are_ids_unique:
             self.removed_ids_never_return(configuration)
@@ -202,8 +201,8 @@ class MembershipChecker:
 
     @safety("docs/membership.md")
     def removed_ids_never_return(self, configuration: Configuration) -> str | None:
-        """A leader that knows of a member's removal never adds that id again."""
-        if back := sorted(self._removed.intersection(configuration.members)):
+        """No leader adds an id that its log has closed, or whose removal is still in its log."""
+        if back := sorted(self._removed.keys() & configuration.members):
             return f"node {back[0]} was removed, and is a member of {configuration.describe()}"
         return None
 

@@ -27,9 +27,10 @@ from quorate.cluster.addresses import (
 )
 from quorate.cluster.incarnations import era_of
 from quorate.cluster.link_table import UNACKNOWLEDGED_MS_MAX, LinkTable
-from quorate.cluster.node_ids import MemberRows
+from quorate.cluster.node_ids import MemberRows, removed_in_log
 from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.cluster.steps import Message
+from quorate.consensus.entry import Recovered
 from quorate.consensus.membership import Configuration
 from quorate.protocol.peer import Hello
 from quorate.replication.controls import LinkClosed, LinkOpened
@@ -201,9 +202,10 @@ class Process:
         self._listed = dict(host.listed)
         configuration = host.configuration()
         self.hello = self._hello(configuration)
-        entries = host.recovered.entries if host.recovered is not None else ()
-        incarnation_of = known_incarnations(host.core.incarnation_of, entries)
-        rows = MemberRows(era_of(self.hello.incarnation), host.node_id, configuration)
+        recovered, era = host.recovered or Recovered(), era_of(self.hello.incarnation)
+        incarnation_of = known_incarnations(host.core.incarnation_of, recovered.entries)
+        left = removed_in_log(recovered, era, host.core.incarnation_of)
+        rows = MemberRows(era, host.node_id, configuration, left)
         self.checks = PeerChecks(self.hello, self._check_directory, incarnation_of, rows.started)
         listed = {node: parse_address(address) for node, address in host.listed.items()}
         self.table = LinkTable(partial(Link, self), self.checks, listed, self.incoming)

@@ -106,9 +106,8 @@ class MemberTasks:
                 if self._node.links.address_of(node) is None:
                     operator.accept_replacement(node)
             for node in (new.node_id for new in event.change.add):
-                is_closed = is_closing(host.core.incarnation_of(node))
-                if not (is_closed or self._node.rows.has_left(node)):
-                    self._supervision.checkers.membership.on_id_open(node)
+                if not is_closing(host.core.incarnation_of(node)):
+                    self._supervision.checkers.membership.on_id_open(host.node_id, node)
         host.core.control(event)
         self._world.after(0, partial(host.call, lambda _: None))  # a turn, once the task waits
 
