@@ -8,8 +8,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
-from quorate.consensus.membership import Configuration
 from quorate.protocol.zookeeper import STAT
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.storage.identity import load_identity

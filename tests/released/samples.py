@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.cluster.peer_checks import Refusal, decode_verdict, encode_verdict
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Damage, Entry, EntryKind, SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import messages as raft
 from quorate.consensus.raft.codec import decode, decode_hard_state, encode, encode_hard_state
 from quorate.protocol.peer import Hello, PeerConnection, encode_frame

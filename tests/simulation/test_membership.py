@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.consensus.change import Change
 from quorate.consensus.engine import ChangeMembership
+from quorate.consensus.member_change import Change
 from quorate.simulation.faults.actions import Action
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation

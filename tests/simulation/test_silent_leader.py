@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.registry import ENGINES
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get

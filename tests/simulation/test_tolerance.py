@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.replication import reporter, tolerance
 from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened, NoteIncarnation
 from quorate.replication.report import REPORT

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Received
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.membership import Configuration
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append
 from quorate.consensus.raft.state import RaftState

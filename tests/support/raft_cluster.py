@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, fields
 from zlib import crc32
 
-from quorate.consensus.change import Change, MemberRole, NewMember
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     ChangeMembership,
     ChangeOutcome,
@@ -45,7 +45,7 @@ from quorate.consensus.entry import (
     SnapshotChunk,
     SnapshotMeta,
 )
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import Change, MemberRole, NewMember
 from quorate.consensus.raft import invariants
 from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.engine import RaftEngine

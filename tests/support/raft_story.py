@@ -30,7 +30,7 @@ import difflib
 from collections.abc import Callable
 from pathlib import Path
 
-from quorate.consensus.change import Change, MemberRole, NewMember
+from quorate.consensus.member_change import Change, MemberRole, NewMember
 from quorate.consensus.settings import EngineSettings
 from support.raft_cluster import Letter, RaftCluster
 

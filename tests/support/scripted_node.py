@@ -6,13 +6,13 @@ from quorate.cluster.incarnations import era_of
 from quorate.cluster.local_node import LocalNode
 from quorate.cluster.members import Members
 from quorate.cluster.node_ids import MemberRows
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     ChangeMembership,
     ChangeOutcome,
     MembershipAnswer,
     TransferLeadership,
 )
-from quorate.consensus.membership import Configuration
 from quorate.protocol.peer import Hello
 from quorate.replication.controls import NoteIncarnation
 from support.tasks import Script

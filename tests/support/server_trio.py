@@ -10,8 +10,8 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
-from quorate.consensus.membership import Configuration
 from quorate.protocol.zookeeper_client import Part
 from quorate.replication.turn import Turn
 from quorate.service.server import CoordinationServer, ServerSettings

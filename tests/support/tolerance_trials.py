@@ -16,9 +16,9 @@ from functools import partial
 from itertools import combinations
 from typing import Any
 
-from quorate.consensus.change import MemberRole
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import MemberRole
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES, has_fixed_membership
 from quorate.consensus.settings import EngineSettings
 from quorate.replication.replica import Replica

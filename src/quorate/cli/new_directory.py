@@ -11,7 +11,7 @@ import click
 
 from quorate.cli.options import naming
 from quorate.cluster.addresses import cluster_text
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.errors import UsageError
 from quorate.node.settings.units import parse_cluster
 from quorate.storage.code_folder import CodeFolder

@@ -33,7 +33,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 from zlib import crc32
 
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.errors import SettingsError
 
 ADDRESSES_MAX = 8

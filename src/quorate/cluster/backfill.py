@@ -17,8 +17,8 @@ from quorate.cluster.addresses import AddressBook, Source, addresses_of
 from quorate.cluster.backfill_protocol import LogGapServer, fetch_entries
 from quorate.cluster.peer_checks import early_hello
 from quorate.cluster.steps import Task, listening, log, now, sleep
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Entry
-from quorate.consensus.membership import Configuration
 from quorate.errors import CorruptData, QuorateError
 from quorate.events import BACKFILL_FAILED, BACKFILL_FINISHED, BACKFILL_STARTED
 from quorate.protocol.peer import Hello

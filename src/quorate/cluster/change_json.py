@@ -14,8 +14,8 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from quorate.cluster.addresses import parse_address
-from quorate.consensus.change import Change, MemberRole, NewMember
-from quorate.consensus.membership import MEMBERS_MAX
+from quorate.consensus.configuration import MEMBERS_MAX
+from quorate.consensus.member_change import Change, MemberRole, NewMember
 from quorate.errors import SettingsError
 
 _T = TypeVar("_T")

@@ -22,7 +22,7 @@ from quorate.cluster.member_changes import NOT_ESTABLISHED, MemberChanges, respo
 from quorate.cluster.node_ids import Claim, check_claim
 from quorate.cluster.seats import ANY_ID, NO_ID, Seat, check_seat, fresh_id
 from quorate.cluster.steps import Message, Signal, Task, log, poll, wait
-from quorate.consensus.change import Change, NewMember
+from quorate.consensus.member_change import Change, NewMember
 from quorate.errors import SettingsError
 from quorate.events import REPLACING
 from quorate.replication.controls import NoteIncarnation

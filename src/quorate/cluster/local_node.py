@@ -10,8 +10,8 @@ from quorate.cluster.addresses import Address, addresses_of
 from quorate.cluster.link_table import LinkTable
 from quorate.cluster.node_ids import MemberRows
 from quorate.cluster.steps import Message, Task
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import EngineStatistics
-from quorate.consensus.membership import Configuration
 from quorate.protocol.peer import Hello
 from quorate.replication.replica import Replica
 from quorate.service.controls import Control

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field, replace
 from quorate.cluster.addresses import is_loopback
 from quorate.cluster.local_node import LocalNode
 from quorate.cluster.steps import Message, Signal, Task, wait
-from quorate.consensus.change import Change, ChangeRefused, requested
 from quorate.consensus.engine import ChangeMembership, ChangeOutcome, MembershipAnswer
+from quorate.consensus.member_change import Change, ChangeRefused, requested
 
 RECONFIGURE_SECONDS = 50.0  # new members catch up
 NOT_ESTABLISHED = "the leader is not established yet; ask again in a moment"

@@ -26,8 +26,8 @@ from quorate.cluster.local_node import LocalNode
 from quorate.cluster.member_changes import RECONFIGURE_SECONDS, MemberChanges, response
 from quorate.cluster.reconfig import read_request
 from quorate.cluster.steps import Handler, Message, Task, ask, at_once, poll
-from quorate.consensus.change import Change, fixed_membership
 from quorate.consensus.engine import NO_LEADER, TransferLeadership
+from quorate.consensus.member_change import Change, fixed_membership
 from quorate.consensus.registry import has_fixed_membership
 from quorate.errors import OutcomeUnknown, QuorateError, SettingsError
 from quorate.service.controls import ReconfigLines

@@ -25,9 +25,9 @@ from quorate.cluster.incarnations import (
     is_closing,
 )
 from quorate.cluster.steps import Signal
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import EntryKind, Recovered
-from quorate.consensus.membership import Configuration
-from quorate.replication.eras import known_incarnations
+from quorate.replication.stored_incarnations import known_incarnations
 
 
 class Claim(Enum):

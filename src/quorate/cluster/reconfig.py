@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from quorate.cluster.addresses import parse_address
 from quorate.cluster.steps import Handler, Message, Task, now, sleep
-from quorate.consensus.change import Change, MemberRole, NewMember
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
+from quorate.consensus.member_change import Change, MemberRole, NewMember
 from quorate.errors import SettingsError, UsageError
 from quorate.protocol.members_text import ServerLine, parse_servers
 from quorate.protocol.zookeeper import ErrorCode

@@ -22,8 +22,8 @@ from enum import Enum
 from typing import NamedTuple
 
 from quorate.cluster.steps import Message
-from quorate.consensus.change import NewMember
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
+from quorate.consensus.member_change import NewMember
 
 ANY_ID = "auto"
 """In settings and in a request to join: the id is to be chosen."""

@@ -50,9 +50,9 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
-from quorate.consensus.change import Change
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Entry, Persist, SnapshotMeta
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import Change
 
 NO_LEADER: Final = 0
 """Neutral node id: node ids start at 1, so "no leader" needs no ``None`` checks."""

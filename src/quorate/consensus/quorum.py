@@ -20,7 +20,7 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final
 
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 
 EVERYTHING: Final = (1 << 63) - 1
 """What an empty quorum has committed: larger than any index."""

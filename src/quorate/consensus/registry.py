@@ -9,10 +9,10 @@ from __future__ import annotations
 from importlib import import_module
 from typing import Final, cast
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Draw, Engine
 from quorate.consensus.entry import Recovered
 from quorate.consensus.inspection import Inspector
-from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import codec
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, SettingsError, WrongDirectory

@@ -12,9 +12,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Engine
 from quorate.consensus.entry import Recovered
-from quorate.consensus.membership import Configuration
 from quorate.errors import InvariantBroken
 from quorate.fuzzing.pages import Recorder
 from quorate.learn.run_state import Node, Request, RunState

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.consensus import change as steps
-from quorate.consensus.membership import Configuration
+from quorate.consensus import member_change
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft import membership, timers, transfer
 from quorate.consensus.raft.leader_state import LeaderState
@@ -101,7 +101,7 @@ def takes_two_changes_at_once(patches: Patches) -> None:
 @GROUP.mutant("Raft §6")
 def skips_the_joint_configuration(patches: Patches) -> None:
     """Voters change through a configuration in which both halves decide."""
-    patches.put(steps, "joint", lambda _current, target: target)
+    patches.put(member_change, "joint", lambda _current, target: target)
 
 
 @GROUP.mutant("dissertation §4.2.2")

@@ -15,7 +15,7 @@ from quorate.objects.classes import ObjectClass
 from quorate.objects.instance import Instance
 from quorate.objects.level1.instance import Level1Instance
 from quorate.objects.metering import Meter
-from quorate.objects.rests import Rests
+from quorate.objects.time_share import Rests
 from quorate.objects.timers import Timers
 from quorate.objects.values.lineage import Lineage
 from quorate.objects.wire import PARKED, RESULT, WITHDRAWN, pack_call, unpack_call

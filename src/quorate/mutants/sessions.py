@@ -33,8 +33,8 @@ from quorate.tree.sessions import Owner, Session
 from quorate.tree.snapshot import Capture
 from quorate.tree.state import State
 from quorate.tree.tree import Tree
+from quorate.tree.watch_events import DeferredWatches, EventSink
 from quorate.tree.watches import ClientWatches, Kind
-from quorate.tree.watching import DeferredWatches, EventSink
 from quorate.tree.znode import Znode
 
 GROUP = Group("sessions", workload="tree")

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 
 from quorate.cluster.addresses import Address, addresses_of, cluster_text
 from quorate.cluster.joining import JOINED
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.errors import SettingsError, WrongDirectory
 from quorate.node.security.identity import NODE_NAME, names_nodes
 from quorate.node.security.security import Security

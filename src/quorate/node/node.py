@@ -68,7 +68,7 @@ from quorate.node.settings.compared_settings import compared_settings
 from quorate.node.settings.node_settings import NodeSettings, describe
 from quorate.node.settings.sources import service_links
 from quorate.node.turn_logger import TurnLogger
-from quorate.replication.eras import known_incarnations
+from quorate.replication.stored_incarnations import known_incarnations
 from quorate.service.controls import Control, NodeAddresses, SetLimits
 from quorate.service.server import CoordinationServer
 from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME

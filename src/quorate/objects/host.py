@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from quorate.errors import ClassMissing, InvalidClass
 from quorate.objects.active import ActiveClass
-from quorate.objects.rests import Rests
+from quorate.objects.time_share import Rests
 from quorate.objects.timers import Timers
 from quorate.objects.wire import PARKED, failed, method_of
 

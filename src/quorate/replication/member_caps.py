@@ -9,7 +9,7 @@ must be able to return. Releases without a cap report none.
 
 from __future__ import annotations
 
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 
 
 class MemberCaps:

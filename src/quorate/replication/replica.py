@@ -25,6 +25,7 @@ from collections import deque
 from collections.abc import Callable, Hashable, Iterable
 from typing import Final
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     NO_LEADER,
     Announce,
@@ -43,7 +44,6 @@ from quorate.consensus.engine import (
     Tick,
 )
 from quorate.consensus.entry import WITHHELD_BODY, Entry, EntryKind, SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.replication.barriers import ReadBarriers
 from quorate.replication.batch import decode_entry, encode_sub_batch

@@ -18,8 +18,8 @@ from collections import deque
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import NO_LEADER, EngineStatistics, PeerStatistics
-from quorate.consensus.membership import Configuration
 from quorate.replication import tolerance
 from quorate.replication.report import (
     REASON_LENGTH_MAX,

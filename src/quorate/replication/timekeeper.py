@@ -29,7 +29,7 @@ from collections.abc import Iterable
 from struct import Struct
 from typing import Final, NamedTuple
 
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.errors import RemoteProtocolError
 from quorate.replication.log_clock import TOLERANCE_MS, Correction, LogClock, agreed_clock
 from quorate.replication.log_state import LEVEL_WITH_DATES, LogState, date_note, level_note

@@ -19,10 +19,10 @@ from itertools import islice
 from operator import itemgetter
 from typing import Any, TypeAlias, cast
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Effects, Engine, Event, Message
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered
 from quorate.consensus.inspection import Inspector, MessageView, Purpose
-from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import inspector
 from quorate.errors import RemoteProtocolError
 from quorate.replication.batch import decode_entry

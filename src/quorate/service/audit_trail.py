@@ -27,7 +27,7 @@ from quorate.tree.multi import CREATES, Create, Delete, SetData, read_create, re
 from quorate.tree.object_calls import parse_call
 from quorate.tree.objects import method_key
 from quorate.tree.tree import Tree
-from quorate.tree.watching import Watches
+from quorate.tree.watch_events import Watches
 
 GAP: Final = "gap"
 """The operation of a record that says: the changes up to its zxid came in a snapshot."""

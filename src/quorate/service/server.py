@@ -20,9 +20,9 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import NO_LEADER, DiskSpace, Draw, Engine, Leadership, SnapshotSaved
 from quorate.consensus.entry import EntryKind, Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.protocol.extensions import SocketAddress

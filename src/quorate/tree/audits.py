@@ -25,7 +25,7 @@ from quorate.tree import objects, unaudited
 from quorate.tree.paths import parent_of
 from quorate.tree.restore import read_znode
 from quorate.tree.state import Frozen, State
-from quorate.tree.watching import DATA_CHANGED, EventSink, fire_created, fire_deleted
+from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created, fire_deleted
 from quorate.tree.znode import ObjectZnode, Znode, encode_record, hash_record
 
 MARK: Final = 1

@@ -18,7 +18,7 @@ from quorate.objects.active import ActiveClass
 from quorate.objects.wire import pack_call
 from quorate.tree import objects, parked_calls
 from quorate.tree.state import State
-from quorate.tree.watching import EventSink
+from quorate.tree.watch_events import EventSink
 
 
 class Switch(NamedTuple):

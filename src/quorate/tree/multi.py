@@ -21,7 +21,7 @@ from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
 from quorate.tree.paths import parent_of
 from quorate.tree.refused import Refused
 from quorate.tree.state import State, Transaction
-from quorate.tree.watching import DeferredWatches
+from quorate.tree.watch_events import DeferredWatches
 from quorate.tree.znode import Stored, Znode, encode_stat
 
 _ERROR: Final = -1

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects.active import ActiveClass
-from quorate.objects.rests import FREE_STEPS
 from quorate.objects.running import Unusable
+from quorate.objects.time_share import FREE_STEPS
 from quorate.objects.wire import (
     DESCRIBE,
     FORGET,

@@ -10,7 +10,7 @@ from quorate.objects.wire import (
 )
 from quorate.tree.paths import parent_of
 from quorate.tree.state import State, Transaction, count_child_change
-from quorate.tree.watching import DATA_CHANGED, EventSink, fire_created
+from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created
 from quorate.tree.znode import ObjectZnode, Znode, next_version
 
 SEED_SHIFT: Final = 12  # one transaction may answer every parked call, each with its own seed

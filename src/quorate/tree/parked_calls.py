@@ -38,7 +38,7 @@ from quorate.tree.objects import (
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import State, Transaction
-from quorate.tree.watching import EventSink
+from quorate.tree.watch_events import EventSink
 from quorate.tree.writes import remove, require
 from quorate.tree.znode import ObjectZnode, Znode, czxid_of, data_of
 

@@ -29,7 +29,7 @@ from quorate.tree.acl import ADMIN, OPEN_ACL, READ
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, State
-from quorate.tree.watching import Watches
+from quorate.tree.watch_events import Watches
 from quorate.tree.writes import require
 from quorate.tree.znode import (
     PACKED_STAT_END,

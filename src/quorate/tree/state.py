@@ -25,7 +25,7 @@ from typing import Final, NamedTuple
 from quorate.errors import ClassMissing, InvariantBroken
 from quorate.objects.active import ActiveClass
 from quorate.objects.host import Host
-from quorate.objects.rests import Rests
+from quorate.objects.time_share import Rests
 from quorate.objects.wire import pack_call
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
@@ -37,7 +37,7 @@ from quorate.tree.refused import Refused
 from quorate.tree.reply_cache import ReplyCache
 from quorate.tree.sessions import Session
 from quorate.tree.snapshot import Capture
-from quorate.tree.watching import EventSink
+from quorate.tree.watch_events import EventSink
 from quorate.tree.znode import (
     RECIPE_OWNER,
     ObjectZnode,

@@ -47,7 +47,7 @@ from quorate.tree.restore import restore_state
 from quorate.tree.sessions import Owner, Session
 from quorate.tree.snapshot import KIND_AUDITED, KIND_CLASSES, Capture
 from quorate.tree.state import State, Transaction
-from quorate.tree.watching import NullWatches, Watches
+from quorate.tree.watch_events import NullWatches, Watches
 from quorate.tree.writes import end_session, remove
 from quorate.tree.znode import RECIPE_OWNER, Stored, Znode, has_ttl, hash_record, unpack
 

@@ -1,7 +1,7 @@
 """Watch tables: which of this node's connections watch which paths.
 
 Watches are local: never replicated, never in a snapshot, and dropped with their connection. The
-tree calls ``fire`` (see ``watching.py``) while it applies a transaction and before it appends the
+tree calls ``fire`` (``watch_events.py``) while it applies a transaction and before it appends the
 reply, so an event is queued before any reply that shows the change.
 
 One-shot watches are kept per (connection, path, table). getData and exists (also on a missing path)
@@ -28,7 +28,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from quorate.protocol.zookeeper import WatchType, encode_event
 from quorate.tree.acl import OPEN_ACL, READ, Acl
 from quorate.tree.paths import found_above
-from quorate.tree.watching import DELETED, Watches
+from quorate.tree.watch_events import DELETED, Watches
 
 _ONE_SHOT: Final = 1
 _PERSISTENT: Final = 2

@@ -27,7 +27,7 @@ from quorate.tree.paths import is_valid_name, is_valid_path
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, UNDELETABLE, State, Transaction, count_child_change
-from quorate.tree.watching import DATA_CHANGED, EventSink, fire_created, fire_deleted
+from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created, fire_deleted
 from quorate.tree.znode import (
     RECIPE_OWNER,
     VERSION_MAX,

@@ -6,9 +6,9 @@ others failed, they put configuration entries into logs by hand.
 
 from __future__ import annotations
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import election, engine, leader, membership, voting
 from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.leader_state import LeaderState, Round

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Received, SnapshotSaved
 from quorate.consensus.entry import Persist, Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import codec
 from quorate.consensus.raft.codec import decode_hard_state, encode_hard_state
 from quorate.consensus.raft.messages import Append, AppendReply, Heartbeat, VoteReply, VoteRequest

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Propose, Received
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotChunk, SnapshotMeta
 from quorate.consensus.log import Log
-from quorate.consensus.membership import Configuration
 from quorate.consensus.progress import Progress
 from quorate.consensus.raft import engine, follower, snapshots
 from quorate.consensus.raft.leader_state import LeaderState

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.change import Change, MemberRole, NewMember
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import ChangeOutcome
 from quorate.consensus.entry import WITHHELD_BODY, EntryKind
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import Change, MemberRole, NewMember
 from quorate.consensus.raft import sending, snapshots, transfer
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState

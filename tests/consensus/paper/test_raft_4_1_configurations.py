@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.membership import Configuration
 from support.known_bugs import configuration_entry, offer
 from support.raft_cluster import RaftCluster
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from quorate.consensus.change import Change, MemberRole
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import EntryKind
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import Change, MemberRole
 from quorate.consensus.raft import election, membership, transfer, voting
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append, RemovalNotice, VoteReply, VoteRequest

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus import change as steps
-from quorate.consensus.change import Change, NewMember
+from quorate.consensus import member_change
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import EntryKind
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import Change, NewMember
 from quorate.consensus.raft import sending
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import AppendReply, VoteReply
@@ -192,12 +192,12 @@ def test_6_a_snapshot_carries_the_joint_configuration() -> None:
 def test_6_the_voters_never_change_without_a_joint_step() -> None:
     """Whatever is asked for, the steps are: (planned,) joint, settled."""
     one, two = Configuration.of([1, 2, 3]), Configuration.of([3, 4, 5], [1])
-    first = steps.first_step(one, two)
+    first = member_change.first_step(one, two)
     assert (first.voters, first.next_voters) == ((1, 2, 3), (3, 4, 5))
-    assert steps.given_up(first) == one
-    both = steps.joint(one, steps.target_of(first))
+    assert member_change.given_up(first) == one
+    both = member_change.joint(one, member_change.target_of(first))
     assert (both.voters, both.outgoing) == ((3, 4, 5), (1, 2, 3))
-    assert steps.settled(both) == two
+    assert member_change.settled(both) == two
 
 
 @pytest.mark.parametrize("test", [test_6_no_half_commits_alone, test_6_no_half_elects_alone])

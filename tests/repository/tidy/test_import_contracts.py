@@ -24,7 +24,7 @@ PLANTED = {
     "protocol": "import quorate.consensus.entry",
     "replication": "import click\nimport quorate.consensus.raft",
     "service": "import quorate.node\nimport quorate.storage",
-    "storage": "import quorate.consensus.membership",
+    "storage": "import quorate.consensus.configuration",
     "tree": "import quorate.service",
 }
 

@@ -15,7 +15,7 @@ from quorate.cli.cluster.api import Cluster
 from quorate.cli.snapshot.save import command
 from quorate.cli.snapshot.sources import confirmed_index
 from quorate.cli.snapshot.status import inspect_backup
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.errors import NoQuorum
 from quorate.replication.log_state import LogState
 from quorate.replication.origins import AppliedBatches

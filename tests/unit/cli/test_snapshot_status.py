@@ -9,8 +9,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from quorate.cli.main import cli
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.errors import BadInput, UsageError
 from quorate.replication.log_state import LogState
 from quorate.replication.origins import AppliedBatches

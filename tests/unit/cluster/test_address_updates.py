@@ -8,7 +8,7 @@ from quorate.cluster.address_updates import update_addresses
 from quorate.cluster.addresses import WORKED_MS_MIN, Address, fingerprint
 from quorate.cluster.link_table import LinkTable
 from quorate.cluster.member_search import search_members
-from quorate.consensus.change import Change
+from quorate.consensus.member_change import Change
 from support.scripted_node import ScriptedNode
 from support.tasks import PEER
 

@@ -54,7 +54,7 @@ def test_numbers_of_earlier_releases_are_of_the_first_era() -> None:
     assert not are_of_one_directory(1, first_incarnation(0, bytes(16)))
 
 
-def test_eras_come_to_an_end_with_words() -> None:
+def test_eras_come_to_an_end_with_a_reason() -> None:
     """Nothing is given that would not fit."""
     assert era_of(before_era_after(closing_incarnation(ERA_MAX - 1))) == ERA_MAX
     with pytest.raises(UsageError, match="quorate import"):

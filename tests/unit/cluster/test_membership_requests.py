@@ -12,12 +12,12 @@ from quorate.cluster.addresses import Address, parse_address
 from quorate.cluster.change_json import parse_change
 from quorate.cluster.incarnations import closing_incarnation, era_of, first_incarnation
 from quorate.cluster.joining import JoinSettings
-from quorate.consensus.change import Change, planned
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     ChangeOutcome,
     TransferLeadership,
 )
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import Change, planned
 from quorate.errors import SettingsError
 from quorate.replication.controls import NoteIncarnation
 from support.scripted_node import OWN, ScriptedNode

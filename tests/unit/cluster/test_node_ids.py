@@ -6,10 +6,10 @@ import pytest
 
 from quorate.cluster.incarnations import closing_incarnation, first_incarnation
 from quorate.cluster.node_ids import Claim, MemberRows, check_claim, removed_in_log
-from quorate.consensus import change as steps
-from quorate.consensus.change import Change, NewMember
+from quorate.consensus import member_change
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Entry, EntryKind, Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import Change, NewMember
 from quorate.replication.batch import encode_entry, encode_sub_batch
 
 ERA = 2
@@ -68,8 +68,8 @@ def test_ids_of_removed_members_are_closed_once_they_know() -> None:
     def writable(*informed: int) -> dict[int, int]:
         return rows.writable(rows.missing(lambda node: log.get(node, 0)), informed)
 
-    smaller = steps.requested(THREE, Change(remove=(2, 3)))
-    rows.configured(steps.joint(THREE, smaller))
+    smaller = member_change.requested(THREE, Change(remove=(2, 3)))
+    rows.configured(member_change.joint(THREE, smaller))
     assert writable() == {}
     rows.configured(smaller)
     assert writable(2, 3) == {}
@@ -107,12 +107,14 @@ def test_a_restarted_node_finds_removals_in_its_log(is_in_snapshot, row, left) -
 def test_members_that_were_only_planned_may_ask_again() -> None:
     """A change that is given up closes no id; who had a place before it and leaves is closed."""
     rows = MemberRows(0, 2, THREE)
-    plan = steps.planned(THREE, steps.requested(THREE, Change(add=(NewMember(4),), remove=(1,))))
+    plan = member_change.planned(
+        THREE, member_change.requested(THREE, Change(add=(NewMember(4),), remove=(1,)))
+    )
     rows.configured(plan)
-    rows.configured(steps.given_up(plan))
+    rows.configured(member_change.given_up(plan))
     assert rows.missing(lambda _: 0) == {}
     rows.configured(plan)
-    rows.configured(steps.target_of(plan))
+    rows.configured(member_change.target_of(plan))
     assert rows.missing(lambda _: 0) == {1: CLOSED}
 
 

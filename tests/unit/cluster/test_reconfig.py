@@ -8,9 +8,9 @@ import pytest
 
 from quorate.cluster.reconfig import outcome_of, read_request, relay_reconfig, request_of
 from quorate.cluster.steps import at_once
-from quorate.consensus.change import Change, MemberRole, NewMember
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import ChangeOutcome
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import Change, MemberRole, NewMember
 from quorate.errors import SettingsError
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.service.controls import ReconfigLines

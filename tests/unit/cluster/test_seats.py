@@ -17,8 +17,8 @@ from quorate.cluster.seats import (
     fresh_id,
     shows_removal,
 )
-from quorate.consensus.change import Change, MemberRole, NewMember, first_step, requested
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
+from quorate.consensus.member_change import Change, MemberRole, NewMember, first_step, requested
 
 FOUNDERS = ("a:1", "b:1", "c:1")
 ADDRESSES = dict(enumerate(FOUNDERS, 1))

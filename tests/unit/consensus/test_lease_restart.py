@@ -6,8 +6,8 @@ from functools import partial
 
 import pytest
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Damage, Entry, EntryKind, Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     Leadership,
     PeerOpened,
@@ -13,7 +14,6 @@ from quorate.consensus.engine import (
     TransferLeadership,
 )
 from quorate.consensus.entry import Entry, EntryKind, Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.engine import RaftEngine
 from quorate.consensus.raft.messages import VoteRequest

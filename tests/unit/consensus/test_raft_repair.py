@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import pytest
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Damage, Recovered
-from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import repair, voting
 from quorate.consensus.raft.messages import (
     AppendReply,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.raft.messages import RepairAnswer
 from quorate.consensus.registry import ENGINES
 from support.raft_cluster import RaftCluster

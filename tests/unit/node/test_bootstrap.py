@@ -6,7 +6,7 @@ import pytest
 
 from quorate.cluster.addresses import Address
 from quorate.cluster.joining import JOINED
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.errors import SettingsError, WrongDirectory
 from quorate.node.bootstrap import begin_again, check_joiner, founders_of, located_by
 from quorate.node.settings.node_settings import NodeSettings

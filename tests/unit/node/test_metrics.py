@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
-from quorate.consensus.membership import Configuration
 from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.metric_catalogue import METRICS, MetricSources
 from quorate.node.admin.metrics import Metric, render

@@ -12,8 +12,8 @@ import quorate
 from quorate.objects import wire
 from quorate.objects.instance import Instance
 from quorate.objects.metering import STEPS_MAX
-from quorate.objects.rests import Rests
 from quorate.objects.shipped import Conflict, KeyValue, LeaseLost, Queue, RateLimiter
+from quorate.objects.time_share import Rests
 from quorate.objects.timers import Timers
 from quorate.objects.values import Layout
 from support.object_members import Members

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.consensus import change as steps
-from quorate.consensus.change import Change, ChangeRefused, MemberRole, NewMember
-from quorate.consensus.membership import ADDRESS_BYTES_MAX, Configuration
+from quorate.consensus import member_change
+from quorate.consensus.configuration import ADDRESS_BYTES_MAX, Configuration
+from quorate.consensus.member_change import Change, ChangeRefused, MemberRole, NewMember
 from quorate.errors import RemoteProtocolError, UsageError
 
 IDS = st.integers(1, 9)
@@ -121,11 +121,13 @@ def test_what_cannot_be_is_refused() -> None:
 
 def _way(current: Configuration, target: Configuration) -> list[Configuration]:
     """All configurations on the way to a target."""
-    way = [current, steps.first_step(current, target)]
+    way = [current, member_change.first_step(current, target)]
     if way[-1].is_planned:
-        way.append(steps.joint(steps.given_up(way[-1]), steps.target_of(way[-1])))
+        way.append(
+            member_change.joint(member_change.given_up(way[-1]), member_change.target_of(way[-1]))
+        )
     if way[-1].is_joint:
-        way.append(steps.settled(way[-1]))
+        way.append(member_change.settled(way[-1]))
     return way
 
 
@@ -135,7 +137,7 @@ def test_rf_4_every_way_is_valid_and_voters_change_through_both(changes: list[Ch
     current = Configuration.of([1, 2, 3], [4])
     for change in changes:
         try:
-            target = steps.requested(current, change)
+            target = member_change.requested(current, change)
         except ChangeRefused as refusal:
             assert str(refusal)
             continue
@@ -145,7 +147,7 @@ def test_rf_4_every_way_is_valid_and_voters_change_through_both(changes: list[Ch
             if before.voters != after.voters:
                 assert after.outgoing == before.voters or before.is_joint
             if after.is_planned:
-                assert steps.given_up(after).voters == before.voters
+                assert member_change.given_up(after).voters == before.voters
                 assert set(target.members) <= set(after.members)
         current = target
 
@@ -156,7 +158,7 @@ def test_two_configurations_in_a_row_have_no_disjoint_majorities(changes: list[C
     current = Configuration.of([1, 2, 3])
     for change in changes:
         try:
-            target = steps.requested(current, change)
+            target = member_change.requested(current, change)
         except ChangeRefused:
             continue
         for before, after in pairwise(_way(current, target)):

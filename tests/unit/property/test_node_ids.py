@@ -18,7 +18,7 @@ from quorate.cluster.incarnations import (
     first_incarnation,
 )
 from quorate.cluster.node_ids import Claim, MemberRows, check_claim
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.replication.origins import AppliedBatches
 
 HISTORIES = 2000

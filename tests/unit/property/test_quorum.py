@@ -7,7 +7,7 @@ from itertools import combinations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.quorum import EVERYTHING, Quorum, VoteResult
 
 IDS = st.integers(1, 7)

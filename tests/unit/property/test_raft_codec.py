@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import messages as m
 from quorate.consensus.raft.codec import decode, decode_hard_state, encode, encode_hard_state
 from quorate.errors import RemoteProtocolError

@@ -11,9 +11,9 @@ from collections import deque
 
 import pytest
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import LogRead, SnapshotRead, SnapshotSaved
 from quorate.consensus.entry import Entry, Persist, Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.replication.replica import Replica

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
-from quorate.consensus.membership import Configuration
 from quorate.protocol import zookeeper_client as zk
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.sasl import secrets_of

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.consensus.change import Change
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     ChangeMembership,
     ChangeOutcome,
@@ -15,7 +15,7 @@ from quorate.consensus.engine import (
     SnapshotSaved,
 )
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import Change
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.replication.batch import decode_entry, encode_sub_batch
 from quorate.replication.controls import LinkOpened, SnapshotFailed

@@ -10,7 +10,7 @@ from struct import pack
 
 import pytest
 
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.errors import RemoteProtocolError
 from quorate.replication.log_clock import HOLD_MS, TOLERANCE_MS
 from quorate.replication.log_state import LogState

@@ -10,10 +10,10 @@ from quorate.cluster.incarnations import before_era_after
 from quorate.consensus.engine import TransferLeadership
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.replication.batch import decode_entry, encode_entry, note_in
-from quorate.replication.eras import newest_in_log
 from quorate.replication.log_state import GAPS_MAX, LogState
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.snapshots import encode_header, split_header
+from quorate.replication.stored_incarnations import newest_in_log
 from quorate.replication.zxid_floor import (
     BLIND_STEP,
     ERA_SHIFT,

@@ -6,8 +6,8 @@ import tracemalloc
 import pytest
 
 from quorate.client.core import calls
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import TransferLeadership
-from quorate.consensus.membership import Configuration
 from quorate.node.checks.data_watch import DataWatch
 from quorate.objects.classes import register
 from quorate.objects.shipped import KeyValue, Queue

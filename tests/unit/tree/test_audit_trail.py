@@ -10,7 +10,7 @@ from quorate.protocol.zookeeper import OpCode
 from quorate.service.audit_trail import GAP, describe_identities, make_tree, take_records
 from quorate.service.settings import ServiceSettings
 from quorate.tree.sessions import Owner
-from quorate.tree.watching import NullWatches
+from quorate.tree.watch_events import NullWatches
 
 OWNER = Owner(2, 1, 1)
 BOB = (("ip", "10.0.0.7"), ("digest", "bob:HASH"))

@@ -14,7 +14,7 @@ from quorate.cli.new_directory import describe_member, make_directory, member_op
 from quorate.cli.options import DIRECTORY
 from quorate.cluster.incarnations import before_era_after
 from quorate.errors import UsageError
-from quorate.replication.eras import newest_used
+from quorate.replication.stored_incarnations import newest_used
 from quorate.storage.code_folder import CodeFolder
 from quorate.storage.inspection import Inspection, Verdict, inspect_directory
 from quorate.storage.read_only import ReadOnlyDisk

@@ -12,7 +12,7 @@ from quorate.cli.options import DIRECTORY, FILE
 from quorate.cli.snapshot.files import with_data
 from quorate.cluster.incarnations import before_era_after
 from quorate.errors import UsageError
-from quorate.replication.eras import newest_in_snapshot
+from quorate.replication.stored_incarnations import newest_in_snapshot
 from quorate.storage.backup import STALE, BackupHead, read_backup
 from quorate.storage.transplant import Source
 

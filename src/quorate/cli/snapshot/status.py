@@ -14,7 +14,7 @@ import click
 
 from quorate.cli.options import FILE, json_option, print_json
 from quorate.cli.snapshot.files import with_data
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.errors import BadInput, CorruptData, RemoteProtocolError, UsageError
 from quorate.printable import printable
 from quorate.replication.snapshots import split_header

@@ -21,9 +21,9 @@ import struct
 from collections.abc import Callable
 from typing import Any, Final
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Message
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.consensus.raft.messages import (
     Append,
     AppendRejected,

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 
 Configurations: TypeAlias = list[tuple[int, Configuration]]
 """(index, configuration) in log order."""

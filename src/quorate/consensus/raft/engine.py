@@ -21,6 +21,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     Announce,
     ChangeMembership,
@@ -46,7 +47,6 @@ from quorate.consensus.engine import (
     TransferLeadership,
 )
 from quorate.consensus.entry import Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import (
     codec,
     election,

@@ -1,6 +1,6 @@
 """Membership changes by joint consensus (Raft §6, dissertation ch. 4).
 
-``consensus/change.py`` computes each configuration; this module decides when to append it::
+``consensus/member_change.py`` computes each configuration; this module decides when to append it::
 
     asked --(leading, own term committed, no change pending)--> first configuration in the log
     planned, committed --(new voters caught up)--> joint        --(aborted)--> as before
@@ -27,7 +27,8 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 
-from quorate.consensus import change as steps
+from quorate.consensus import member_change
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     CatchUp,
     ChangeMembership,
@@ -36,7 +37,6 @@ from quorate.consensus.engine import (
     MembershipStatistics,
 )
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.membership import Configuration
 from quorate.consensus.progress import Progress
 from quorate.consensus.raft import reads, sending, transfer
 from quorate.consensus.raft.configurations import configuration_at
@@ -64,12 +64,12 @@ def on_change(state: RaftState, event: ChangeMembership) -> None:
         return
     current = state.configuration
     try:
-        target = steps.requested(current, change)
-    except steps.ChangeRefused as error:
+        target = member_change.requested(current, change)
+    except member_change.ChangeRefused as error:
         _refuse(state, token, str(error))
         return
     leading.change.last_failure = ""
-    append(state, leading, steps.first_step(current, target))
+    append(state, leading, member_change.first_step(current, target))
     _accept(state, leading, token)
 
 
@@ -91,7 +91,7 @@ def refusal_reason(state: RaftState) -> str:
     return ""
 
 
-def _aborts_plan(state: RaftState, change: steps.Change) -> bool:
+def _aborts_plan(state: RaftState, change: member_change.Change) -> bool:
     """Whether ``change`` only removes members that the planned change would add."""
     configuration = state.configuration
     if not state.is_established or not configuration.is_planned:
@@ -100,7 +100,7 @@ def _aborts_plan(state: RaftState, change: steps.Change) -> bool:
         return False  # one step at a time
     kept = {*configuration.voters, *configuration.learners}
     added = set(configuration.members) - kept
-    only_removes = change == steps.Change(remove=change.remove)
+    only_removes = change == member_change.Change(remove=change.remove)
     return only_removes and bool(change.remove) and set(change.remove) <= added
 
 
@@ -163,7 +163,7 @@ def on_commit(state: RaftState, leading: LeaderState) -> None:
         return  # a longer log here would be a reason not to vote for our successor
     configuration = state.configuration
     if configuration.is_joint:
-        append(state, leading, steps.settled(configuration))
+        append(state, leading, member_change.settled(configuration))
     elif configuration.is_planned:
         _begin_catching_up(state, leading)
     else:
@@ -229,7 +229,7 @@ def _begin_catching_up(state: RaftState, leading: LeaderState) -> None:
     if catching_up:
         return
     now, last = state.now_ms, state.log.last_index
-    for node in steps.new_voters(state.configuration):
+    for node in member_change.new_voters(state.configuration):
         catching_up[node] = Round(1, last, now, marked_ms=now)
 
 
@@ -252,7 +252,11 @@ def on_tick(state: RaftState, leading: LeaderState) -> None:
             return
     if all(turn.is_ready for turn in catching_up.values()):
         plan = state.configuration
-        append(state, leading, steps.joint(steps.given_up(plan), steps.target_of(plan)))
+        append(
+            state,
+            leading,
+            member_change.joint(member_change.given_up(plan), member_change.target_of(plan)),
+        )
 
 
 def _check_catch_up(state: RaftState, leading: LeaderState, peer: Progress, turn: Round) -> str:
@@ -288,7 +292,7 @@ def give_up(state: RaftState, leading: LeaderState, reason: str) -> None:
     change = leading.change
     change.last_failure = reason
     change.tokens = [(token, ChangeOutcome.GIVEN_UP, reason) for token, _, _ in change.tokens]
-    append(state, leading, steps.given_up(state.configuration))
+    append(state, leading, member_change.given_up(state.configuration))
 
 
 # ---- removed members ---------------------------------------------------------------------------
@@ -357,7 +361,7 @@ def describe(state: RaftState) -> str:
         )
     if not configuration.is_planned:
         return "" if is_committed(state) else "its last step is not committed yet"
-    waiting = steps.new_voters(configuration)
+    waiting = member_change.new_voters(configuration)
     voters = f"voters {_ids(configuration.voters)} -> {_ids(configuration.next_voters)}"
     return f"{voters}: {_ids(waiting)} catching up"
 

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 from enum import Enum
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     NO_LEADER,
     ConfigurationInForce,
@@ -36,7 +37,6 @@ from quorate.consensus.entry import (
     SnapshotMeta,
 )
 from quorate.consensus.log import Log, agrees_with_snapshot
-from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft.codec import decode_hard_state, encode_hard_state, split_hard_state
 from quorate.consensus.raft.configurations import (

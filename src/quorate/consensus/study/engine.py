@@ -22,10 +22,10 @@ from collections.abc import Callable, Collection
 from typing import Any, ClassVar, NamedTuple
 
 from quorate.consensus import engine as events
-from quorate.consensus.change import fixed_membership
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import NO_LEADER, Draw, Effects, EngineStatistics, Event, Message
 from quorate.consensus.entry import Entry, EntryKind, Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import fixed_membership
 from quorate.consensus.progress import DISK, PROBE, SNAPSHOT
 from quorate.consensus.quorum import VoteResult
 from quorate.consensus.raft import (

@@ -11,6 +11,7 @@ import copy
 from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     Draw,
     Effects,
@@ -23,7 +24,6 @@ from quorate.consensus.engine import (
     Tick,
 )
 from quorate.consensus.entry import Entry, Recovered
-from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.simulation.checks.consensus import EngineChecker, ObservedEngine

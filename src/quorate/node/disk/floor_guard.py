@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from quorate.errors import QuorateError
-from quorate.replication.eras import newest_in_snapshot
+from quorate.replication.stored_incarnations import newest_in_snapshot
 from quorate.replication.zxid_floor import is_floor_due
 from quorate.storage.store import Store
 

@@ -11,10 +11,10 @@ disk.
 from __future__ import annotations
 
 from quorate.cluster.node_ids import settled_members
-from quorate.consensus import change as steps
+from quorate.consensus import member_change
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import ChangeOutcome, Effects, Leadership
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
 from quorate.simulation.checks.durability import DurabilityChecker
 from quorate.simulation.properties import safety
 
@@ -149,13 +149,13 @@ class MembershipChecker:
         if not before.members:
             allowed = True  # a new node learns of the first configuration of all
         elif before.is_joint:
-            allowed = after == steps.settled(before)
+            allowed = after == member_change.settled(before)
         elif after.is_joint:
             allowed = after.outgoing == before.voters and (
                 not before.is_planned or after.voters == before.next_voters
             )
         elif before.is_planned:
-            allowed = after == steps.given_up(before)
+            allowed = after == member_change.given_up(before)
         else:
             allowed = after.voters == before.voters
         if allowed:

@@ -16,8 +16,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from quorate.consensus.change import Change, MemberRole
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
+from quorate.consensus.member_change import Change, MemberRole
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.checks.retransmission import TrafficChecker
 from quorate.simulation.faults.actions import ROT_AT_END

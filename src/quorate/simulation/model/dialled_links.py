@@ -30,11 +30,11 @@ from quorate.cluster.link_table import UNACKNOWLEDGED_MS_MAX, LinkTable
 from quorate.cluster.node_ids import MemberRows, removed_in_log
 from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.cluster.steps import Message
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
-from quorate.consensus.membership import Configuration
 from quorate.protocol.peer import Hello
 from quorate.replication.controls import LinkClosed, LinkOpened
-from quorate.replication.eras import known_incarnations
+from quorate.replication.stored_incarnations import known_incarnations
 from quorate.simulation.checks.identity import IdentityChecker
 from quorate.simulation.model.host import Host
 from quorate.simulation.model.member_tasks import MemberTasks, Supervision

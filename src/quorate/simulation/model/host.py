@@ -24,7 +24,7 @@ from typing import Any, TypeAlias
 from quorate.cluster.backfill_protocol import LogGapServer
 from quorate.cluster.members import Members
 from quorate.cluster.steps import Handler, Message, Task
-from quorate.consensus.change import MemberRole
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     DiskSpace,
     Engine,
@@ -36,7 +36,7 @@ from quorate.consensus.engine import (
     SnapshotSaved,
 )
 from quorate.consensus.entry import Damage, Persist, Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import MemberRole
 from quorate.consensus.registry import create_engine
 from quorate.errors import (
     ClassMissing,

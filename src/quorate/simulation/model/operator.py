@@ -20,8 +20,8 @@ from typing import Protocol
 
 from quorate.cluster.change_json import change_as_json
 from quorate.cluster.steps import Message
-from quorate.consensus.change import Change, MemberRole, NewMember
 from quorate.consensus.engine import ChangeMembership, TransferLeadership
+from quorate.consensus.member_change import Change, MemberRole, NewMember
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.checks.member_requests import REQUEST
 from quorate.simulation.model.host import Host

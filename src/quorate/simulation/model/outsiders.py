@@ -21,9 +21,9 @@ from functools import partial
 from typing import NamedTuple
 
 from quorate.cluster.incarnations import before_era_after
-from quorate.consensus.membership import Configuration
+from quorate.consensus.configuration import Configuration
 from quorate.errors import UsageError
-from quorate.replication.eras import newest_used
+from quorate.replication.stored_incarnations import newest_used
 from quorate.simulation.checks.checkers import Checkers, OutsideCheckers
 from quorate.simulation.model.dialled_links import DialledLinks
 from quorate.simulation.model.disk import VirtualDisk

@@ -13,9 +13,9 @@ from quorate.cluster.backfill import Timeouts, backfill_log
 from quorate.cluster.founding import check_peer_cluster, found
 from quorate.cluster.joining import JOINED, JoinSettings, ask_permission
 from quorate.cluster.steps import Task, random_bytes, sleep
-from quorate.consensus.change import MemberRole
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import EntryKind, Recovered
-from quorate.consensus.membership import Configuration
+from quorate.consensus.member_change import MemberRole
 from quorate.errors import CorruptData, NoQuorum
 from quorate.replication.log_state import LEVEL_MAX
 from quorate.simulation.model.disk import VirtualDisk

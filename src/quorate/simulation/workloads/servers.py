@@ -8,8 +8,8 @@ from collections.abc import Callable
 from typing import Any
 
 from quorate.client.core.host_selector import Endpoint
+from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
-from quorate.consensus.membership import Configuration
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.model.host import Host, MakeEngine

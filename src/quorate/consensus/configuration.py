@@ -11,8 +11,8 @@ members that are to vote receive the log. While ``outgoing`` is not empty the co
 *joint*: decisions need a majority of ``voters`` *and* of ``outgoing``. A change that touches no
 voter goes from simple to simple.
 
-``change.py`` defines the transitions. Addresses are opaque text: consensus replicates them so that
-nodes can reach each other, but never interprets them.
+``member_change.py`` defines the transitions. Addresses are opaque text: consensus replicates them
+so that nodes can reach each other, but never interprets them.
 
 Invariants:
     * the form is canonical (sorted, no defaults), so equal configurations encode to equal bytes
