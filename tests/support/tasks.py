@@ -20,6 +20,7 @@ class Script:
     def __init__(self, peers=None, caller=None):
         self.peers = peers or {}
         self.caller = caller
+        self.hellos = {}  # by address, if not PEER
         self.seconds = 0.0
         self.asked = []  # (address, request)
         self.events = []  # (name, fields)
@@ -51,7 +52,9 @@ class Script:
                 self.asked.append((address, json.loads(json.dumps(request))))
                 if address not in self.peers:
                     return NoQuorum(f"{address} cannot be reached")
-                return steps.Reply(PEER, self.peers[address](self.asked[-1][1]))
+                return steps.Reply(
+                    self.hellos.get(address, PEER), self.peers[address](self.asked[-1][1])
+                )
             case steps.Wait(_, seconds):
                 self.seconds += seconds
                 return False

@@ -110,12 +110,7 @@ def join(node: LocalNode, settings: JoinSettings) -> Task[None]:
     while not _is_settled(node):
         if node.role() == "none":
             yield from log(JOINING, cluster=own.cluster_id[:8])
-            hello, _ = yield from ask_until_accepted(settings, own, dry_run=True)
-            if hello.cluster_id != own.cluster_id:
-                raise WrongDirectory(
-                    f"this data directory belongs to cluster {own.cluster_id[:8]}, but --join "
-                    f"leads to cluster {hello.cluster_id[:8]}: check --data and --join"
-                )
+            yield from ask_until_accepted(settings, own, dry_run=True)
             yield from ask_until_accepted(settings, own, dry_run=False)
         yield from _log_progress(node)
     yield from log(JOINED_EVENT, node_id=own.node_id, role=node.role())
@@ -161,6 +156,7 @@ def ask_until_accepted(settings: JoinSettings, own: Hello, *, dry_run: bool) -> 
     Raises:
         SettingsError: the request was refused.
         NoQuorum: no member answered in ``_ATTEMPTS_MAX`` rounds.
+        WrongDirectory: only another cluster answers.
     """
     request = join_request(settings, own, dry_run=dry_run)
     logged, attempts = "", 0
@@ -168,10 +164,16 @@ def ask_until_accepted(settings: JoinSettings, own: Hello, *, dry_run: bool) -> 
         hello, answer = yield from ask_any_member(settings.seeds, own, request)
         attempts = attempts + 1 if hello is None else 0
         code, reason = answer.get("code"), str(answer.get("words"))
-        if hello is not None and code in (200, 202):
-            return Reply(hello, answer)
-        is_final = code not in (503, 504) and not answer.get("retry")
-        if hello is not None and is_final and not settings.is_id_auto:
+        is_accepted = code in (200, 202)
+        is_final = code not in (503, 504) and not answer.get("retry") and not settings.is_id_auto
+        if hello is not None and (is_accepted or is_final):
+            if _is_foreign(hello, own):
+                raise WrongDirectory(
+                    f"this data directory belongs to cluster {own.cluster_id[:8]}, but --join "
+                    f"leads to cluster {hello.cluster_id[:8]}: check --data and --join"
+                )
+            if is_accepted:
+                return Reply(hello, answer)
             raise SettingsError(f"--join: node {hello.node_id} refuses: {reason}")
         if reason != logged:
             logged = reason
@@ -183,18 +185,28 @@ def ask_until_accepted(settings: JoinSettings, own: Hello, *, dry_run: bool) -> 
 def ask_any_member(
     addresses: Iterable[str], own: Hello, request: Message
 ) -> Task[tuple[Hello | None, Message]]:
-    """Return the first answer other than 503; else the last answer or error."""
+    """Return the first answer other than 503; else the last answer or error.
+
+    Another cluster's answer counts only if there is no other: one address may have gone astray.
+    """
     last: tuple[Hello | None, Message] = (None, {"words": "no member answers"})
     for address in addresses:
         try:
-            last = yield from ask(address, own, request, _ASK_SECONDS)
+            hello, answer = yield from ask(address, own, request, _ASK_SECONDS)
         except QuorateError as error:
             if last[0] is None:
                 last = (None, {"words": str(error)})
             continue
-        if last[1].get("code") != 503:
+        is_foreign = _is_foreign(hello, own)
+        if last[0] is None or not is_foreign:
+            last = (hello, answer)
+        if answer.get("code") != 503 and not is_foreign:
             break
     return last
+
+
+def _is_foreign(peer: Hello, own: Hello) -> bool:
+    return bool(own.cluster_id and peer.cluster_id) and peer.cluster_id != own.cluster_id
 
 
 def _id(text: object) -> bytes:

@@ -3,8 +3,8 @@
 import pytest
 
 from quorate.cluster.incarnations import INCARNATION_MAX
-from quorate.cluster.joining import JoinSettings, ask_permission
-from quorate.errors import NoQuorum, SettingsError
+from quorate.cluster.joining import JoinSettings, ask_permission, ask_until_accepted
+from quorate.errors import NoQuorum, SettingsError, WrongDirectory
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.storage.identity import load_identity
 from support.tasks import PEER, Script
@@ -35,6 +35,17 @@ def test_impossible_incarnations_are_refused(number):
     with pytest.raises(SettingsError, match="invalid incarnation"):
         script.run(ask_permission(disk, 4, "d:4", SETTINGS))
     assert not disk.names()
+
+
+@pytest.mark.parametrize("code", [200, 409])
+def test_another_cluster_at_one_address_stops_no_node(code):
+    """Its answer counts only if the node's own cluster does not answer; the error says so."""
+    script = Script({"down:1": lambda _: {"code": code}, "a:1": lambda _: {"code": 202}})
+    script.hellos["down:1"] = PEER._replace(cluster_id="c2" * 16)
+    assert script.run(ask_until_accepted(SETTINGS, PEER, dry_run=True)) == (PEER, {"code": 202})
+    del script.peers["a:1"]
+    with pytest.raises(WrongDirectory, match="leads to cluster c2c2c2c2"):
+        script.run(ask_until_accepted(SETTINGS, PEER, dry_run=True))
 
 
 def test_a_node_gives_up_if_no_member_answers():
