@@ -92,7 +92,7 @@ class Source:
         return not self.server.replica.statistics().snapshot_running
 
     def write_checkpoint(self, emit: Callable[[bytes], None]) -> None:
-        """Emit the checkpoint in pieces; the server does not change.
+        """Emit the checkpoint in chunks; the server does not change.
 
         Raises:
             ImageError: the server holds something that cannot be recorded.

@@ -136,7 +136,7 @@ class ImageWriter:
     """Writes one image.
 
     Args:
-        emit: receives the image in pieces.
+        emit: receives the image in chunks.
         given: values from outside; only their names are written.
         named: the result of ``constants``.
         edits: by class, functions that may change a copy of an object's fields, and return the

@@ -8,7 +8,7 @@ up. A set of failures is survived if both of these hold among the survivors:
    pairwise. One voter that reaches a quorum is not enough: a neighbour with a longer log refuses
    its vote, and may itself reach too few. In a pairwise linked quorum the longest log wins.
 2. Every voter that may lead and reaches a quorum also reaches a quorum of sound voters, or would
-   hand over. Otherwise it could be elected with the votes of full disks, commit nothing, and stay.
+   transfer. Otherwise it could be elected with the votes of full disks, commit nothing, and stay.
 
 The answer may be lower than the truth, never higher. The simulator checks that.
 """

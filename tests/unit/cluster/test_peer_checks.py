@@ -48,7 +48,7 @@ def test_the_node_that_was_meant_is_believed(
         TWO._replace(boot_nonce=3),
         OWN,
     ],
-    ids=["cluster", "not begun", "node", "directory", "older copy", "running copy", "itself"],
+    ids=["cluster", "not founded", "node", "directory", "older copy", "running copy", "itself"],
 )
 def test_words_of_a_node_that_is_refused_itself_stop_nobody(hello: Hello) -> None:
     """Whatever it says: the node that was meant must be at another address."""

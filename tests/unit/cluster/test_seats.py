@@ -25,7 +25,7 @@ ADDRESSES = dict(enumerate(FOUNDERS, 1))
 THREE = Configuration.of(ADDRESSES, addresses=ADDRESSES)
 NEW = {"state": "new"}
 SILENT = {"words": "it cannot be reached"}
-BEGUN = {"state": "begun", "cluster_id": "c1", "yours": "old"}
+FOUNDED = {"state": "begun", "cluster_id": "c1", "yours": "old"}
 
 
 def choose(address: str, answers: dict[str, Any], sign: str = "") -> Choice:
@@ -36,13 +36,13 @@ def choose(address: str, answers: dict[str, Any], sign: str = "") -> Choice:
 
 def test_a_cluster_is_founded_only_where_none_can_be() -> None:
     """Of all combinations: by a founder, if all founders say so, and nothing speaks of one."""
-    kinds = (NEW, SILENT, BEGUN)
-    for own, sign, *said in itertools.product(("a:1", "e:1"), ("", "seen"), kinds, kinds, kinds):
-        choice = choose(own, dict(zip(("b:1", "c:1", "d:1"), said, strict=True)), sign)
-        if BEGUN in said:
+    kinds = (NEW, SILENT, FOUNDED)
+    for own, sign, *answers in itertools.product(("a:1", "e:1"), ("", "seen"), kinds, kinds, kinds):
+        choice = choose(own, dict(zip(("b:1", "c:1", "d:1"), answers, strict=True)), sign)
+        if FOUNDED in answers:
             assert (choice.step, choice.cluster_id) == (Step.JOIN, "c1")
-            assert len(choice.members) == said.count(BEGUN)
-        elif own == "a:1" and not sign and said[:2] == [NEW, NEW]:
+            assert len(choice.members) == answers.count(FOUNDED)
+        elif own == "a:1" and not sign and answers[:2] == [NEW, NEW]:
             assert choice.step is Step.FOUND
         else:
             assert choice.step is Step.WAIT
@@ -58,12 +58,12 @@ def test_a_wait_names_who_is_missing() -> None:
 
 def test_a_founder_that_missed_the_news_keeps_its_id() -> None:
     """The others began with this very directory."""
-    assert choose("a:1", {"b:1": BEGUN | {"yours": "mine"}}, "seen").step is Step.FOUND
+    assert choose("a:1", {"b:1": FOUNDED | {"yours": "mine"}}, "seen").step is Step.FOUND
 
 
 def test_no_choice_is_made_between_two_clusters() -> None:
     """An address in the settings is wrong, and the node cannot tell which."""
-    choice = choose("a:1", {"b:1": BEGUN, "c:1": BEGUN | {"cluster_id": "c2"}})
+    choice = choose("a:1", {"b:1": FOUNDED, "c:1": FOUNDED | {"cluster_id": "c2"}})
     assert choice.step is Step.WAIT
     assert "b:1 to c1, c:1 to c2" in choice.reason
 

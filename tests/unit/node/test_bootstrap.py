@@ -145,7 +145,7 @@ def test_a_node_remembers_where_its_log_said_that_it_was() -> None:
 
 
 def test_settings_say_where_to_look_and_not_who_belongs() -> None:
-    """Any list will do for a directory that has begun, also one of strangers."""
+    """Any list will do for a directory that is founded, also one of strangers."""
     for listed in ("1=x:1,2=y:2,3=z:3", "1=x:1,4=d:4"):
         started = begin_again(settings(cluster=listed), identity())
         assert started.first_configuration().voters == (1, 2, 3)

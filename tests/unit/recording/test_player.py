@@ -50,9 +50,9 @@ class Recorded:
         self.server.client_opened(1, "127.0.0.1")
 
     def checkpoint(self):
-        pieces = []
-        self.source.write_checkpoint(pieces.append)
-        self.parts.append((self.source.tape.take(), b"".join(pieces)))
+        chunks = []
+        self.source.write_checkpoint(chunks.append)
+        self.parts.append((self.source.tape.take(), b"".join(chunks)))
 
     def send(self, *chunks):
         for chunk in chunks:
