@@ -79,6 +79,29 @@ def test_pl_4_a_flipped_byte_in_the_log_is_repaired_from_peers_under_load(
             assert len(kazoo.get("/fill-0")[0]) == 20_000
 
 
+def test_pl_4_a_follower_whose_last_group_looks_torn_catches_up(tmp_path: Path) -> None:
+    """The same leader sends again what the follower had acknowledged and cut at its start."""
+    with SteadyCluster(tmp_path, options=OPTIONS) as cluster:
+        cluster.start()
+        leader, victim = cluster.leader(), cluster.followers()[0]
+        with client(leader.server) as kazoo:
+            kazoo.create("/before", b"kept")
+        cluster.wait_quiet_log()
+        before = leader.status()
+        victim.kill()
+        (segment,) = victim.data.glob("wal-*.q")
+        with segment.open("r+b") as file:
+            file.seek(len(file.read().rstrip(b"\0")) - 1)
+            file.write(b"\0")
+        victim.start()
+        wait_until(lambda: is_repaired(victim), PATIENCE, "it serves again")
+        with client(victim.server) as kazoo:
+            kazoo.sync("/")
+            assert kazoo.get("/before")[0] == b"kept"
+        assert "is damaged" not in victim.log
+        assert leader.status()["epoch"] == before["epoch"]
+
+
 @pytest.mark.parametrize("is_clean_stop", [True, False], ids=["stopped", "killed"])
 def test_ra_4_all_logs_damaged_at_different_places_come_back_without_a_person(
     tmp_path: Path, *, is_clean_stop: bool

@@ -15,7 +15,7 @@ Tracks indexes, bytes and the state, not messages or terms (dissertation §10.2.
 
 Invariants:
     * ``match_index`` never falls: what a member acknowledged stays on its disk, unless it reports
-      disk damage (``lost``)
+      disk damage or rejects a probe at that index (``lost``)
     * ``match_index < next_index``
     * bytes and messages in flight are bounded; an empty window always admits one message
 """
@@ -139,6 +139,16 @@ class Progress:
         self.snapshot = None
         self.awaited = (0, 0)
         self._forget_inflight()
+
+    def has_lost(self, rejected_index: int) -> bool:
+        """Whether a rejection answers the awaited message and denies what was acknowledged.
+
+        Damage to the last group of a log looks like a torn write, so the member cannot report it.
+        In a pipeline, such a rejection is usually just older than the acknowledgement. If it is
+        not, the next rejection leads to a probe.
+        """
+        is_waiting = self.state is PROBE or self.state is DISK
+        return is_waiting and rejected_index == self.match_index == self.next_index - 1
 
     def lost(self, last_index: int) -> None:
         """The member lost acknowledged entries: reset its match index and probe again."""

@@ -68,7 +68,7 @@ def test_pl_4_flipped_byte_in_any_file_is_noticed_or_harmless() -> None:
     """PL-4: a node whose file was damaged refuses to start, is repaired, or was not harmed."""
     noticed = 0
     ensemble, _ = written(3)
-    for node in list(ensemble.hosts) * 10:
+    for node in list(ensemble.hosts) * 15:
         agree(ensemble)
         (before,) = trees(ensemble)
         ensemble.crash(node)
@@ -92,8 +92,6 @@ def test_pl_4_flipped_byte_in_any_file_is_noticed_or_harmless() -> None:
             assert name in host.retired, "the error names the file"
             host.disk, host.retired = healthy, None
             ensemble.restart(node)
-        elif host.alive and host.damage is None and (leader := ensemble.leader()):
-            ensemble.crash(leader)  # only a new leader resends what an unnoticed cut has taken
         agree(ensemble)
         assert trees(ensemble) == {before}
     assert noticed > 8

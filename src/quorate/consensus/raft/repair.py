@@ -28,6 +28,7 @@ from __future__ import annotations
 
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Damage
+from quorate.consensus.raft import sending
 from quorate.consensus.raft.follower_state import Repair
 from quorate.consensus.raft.messages import RepairAnswer, RepairQuery
 from quorate.consensus.raft.state import RaftState, Role
@@ -102,6 +103,5 @@ def on_query(state: RaftState, sender: int, message: RepairQuery) -> None:
         end_index = state.log.last_index
         peer = leading.progress.get(sender)
         if peer is not None and message.last_index < peer.match_index:
-            peer.lost(message.last_index)
-            leading.matches[sender] = 0
+            sending.forget_match(leading, peer, message.last_index)
     state.send(sender, RepairAnswer(state.term, message.number, end_index))

@@ -240,10 +240,13 @@ def mark_active(state: RaftState, sender: int) -> Progress | None:
 
 def on_append_rejected(state: RaftState, sender: int, message: AppendRejected) -> None:
     """The logs differ at an index: go back, by whole terms (end of §5.3)."""
-    peer = mark_active(state, sender)
-    if peer is None:
+    leading, peer = state.leading, mark_active(state, sender)
+    if leading is None or peer is None:
         return
     rejected = message.rejected_index
+    if peer.has_lost(rejected):
+        forget_match(leading, peer, next_after_rejection(state, message) - 1)
+        return
     is_outdated = rejected <= peer.match_index or rejected >= peer.next_index
     if peer.state is PROBE:
         is_outdated = is_outdated or rejected != peer.next_index - 1
@@ -251,6 +254,16 @@ def on_append_rejected(state: RaftState, sender: int, message: AppendRejected) -
         state.ignore("outdated rejection")
         return
     peer.become_probe(next_after_rejection(state, message))
+
+
+def forget_match(leading: LeaderState, peer: Progress, last_index: int) -> None:
+    """Stop counting a member's copies until it acknowledges again; probe it at ``last_index``.
+
+    This is safe even if a delayed message caused it: the commit index never falls, a lower match
+    index only delays commits, and a member keeps the entries that are sent to it twice.
+    """
+    peer.lost(last_index)
+    leading.matches[peer.node_id] = 0
 
 
 def next_after_rejection(state: RaftState, message: AppendRejected) -> int:
