@@ -9,8 +9,8 @@ from typing import Any
 
 from quorate.consensus.engine import HardStatePersisted
 from quorate.consensus.entry import Damage, Persist, SnapshotChunk
-from quorate.consensus.raft import engine
-from quorate.consensus.raft.messages import Append, AppendReply, RepairQuery, VoteRequest
+from quorate.consensus.raft import engine, sending
+from quorate.consensus.raft.messages import Append, AppendReply, VoteRequest
 from quorate.consensus.raft.state import RaftState
 from quorate.errors import DiskFailed
 from quorate.mutants.mutant import Group as MutantGroup
@@ -359,8 +359,4 @@ def says_nothing_of_what_it_lost(patches: Patches) -> None:
 @GROUP.mutant("protocol-aware recovery, FAST '18", _REPAIRS)
 def trusts_what_a_damaged_node_acknowledged(patches: Patches) -> None:
     """A leader forgets what a damaged node had acknowledged, and sends it again."""
-
-    def on_query(state: RaftState, sender: int, message: RepairQuery) -> None:
-        original(state, sender, replace(message, last_index=1 << 62))
-
-    original = patches.put_item(engine._ON_MESSAGE, RepairQuery, on_query)
+    patches.put(sending, "forget_match", lambda _leading, _peer, _last_index: None)
