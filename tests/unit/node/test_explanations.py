@@ -24,7 +24,8 @@ def test_an_upgrade_shows_who_is_behind_and_why() -> None:
     status = {
         "releases": {"1": "0.2.0", "2": "0.2.0", "3": ""},
         "assumed_sound": [3],
-        "members": [{"node_id": node, "active": node != 4} for node in (2, 3, 4)],
+        "leader": 3,
+        "members": [{"node_id": node, "active": node != 4} for node in (1, 2, 4)],
         "feature_level": 1,
         "feature_level_held_back_by": [1, 2, 3, 4],
         "feature_level_held_by_setting": [1, 2],

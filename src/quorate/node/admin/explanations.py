@@ -76,6 +76,7 @@ def _releases(status: Status) -> list[str]:
 
 def _feature_level(status: Status) -> list[str]:
     answering = {member["node_id"] for member in status.get("members", []) if member["active"]}
+    answering.add(status.get("leader"))  # it lists only its followers
     nodes: dict[str, list[int]] = {}
     for node in status.get("feature_level_held_back_by", []):
         if node in status.get("feature_level_held_by_setting", []):
