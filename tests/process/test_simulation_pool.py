@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import UsageError
-from quorate.fuzzing.pool import ProcessFailed, in_interpreters
+from quorate.fuzzing.pool import ProcessFailed, in_forks, in_interpreters
 from quorate.fuzzing.trial import attempt_seed
 from quorate.simulation.faults.plan import ScenarioOptions
 from quorate.testing.machines.loading import load_machine_test
@@ -145,3 +145,14 @@ def test_a_users_machine_runs_in_workers(tmp_path):
     out, err = again.communicate(timeout=2 * PATIENCE)
     assert again.returncode == 1, err
     assert "VIOLATION in seed" in out
+
+
+def test_too_many_jobs_are_a_usage_error(monkeypatch):
+    """A machine without file descriptors must not look like a violation."""
+
+    def refuse():
+        raise OSError(24, "Too many open files")
+
+    monkeypatch.setattr("socket.socketpair", refuse)
+    with pytest.raises(UsageError, match=r"cannot run 16 jobs at once: .* open files"):
+        list(in_forks([("one", int)], 16))

@@ -124,7 +124,12 @@ def _results(
                     break
                 number, (name, call) = found
                 started.append((number, name))
-                process = start(call, idle.pop() if idle else None)
+                try:
+                    process = start(call, idle.pop() if idle else None)
+                except OSError as error:
+                    raise UsageError(
+                        f"cannot run {jobs} jobs at once: {error}; use fewer"
+                    ) from None
                 running.register(process.channel, selectors.EVENT_READ, (number, process))
             if not started:
                 return

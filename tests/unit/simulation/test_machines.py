@@ -309,8 +309,8 @@ def test_machines_are_found_by_name(tmp_path):
     )
     assert load_machine_test(f"{file}:CELLS").name == "Cells"
     for where, wrong in (
-        (f"{file}:OTHER", "no MachineTest called OTHER; it has CELLS"),
-        ("json:loads", "it has none"),
+        (f"{file}:OTHER", "no class or MachineTest OTHER; it has CELLS"),
+        ("json:loads", "name one of its replicated classes"),
         ("nothing.at.all:X", "cannot import nothing.at.all"),
         (f"{tmp_path}/no.py:X", "cannot import"),
         ("plain", "write module:NAME"),

@@ -67,8 +67,8 @@ def load_machine_test(where: str) -> MachineTest:
         return machine_test_of(found)
     if not isinstance(found, MachineTest):
         known = sorted(key for key, value in vars(module).items() if isinstance(value, MachineTest))
-        there = f"it has {', '.join(known)}" if known else "it has none: NAME = MachineTest(...)"
-        raise UsageError(f"{where!r}: {module_name} has no MachineTest called {name}; {there}")
+        there = f"it has {', '.join(known)}" if known else "name one of its replicated classes"
+        raise UsageError(f"{where!r}: {module_name} has no class or MachineTest {name}; {there}")
     return found
 
 
