@@ -16,7 +16,7 @@ TURNS_PER_SEGMENT = 150
 def checkpoint_of(source):
     replica, chunks = source.server.replica, []
     observed = replica.engine, replica.machine
-    replica.engine, replica.machine = replica.engine.inner, source.server.service
+    replica.engine, replica.machine = replica.engine.inner, source.server.service.machine
     take = vars(source.server).pop("take")
     source.write_checkpoint(chunks.append)
     source.server.take = take
