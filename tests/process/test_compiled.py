@@ -73,7 +73,8 @@ def test_the_same_seeds_have_the_same_runs(workload: str) -> None:
 def test_the_traces_of_the_papers_are_the_same() -> None:
     """Each message, effect and byte that they record."""
     stored = ("tests/released/test_samples.py", "tests/released/test_data.py")
-    run("-m", "pytest", "-q", "-m", "not process", "tests/consensus/traces", *stored, pure="")
+    chosen = ("-m", "not process", "-k", "not without_its_rule")  # compiled code has no mutants
+    run("-m", "pytest", "-q", *chosen, "tests/consensus/traces", *stored, pure="")
 
 
 @pytest.mark.process

@@ -35,7 +35,8 @@ def test_ra_6_nothing_is_lost_with_next_to_no_log_in_memory(workload, monkeypatc
         if workload == "cells":
             made._engine_settings = replace(made._engine_settings, log_memory_bytes=300)
         else:
-            engine = replace(made._settings.engine, log_memory_bytes=300)
-            made._settings = replace(made._settings, engine=engine)
+            usual = made._settings(None)
+            small = replace(usual, engine=replace(usual.engine, log_memory_bytes=300))
+            made._settings = lambda _host, small=small: small
         run.run()
     assert len(read) > 200

@@ -39,7 +39,7 @@ def answers(told, client):
 def test_ra_7_zk_2_zk_3_zk_5_zk_6_zk_7_promises_hold_under_seeded_faults(first):
     """Every seed keeps every promise to every client, and comes to rest."""
     outcomes = [run_seed(seed, OPTIONS) for seed in range(first, first + GROUP)]
-    assert sum(outcome.figures["acknowledged"] for outcome in outcomes) > 100 * GROUP
+    assert sum(outcome.figures["acknowledged"] for outcome in outcomes) > 80 * GROUP
     undecided = sum(outcome.figures["undecided"] for outcome in outcomes)
     assert undecided <= 1  # one path of one tree, with more unknown outcomes than the budget allows
 

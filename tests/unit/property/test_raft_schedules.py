@@ -60,4 +60,5 @@ def test_ra_1_random_schedules_with_votes_written_ahead_of_entries(no_space_perc
 )
 def test_random_schedules_notice_a_missing_rule(mutant: str) -> None:
     """The schedules reach the situations in which these rules matter."""
-    must_fail(mutant, lambda: [Schedule(seed).run() for seed in range(SEEDS)])
+    rare = 299  # an entry that was acknowledged and lost is usually resent before it is missed
+    must_fail(mutant, lambda: [Schedule(seed).run() for seed in (rare, *range(SEEDS))])
