@@ -46,5 +46,14 @@ def test_the_scenario_on_the_page_fails_as_it_says() -> None:
         for name in ("FORGETFUL", "BANK")
     ]
     assert isinstance(verdicts[0], Failure)
-    assert f"VIOLATION in seed 17: {verdicts[0].broken.name}" in page()
+    assert f"VIOLATION in seed 0: {verdicts[0].broken.name}" in page()
     assert not isinstance(verdicts[1], Failure)
+
+
+def test_the_failure_on_the_page_is_what_its_command_prints(tmp_path) -> None:
+    """Up to the time and the number of events, which any change of the model moves."""
+    shown = page()[page().index("VIOLATION in seed") :]
+    again = shown.partition("  again ")[2].splitlines()[0].replace("test_bank.py", str(BANK))
+    command = [sys.executable, "-m", *again.split()]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert shown.partition("  when ")[0] in done.stdout
