@@ -9,6 +9,10 @@ the outbox probes with the oldest batch alone, with backoff. If only that batch 
 leader may lack the rest too, since it accepts nothing out of order; they follow in a growing
 window. If more are applied, nothing was lost.
 
+On a slow link, the resent batches delay this node's answers to the leader. A leader that needs them
+for its majority steps down, and the next one gets the same batches. So once several leaders in a
+row have applied nothing, the next one gets only the probe.
+
 Invariants:
     * numbers are 1, 2, 3 ... ; pending ones are consecutive
     * the batches sent to the current leader are a prefix of the pending ones
@@ -28,6 +32,9 @@ WAITS_MAX: Final = 4
 
 GROWTH: Final = 4
 """Factor by which the resend window grows each time all of it has been applied."""
+
+FRUITLESS_MAX: Final = 8
+"""How often in a row everything is sent again while nothing is applied."""
 
 _NO_LIMIT: Final = 1 << 60
 
@@ -49,6 +56,7 @@ class Outbox:
         self._sent = 0  # number of pending batches sent to the current leader
         self._limit = _NO_LIMIT  # window: maximum number of batches in flight
         self._number_sent = 0  # newest batch sent before the window was limited
+        self._fruitless = 0  # resends since a batch was last applied
         self._now_ms = self._progress_ms = 0
         self.number_last = 0
         self.bytes_pending = 0
@@ -89,6 +97,7 @@ class Outbox:
         self.bytes_pending -= len(raw)
         self._progress_ms = self._now_ms
         self._wait_ms = self._resend_ms
+        self._fruitless = 0
         if self._limit != _NO_LIMIT:
             self._learn(number)
         if self._sent:
@@ -101,8 +110,10 @@ class Outbox:
 
     def resend(self) -> None:
         """Mark all pending batches as unsent, after a leader change or a reconnect."""
-        self._sent = 0
-        self._limit = _NO_LIMIT
+        if self._sent:
+            self._fruitless += 1
+        self._sent = self._number_sent = 0
+        self._limit = 1 if self._fruitless > FRUITLESS_MAX else _NO_LIMIT
         self._progress_ms = self._now_ms
         self._wait_ms = self._resend_ms
 
@@ -127,9 +138,9 @@ class Outbox:
         number_sent = self.number_settled + self._sent
         if self._limit != _NO_LIMIT:
             number_sent = max(number_sent, self._number_sent)
-        wait_ms = min(2 * self._wait_ms, WAITS_MAX * self._resend_ms)
-        self.resend()
-        self._number_sent, self._wait_ms, self._limit = number_sent, wait_ms, 1
+        self._wait_ms = min(2 * self._wait_ms, WAITS_MAX * self._resend_ms)
+        self._progress_ms = self._now_ms
+        self._number_sent, self._sent, self._limit = number_sent, 0, 1
 
     def _learn(self, number: int) -> None:
         """Adjust the window when a batch is applied after a probe."""

@@ -3,6 +3,7 @@
 from quorate.replication.batch import encode_entry, iterate_sub_batches
 from quorate.replication.controls import LinkOpened
 from quorate.replication.origins import AppliedBatches
+from quorate.replication.outbox import FRUITLESS_MAX, Outbox
 from quorate.replication.proposer import Proposer
 from quorate.replication.turn import Channel
 from support.fake_engine import Bench
@@ -127,3 +128,25 @@ def test_another_leader_and_another_link_are_sent_everything_at_once():
     turn = follower.bench.lead(3, epoch=2)
     ((peer, _, data),) = turn.sends
     assert (peer, [sub.number for sub in iterate_sub_batches(data)]) == (3, [1, 2, 3])
+
+
+def test_after_many_leaders_that_applied_nothing_the_next_gets_one_batch() -> None:
+    """The backlog could delay the answers that each leader needs; the rest follows on progress."""
+    outbox = Outbox(2, 1)
+    for _ in range(COUNT):
+        outbox.submit(b"x")
+    counts = []
+    for _ in range(FRUITLESS_MAX + 3):
+        counts.append(len(outbox.take_unsent()))
+        outbox.resend()
+    assert counts == [COUNT] * (FRUITLESS_MAX + 1) + [1, 1]
+    sent = []
+    while len(sent) < COUNT // 2:
+        for number, _ in outbox.take_unsent():
+            sent.append(number)
+            outbox.applied(number)
+    assert sent == list(range(1, len(sent) + 1))
+    outbox.submit(b"x")
+    outbox.submit(b"x")
+    outbox.resend()
+    assert len(outbox.take_unsent()) == len(outbox) > 1
