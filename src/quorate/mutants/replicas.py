@@ -90,6 +90,7 @@ class _AnyLife(int):
 def never_sends_a_batch_again(patches: Patches) -> None:
     """A batch that was lost on the way to the leader is sent again."""
     patches.put(Outbox, "resend", lambda _: None)
+    patches.put(Outbox, "_probe", lambda _: None)
 
 
 @GROUP.mutant("dissertation §6.3")

@@ -36,6 +36,7 @@ def invoke(*arguments: object) -> Result:
 def losing(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
     """A batch lost on the way stays lost; in an empty directory."""
     monkeypatch.setattr(outbox.Outbox, "resend", lambda _: None)
+    monkeypatch.setattr(outbox.Outbox, "_probe", lambda _: None)
     monkeypatch.chdir(tmp_path)
     return tmp_path
 
