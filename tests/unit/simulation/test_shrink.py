@@ -182,6 +182,7 @@ def first_failing():
 def test_a_real_failure_of_a_minute_becomes_a_story(monkeypatch):
     """A minute with a hundred actions and more is cut to a handful, replays, and is readable."""
     monkeypatch.setattr(outbox.Outbox, "resend", lambda _: None)
+    monkeypatch.setattr(outbox.Outbox, "_probe", lambda _: None)
     scenario = first_failing()
     small = shrink(scenario, real_failure, runs_max=60)
     assert small.failure.broken.name == "replicas come to agree"
