@@ -438,7 +438,7 @@ CLOCK_WRONG = Event(
     "clock_wrong",
     WARNING,
     "the clock of node {member} is {by} {side} the cluster's date: check NTP",
-    "skew of one second or more; the date follows the clocks of a majority",
+    "skew of one second or more, for five seconds; the date follows the clocks of a majority",
     key="member",
 )
 CLOCK_RIGHT = Event(

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from quorate.node.checks.clock_watch import ClockWatch, describe_span
+from quorate.node.checks.clock_watch import CHECKS_MIN, ClockWatch, describe_span
 from quorate.node.clock import CLOCK_VARIABLE, Clock, clock_of
 
 DAY_MS = 86_400_000
@@ -30,6 +30,7 @@ def test_a_clock_is_as_far_ahead_as_its_file_says(tmp_path: Path) -> None:
 def picture(leads: bool = True, offset_ms: int = 0, level: int = 1, **errors_ms: int) -> Any:
     return {
         "clock_errors_ms": {name.removeprefix("n"): error for name, error in errors_ms.items()},
+        "behind_entries": 0,
         "date_offset_ms": offset_ms,
         "feature_level": level,
         "feature_level_since": "0.2",
@@ -41,17 +42,31 @@ def told(watch: ClockWatch, page: dict[str, Any]) -> list[str]:
     return [event.message.format(**fields) for event, fields in watch.check(page)]
 
 
+def told_in_time(watch: ClockWatch, page: dict[str, Any]) -> list[str]:
+    for _ in range(CHECKS_MIN - 1):
+        assert told(watch, page) == []
+    return told(watch, page)
+
+
+def test_a_date_that_awaits_its_correction_blames_no_clock() -> None:
+    """After a restart of all nodes, or on a node that is catching up."""
+    watch = ClockWatch()
+    for _ in range(2 * CHECKS_MIN):
+        assert told(watch, picture(n1=26_000)) == told(watch, picture(n1=0)) == []
+    assert told_in_time(watch, picture(n1=26_000) | {"behind_entries": 700}) == []
+
+
 def test_a_wrong_clock_is_named_once_and_once_more_when_it_is_right() -> None:
     """With two bounds, so that it does not flap; silence is no news."""
     watch = ClockWatch()
-    assert told(watch, picture(n1=0, n2=900)) == []
-    (message,) = told(watch, picture(n1=0, n2=400 * DAY_MS))
+    assert told_in_time(watch, picture(n1=0, n2=900)) == []
+    (message,) = told_in_time(watch, picture(n1=0, n2=400 * DAY_MS))
     assert message.startswith("the clock of node 2 is 400 d ahead of the cluster's date")
     assert told(watch, picture(n1=0, n2=-700)) == []
     assert told(watch, picture(n1=0)) == []
     (message,) = told(watch, picture(n1=0, n2=-400))
     assert message.startswith("the clock of node 2 agrees")
-    (message,) = told(watch, picture(n2=-90_000))
+    (message,) = told_in_time(watch, picture(n2=-90_000))
     assert "1.5 min behind" in message
 
 

@@ -14,6 +14,8 @@ from quorate.events import CLOCK_RIGHT, CLOCK_WRONG, DATE_CORRECTED, LEVEL_RAISE
 
 WRONG_MS = 1_000
 RIGHT_MS = 500
+CHECKS_MIN = 5
+"""How many checks in a row must see a skew. After an election the date may await a correction."""
 
 _UNITS = ((86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s"))
 
@@ -30,14 +32,23 @@ class ClockWatch:
 
     def __init__(self) -> None:
         self._wrong: set[str] = set()
+        self._sightings: dict[str, int] = {}  # checks in a row with a skew, by node
         self._offset_ms: int | None = None
         self._level: int | None = None
 
     def check(self, status: dict[str, Any]) -> list[tuple[Event, dict[str, Any]]]:
         """Return the events for what changed in the server's ``health()``."""
         found: list[tuple[Event, dict[str, Any]]] = []
-        for node, error_ms in status["clock_errors_ms"].items():
-            if node not in self._wrong and abs(error_ms) >= WRONG_MS:
+        errors_ms = status["clock_errors_ms"]
+        # A node that is behind may not have applied the latest correction of the date.
+        is_current = not status["behind_entries"]
+        self._sightings = {
+            node: self._sightings.get(node, 0) + is_current
+            for node, error_ms in errors_ms.items()
+            if abs(error_ms) >= WRONG_MS
+        }
+        for node, error_ms in errors_ms.items():
+            if node not in self._wrong and self._sightings.get(node, 0) >= CHECKS_MIN:
                 self._wrong.add(node)
                 side = "ahead of" if error_ms > 0 else "behind"
                 fields = {"member": node, "by": describe_span(error_ms), "side": side}
