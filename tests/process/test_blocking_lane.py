@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import inspect
 import logging
 import os
 import select
@@ -11,6 +12,7 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from importlib.util import find_spec
 from itertools import count
 
@@ -519,5 +521,20 @@ def test_a_handler_that_raises_while_a_block_begins_leaves_no_hold(client):
         if entered:
             lock.__exit__(None, None, None)
             entered.clear()
+        with lock:
+            pass
+
+
+def test_a_handler_that_raises_while_a_block_ends_leaves_no_hold(client):
+    """Wherever it strikes once ``__exit__`` has begun."""
+    lock, begun = client.lock("/ends", timeout_ms=10_000), []
+
+    def handler():
+        # The first point precedes __exit__. Closing a generator is traced, but runs no handler.
+        if begun and not sys._getframe(2).f_code.co_flags & inspect.CO_GENERATOR:
+            alarm()
+        begun.append(True)
+
+    for _ in points(client, partial(lock.__exit__, None, None, None), handler, lock.__enter__):
         with lock:
             pass

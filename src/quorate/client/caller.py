@@ -66,6 +66,9 @@ class Interruption:
             return False
         return task.uncancel() <= self._cancelling and isinstance(error, asyncio.CancelledError)
 
+    def give_up(self) -> None:
+        """A cancellation comes only in a wait, and those of a release go on without their task."""
+
     async def wait_for_threads(self) -> None:
         """Keep others out while a thread runs on that the block has stopped waiting for."""
         running = self._calls.end()

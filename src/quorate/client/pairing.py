@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack, ExitStack
 from contextvars import ContextVar
 from types import FrameType
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from quorate.client.core.contender import ContenderCore
 
@@ -67,6 +67,20 @@ class _Block(Generic[T]):
         self.owns_thread = not is_movable
 
 
+class Exit(NamedTuple, Generic[T]):
+    """What an ``__exit__`` does.
+
+    Attributes:
+        possible: the values of the blocks that it may belong to.
+        ended: the values of the blocks that end with it.
+        blocks: those blocks.
+    """
+
+    possible: list[T]
+    ended: list[T]
+    blocks: list[_Block[T]]
+
+
 class Pairing(Generic[T]):
     """The open blocks of one context manager, each with a value. Thread-safe.
 
@@ -93,26 +107,36 @@ class Pairing(Generic[T]):
             _ENTERED.set((*(each for each in _ENTERED.get() if each.function), block))
         except BaseException:  # from a signal handler
             with _GUARD[0]:
-                if block in self._open:
-                    self._forget(block)
+                self._forget(block)
             raise
 
-    def exit(self, caller: object) -> tuple[list[T], list[T]]:
-        """Return the values of the blocks that this one may be, and of those that have ended."""
+    def exit(self, caller: object, decided: list[Exit[T]]) -> Exit[T]:
+        """End the caller's block. ``decided`` is empty at first.
+
+        If a signal handler interrupts this, call it again with the same list: the exit counts once.
+        """
         with _GUARD[0]:
-            block = self._find(caller)
-            ended = possible = [block] if block else []
-            if block is None or self._unmatched:
-                pid = os.getpid()  # a parent's other threads do not end their blocks here
-                others = [each for each in self._open if each.pid == pid and each is not block]
-                possible = possible or others
-                self._unmatched += block is None
-                if self._unmatched >= len(others):
-                    ended, self._unmatched = ended + others, 0
-            values = [each.value for each in possible], [each.value for each in ended]
-            for each in ended:
-                self._forget(each)
-        return values
+            if not decided:
+                unmatched, decision = self._decide(self._find(caller))
+                self._unmatched = unmatched  # no handler can run between these two lines
+                decided.append(decision)
+            for block in decided[0].blocks:
+                self._forget(block)
+        return decided[0]
+
+    def _decide(self, block: _Block[T] | None) -> tuple[int, Exit[T]]:
+        """The count of unmatched exits after that of this block, and what it ends."""
+        unmatched = self._unmatched
+        ended = possible = [block] if block else []
+        if block is None or unmatched:
+            pid = os.getpid()  # a parent's other threads do not end their blocks here
+            others = [each for each in self._open if each.pid == pid and each is not block]
+            possible = possible or others
+            unmatched += block is None
+            if unmatched >= len(others):
+                ended, unmatched = ended + others, 0
+        values = [each.value for each in possible], [each.value for each in ended]
+        return unmatched, Exit(*values, ended)
 
     def _find(self, caller: object) -> _Block[T] | None:
         if not self._open:
@@ -126,12 +150,12 @@ class Pairing(Generic[T]):
         return self._by_key.get(caller) or next(bound, None)
 
     def _forget(self, block: _Block[T]) -> None:
-        del self._open[block]
+        self._open.pop(block, None)
         for key in block.keys:
             if self._by_key.get(key) is block:
                 del self._by_key[key]
         # Contexts may keep the block for long; they must not keep the program's variables.
-        del block.value
+        vars(block).pop("value", None)
         block.keys, block.function, block.caller = [], None, None
 
 

@@ -25,7 +25,7 @@ class Numbered:
         self.pairing.enter(next(self.numbers), threading.get_ident())
 
     def __exit__(self, *_):
-        self.ended.append(self.pairing.exit(threading.get_ident())[1])
+        self.ended.append(self.pairing.exit(threading.get_ident(), []).ended)
 
 
 class Wrapper:
@@ -152,3 +152,12 @@ def test_an_ended_block_keeps_no_variable_alive():
         assert work()() is None
     finally:
         gc.enable()
+
+
+def test_an_exit_that_is_repeated_counts_once():
+    """Otherwise an interrupted exit without a match would end a block that still runs."""
+    pairing, decided = Pairing(), []
+    pairing.enter("first", 1)
+    pairing.enter("second", 2)
+    assert pairing.exit(3, decided).ended == pairing.exit(3, decided).ended == []
+    assert pairing.exit(3, []).ended == ["first", "second"]

@@ -41,7 +41,7 @@ INQUIRY_TIMEOUT_MS: Final = 500
 """How long a caller that did not get the lock asks who holds it."""
 
 
-class Lock:
+class Lock(Blocks):
     """Made by ``Client.lock`` and ``Client.semaphore``; use it from as many tasks as you like.
 
     ``async with lock as hold`` waits for its turn and releases at the end. If the hold is lost
@@ -61,7 +61,7 @@ class Lock:
         self._engine = engine
         self._contender = contender
         self._timeout_ms = timeout_ms
-        self._blocks = Blocks(self.path)
+        super().__init__(self.path)
 
     async def acquire(self, *, timeout_ms: float | None = None) -> Hold:
         """Wait for the lock, through outages and expired sessions. The caller must release it.
@@ -97,10 +97,7 @@ class Lock:
         return locked
 
     async def __aenter__(self) -> Hold:
-        return await self._blocks.begin(partial(self._acquire, None))
-
-    async def __aexit__(self, _kind: object, error: BaseException | None, _: object) -> None:
-        await self._blocks.end(error)
+        return await self._begin(partial(self._acquire, None))
 
     async def _acquire(self, timeout_ms: float | None, worker: object) -> Hold:
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
@@ -191,15 +188,15 @@ class Lock:
         return TimedOutUnreachable(f"{shown_path(self.path)}: {reason}; the lock may be free")
 
 
-class IfFree:
+class IfFree(Blocks):
     """Made by ``Lock.if_free``. A block gets a hold if the lock is free now, and otherwise None.
 
     An outage raises, so that skipped work always means that another client is doing it.
     """
 
     def __init__(self, path: str, attempt: Callable[[object], Awaitable[MaybeHold]]) -> None:
-        self._path, self._attempt = path, attempt
-        self._blocks = Blocks(path)
+        super().__init__(path)
+        self._attempt = attempt
 
     def __call__(
         self, function: Callable[P, Awaitable[T]]
@@ -215,7 +212,4 @@ class IfFree:
         return locked
 
     async def __aenter__(self) -> Hold | None:
-        return await self._blocks.begin(self._attempt)
-
-    async def __aexit__(self, _kind: object, error: BaseException | None, _: object) -> None:
-        await self._blocks.end(error)
+        return await self._begin(self._attempt)

@@ -42,12 +42,16 @@ class Interruption:
 
     has_outlasted = False
 
-    def __init__(self, _hold: Hold) -> None:
-        pass  # the block asks the hold itself
+    def __init__(self, hold: Hold) -> None:
+        self._hold = hold
 
     def end(self, _error: BaseException | None) -> bool:
         """No error of the block is an interruption."""
         return False
+
+    def give_up(self) -> None:
+        """Release without waiting, because a signal handler has raised during the release."""
+        self._hold.engine.abandon(self._hold.contender)
 
     def wait_for_threads(self) -> None:
         """A thread has ended its own work."""

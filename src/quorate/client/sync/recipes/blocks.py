@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import NamedTuple, TypeVar
 
 from quorate.client.errors import HoldLost, HoldLostMeanwhile, shown_path
-from quorate.client.pairing import Pairing
+from quorate.client.pairing import Exit, Pairing
 from quorate.client.sync.caller import Interruption, current
 from quorate.client.sync.recipes.hold import Hold
 from quorate.errors import UsageError
@@ -26,13 +26,13 @@ class _Block(NamedTuple):
 
 
 class Blocks:
-    """The open blocks of one context manager."""
+    """The base of a lock's context managers, with their open blocks."""
 
     def __init__(self, path: str) -> None:
         self._path = path
         self._pairing: Pairing[_Block | None] = Pairing()
 
-    def begin(self, attempt: Callable[[object], H]) -> H:
+    def _begin(self, attempt: Callable[[object], H]) -> H:
         """Take a hold and record its block, which has none if the lock is not free."""
         caller = current()
         if self._pairing.is_inside(caller):  # it would wait for itself
@@ -49,13 +49,19 @@ class Blocks:
             raise
         return hold
 
-    def end(self, error: BaseException | None) -> None:
+    def __exit__(self, _kind: object, error: BaseException | None, _: object) -> None:
         """Release the caller's hold; raise if it was lost."""
-        possible, ended = self._pairing.exit(current())
-        blocks = [block for block in ended if block]
-        interrupted = [block.interruption.end(error) for block in blocks]
-        for block in blocks:
-            _release(block)
+        decided: list[Exit[_Block | None]] = []
+        try:  # as in ``_begin``
+            possible, ended, _ = self._pairing.exit(current(), decided)
+            blocks = [block for block in ended if block]
+            interrupted = [block.interruption.end(error) for block in blocks]
+            for block in blocks:
+                _release(block)
+        except BaseException:
+            for block in filter(None, self._pairing.exit(current(), decided).ended):
+                block.interruption.give_up()
+            raise
         # The release has checked the lease once more.
         if lost := next((block.lost for block in possible if block and block.lost), ""):
             reason = f"the hold on {shown_path(self._path)} was lost during its block: {lost}"

@@ -42,7 +42,7 @@ INQUIRY_TIMEOUT_MS: Final = 500
 """How long a caller that did not get the lock asks who holds it."""
 
 
-class Lock:
+class Lock(Blocks):
     """Made by ``Client.lock`` and ``Client.semaphore``; use it from as many threads as you like.
 
     ``with lock as hold`` waits for its turn and releases at the end. If the hold is lost
@@ -62,7 +62,7 @@ class Lock:
         self._engine = engine
         self._contender = contender
         self._timeout_ms = timeout_ms
-        self._blocks = Blocks(self.path)
+        super().__init__(self.path)
 
     def acquire(self, *, timeout_ms: float | None = None) -> Hold:
         """Wait for the lock, through outages and expired sessions. The caller must release it.
@@ -98,10 +98,7 @@ class Lock:
         return locked
 
     def __enter__(self) -> Hold:
-        return self._blocks.begin(partial(self._acquire, None))
-
-    def __exit__(self, _kind: object, error: BaseException | None, _: object) -> None:
-        self._blocks.end(error)
+        return self._begin(partial(self._acquire, None))
 
     def _acquire(self, timeout_ms: float | None, worker: object) -> Hold:
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
@@ -192,15 +189,15 @@ class Lock:
         return TimedOutUnreachable(f"{shown_path(self.path)}: {reason}; the lock may be free")
 
 
-class IfFree:
+class IfFree(Blocks):
     """Made by ``Lock.if_free``. A block gets a hold if the lock is free now, and otherwise None.
 
     An outage raises, so that skipped work always means that another client is doing it.
     """
 
     def __init__(self, path: str, attempt: Callable[[object], MaybeHold]) -> None:
-        self._path, self._attempt = path, attempt
-        self._blocks = Blocks(path)
+        super().__init__(path)
+        self._attempt = attempt
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T | None]:
         """Decorate a function, so that a call returns None at once if the lock is held."""
@@ -214,7 +211,4 @@ class IfFree:
         return locked
 
     def __enter__(self) -> Hold | None:
-        return self._blocks.begin(self._attempt)
-
-    def __exit__(self, _kind: object, error: BaseException | None, _: object) -> None:
-        self._blocks.end(error)
+        return self._begin(self._attempt)
