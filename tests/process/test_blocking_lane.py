@@ -538,3 +538,28 @@ def test_a_handler_that_raises_while_a_block_ends_leaves_no_hold(client):
     for _ in points(client, partial(lock.__exit__, None, None, None), handler, lock.__enter__):
         with lock:
             pass
+
+
+def test_a_signal_that_comes_with_the_grant_leaves_no_hold(server):
+    """Python runs its handler when the next C function returns, which no tracer sees."""
+    program = """
+        import _thread, functools
+        from quorate.client.sync.recipes.lock import Lock
+        class Fuse:
+            __del__ = staticmethod(functools.partial(_thread.interrupt_main))
+        def granted(*given, contend=Lock._contend, **named):
+            result = contend(*given, **named)
+            fuse = Fuse()
+            return result
+        Lock._contend = granted
+        with quorate.connect_sync(HOSTS) as client:
+            client.create("/grant")
+            for manager in client.lock("/grant"), client.lock("/grant").if_free():
+                try:
+                    with manager:
+                        print("entered")
+                except KeyboardInterrupt:
+                    client.set("/grant", b"")  # behind the release
+                    print(len(client.children("/grant")))
+    """
+    assert run(server, program) == ["0", "0"]

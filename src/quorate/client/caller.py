@@ -67,7 +67,13 @@ class Interruption:
         return task.uncancel() <= self._cancelling and isinstance(error, asyncio.CancelledError)
 
     def give_up(self) -> None:
-        """A cancellation comes only in a wait, and those of a release go on without their task."""
+        """Release without waiting, because the exit was cancelled. A begun release goes on."""
+        if self._calls.is_open:
+            hold = self._hold
+            if (running := self._calls.end()) is None:
+                hold.engine.abandon(hold.contender)
+            else:
+                running.add_done_callback(lambda _: hold.engine.abandon(hold.contender))
 
     async def wait_for_threads(self) -> None:
         """Keep others out while a thread runs on that the block has stopped waiting for."""

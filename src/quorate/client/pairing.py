@@ -116,10 +116,12 @@ class Pairing(Generic[T]):
         If a signal handler interrupts this, call it again with the same list: the exit counts once.
         """
         with _GUARD[0]:
-            if not decided:
+            while not decided:
+                before = self._unmatched
                 unmatched, decision = self._decide(self._find(caller))
-                self._unmatched = unmatched  # no handler can run between these two lines
-                decided.append(decision)
+                if self._unmatched == before:  # else a handler has ended a block meanwhile
+                    self._unmatched = unmatched  # no handler can run between these three lines
+                    decided.append(decision)
             for block in decided[0].blocks:
                 self._forget(block)
         return decided[0]

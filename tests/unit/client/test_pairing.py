@@ -161,3 +161,20 @@ def test_an_exit_that_is_repeated_counts_once():
     pairing.enter("second", 2)
     assert pairing.exit(3, decided).ended == pairing.exit(3, decided).ended == []
     assert pairing.exit(3, []).ended == ["first", "second"]
+
+
+def test_an_exit_within_another_one_counts_too(monkeypatch):
+    """A signal handler may end a block while the interrupted exit is deciding."""
+    pairing = Pairing()
+    pairing.enter("first", 1)
+    pairing.enter("second", 2)
+    decide = pairing._decide
+
+    def interrupted(block):
+        decision = decide(block)
+        monkeypatch.undo()
+        assert pairing.exit(3, []).ended == []
+        return decision
+
+    monkeypatch.setattr(pairing, "_decide", interrupted)
+    assert pairing.exit(3, []).ended == ["first", "second"]

@@ -33,7 +33,11 @@ class Blocks:
         self._pairing: Pairing[_Block | None] = Pairing()
 
     def _begin(self, attempt: Callable[[object], H]) -> H:
-        """Take a hold and record its block, which has none if the lock is not free."""
+        """Take a hold and record its block, which has none if the lock is not free.
+
+        Python runs signal handlers whenever a C function returns, so none may stand between the
+        grant and this method. ``functools.partial`` is one.
+        """
         caller = current()
         if self._pairing.is_inside(caller):  # it would wait for itself
             raise UsageError(
@@ -52,14 +56,16 @@ class Blocks:
     def __exit__(self, _kind: object, error: BaseException | None, _: object) -> None:
         """Release the caller's hold; raise if it was lost."""
         decided: list[Exit[_Block | None]] = []
+        caller = None
         try:  # as in ``_begin``
-            possible, ended, _ = self._pairing.exit(current(), decided)
+            caller = current()
+            possible, ended, _ = self._pairing.exit(caller, decided)
             blocks = [block for block in ended if block]
             interrupted = [block.interruption.end(error) for block in blocks]
             for block in blocks:
                 _release(block)
         except BaseException:
-            for block in filter(None, self._pairing.exit(current(), decided).ended):
+            for block in filter(None, self._pairing.exit(caller or current(), decided).ended):
                 block.interruption.give_up()
             raise
         # The release has checked the lease once more.

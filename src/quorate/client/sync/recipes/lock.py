@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial, wraps
+from functools import wraps
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 
@@ -84,7 +84,7 @@ class Lock(Blocks):
 
     def if_free(self) -> IfFree:
         """Skip the work if the lock is held: ``with lock.if_free() as hold: if hold:``."""
-        return IfFree(self.path, partial(self._try_acquire, None))
+        return IfFree(self.path, lambda worker: self._try_acquire(None, worker))
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
         """Decorate a function, so that each call is a block of this lock."""
@@ -98,23 +98,23 @@ class Lock(Blocks):
         return locked
 
     def __enter__(self) -> Hold:
-        return self._begin(partial(self._acquire, None))
+        return self._begin(lambda worker: self._acquire(None, worker))
 
     def _acquire(self, timeout_ms: float | None, worker: object) -> Hold:
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
-        result = self._contend(timeout_ms or None, worker, wait=timeout_ms != 0)
-        if isinstance(result, Hold):
-            return result
-        raise self._explain(result)
+        hold, contender = self._contend(timeout_ms or None, worker, wait=timeout_ms != 0)
+        if hold is None:
+            raise self._explain(contender)
+        return hold
 
     def _try_acquire(self, timeout_ms: float | None, worker: object) -> Hold | None:
-        result = self._contend(timeout_ms or self._timeout_ms or None, worker, wait=False)
-        return result if isinstance(result, Hold) else None
+        hold, _ = self._contend(timeout_ms or self._timeout_ms or None, worker, wait=False)
+        return hold
 
     def _contend(
         self, timeout_ms: float | None, worker: object, *, wait: bool
-    ) -> Hold | ContenderCore:
-        """Return the hold, or the contender that did not get one."""
+    ) -> tuple[Hold | None, ContenderCore]:
+        """Return the hold, if any, and the last contender."""
         term = WORKS_FOR.get()
         if term and term.is_at_work and (term.core, term.parent) == (self._engine.core, self.path):
             raise UsageError(
@@ -128,10 +128,10 @@ class Lock(Blocks):
             contender.worker = worker
             try:
                 if not self._engine.enter(contender, due_ms):
-                    return contender
+                    return None, contender
                 hold = Hold(self._engine, contender)
                 if hold.is_sure:
-                    return hold
+                    return hold, contender
             except TimedOutUnreachable:
                 raise
             except Unreachable as error:  # only without waiting, after ``request_timeout_ms``
@@ -139,7 +139,7 @@ class Lock(Blocks):
             except TimedOutBefore:
                 if not (wait or contender.was_blocked):
                     raise self._unanswered() from None
-                return contender
+                return None, contender
             except QuorateError:
                 raise
             except BaseException:  # from a signal handler
