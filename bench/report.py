@@ -259,5 +259,6 @@ def circumstances(results: Results) -> list[str]:
     if len(busy) > 1:
         parts[-1] += f", {others:.0%} during it"
     if syncs := results.values("syncs_s"):
-        parts.append(f"{min(syncs):,.0f} to {max(syncs):,.0f} disk syncs per second")
+        span = " to ".join(dict.fromkeys(f"{each:,.0f}" for each in (min(syncs), max(syncs))))
+        parts.append(f"{span} disk syncs per second")
     return [*parts, BUSY] if max(busy) > NOISE_MAX else parts
