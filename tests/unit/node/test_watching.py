@@ -276,6 +276,7 @@ def test_without_a_manager_nothing_is_sent_and_a_foreign_watchdog_is_not_ours(
 def health() -> dict[str, Any]:
     clocks = {"clock_errors_ms": {}, "date_offset_ms": 0, "feature_level": 0}
     clocks |= {"data_used_bytes": 0, "data_max_bytes": 0, "writes_over_data_max": 0}
+    clocks |= {"behind_entries": 0}
     own = {"node_id": 1, "serving": True, "leader": 3, "disk_full": False}
     return picture(failures=None) | clocks | own | {"tolerates": None, "weaknesses": []}
 
