@@ -552,6 +552,7 @@ def test_a_signal_that_comes_with_the_grant_leaves_no_hold(server):
             fuse = Fuse()
             return result
         Lock._contend = granted
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores it
         with quorate.connect_sync(HOSTS) as client:
             client.create("/grant")
             for manager in client.lock("/grant"), client.lock("/grant").if_free():
