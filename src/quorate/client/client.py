@@ -16,7 +16,7 @@ from quorate.client.address import (
 from quorate.client.clock import due, left, now_ms
 from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
-from quorate.client.core.groups import PartyCore
+from quorate.client.core.parties import PartyCore
 from quorate.client.core.watching import WatchInbox
 from quorate.client.decoding import Decoding
 from quorate.client.engine import Engine

@@ -25,9 +25,9 @@ from quorate.client.clock import now_ms
 from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.groups import PartyCore
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Participant, Stage
+from quorate.client.core.parties import PartyCore
 from quorate.client.core.requests import Kind, Request, add_watch
 from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox

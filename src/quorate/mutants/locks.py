@@ -12,14 +12,14 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any
 
-from quorate.client.core import groups, lease, participant, requests
+from quorate.client.core import lease, participant, parties, requests
 from quorate.client.core.alarms import Alarms
 from quorate.client.core.contender import ContenderCore
-from quorate.client.core.groups import PartyCore
 from quorate.client.core.lease import Lease
 from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.participant import Participant, Stage, Steps
 from quorate.client.core.participants import Participants
+from quorate.client.core.parties import PartyCore
 from quorate.client.core.session import SessionCore
 from quorate.client.core.traffic import Traffic
 from quorate.client.errors import SessionExpired
@@ -560,7 +560,7 @@ def withdraws_after_it_was_counted(patches: Patches) -> None:
 @GROUP.mutant(_LOCKS)
 def trusts_an_unconfirmed_withdrawal(patches: Patches) -> None:
     """A party whose withdrawal no node has confirmed is told that the outcome is unknown."""
-    patches.put(groups, "as_unknown", lambda error, _reason: error)
+    patches.put(parties, "as_unknown", lambda error, _reason: error)
 
 
 @GROUP.mutant(_LOCKS)

@@ -26,8 +26,8 @@ from typing import Any, TypeVar
 from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.groups import PartyCore
 from quorate.client.core.participant import Participant
+from quorate.client.core.parties import PartyCore
 from quorate.client.core.requests import Request
 from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 from types import SimpleNamespace
 
-from quorate.client.core.groups import PartyCore
+from quorate.client.core.parties import PartyCore
 from quorate.errors import OutcomeUnknown, QuorateError
 from quorate.protocol.zookeeper import EventType, decode_event
 from quorate.simulation.model.client_process import ClientProcess

@@ -9,8 +9,8 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
-from quorate.client.core.groups import PartyCore
 from quorate.client.core.participant import Stage
+from quorate.client.core.parties import PartyCore
 from quorate.client.core.session import CLOSE_TIMEOUT_MS
 from quorate.errors import OutcomeUnknown
 from quorate.simulation.checks.barriers import BarrierChecker, Party

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from quorate.client.clock import due
-from quorate.client.core.groups import PartyCore
+from quorate.client.core.parties import PartyCore
 from quorate.client.sync.engine import Engine
 
 

@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Self
 
 from quorate.client.clock import due
-from quorate.client.core.groups import MemberCore
+from quorate.client.core.parties import MemberCore
 from quorate.client.errors import as_unknown
 from quorate.client.naming import noted
 from quorate.client.sync.engine import Engine
