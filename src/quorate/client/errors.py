@@ -20,6 +20,7 @@ The branches are those of ``quorate.errors``; catch the branch, or the single er
     │   ├── AuthFailed                 the service did not accept your credentials
     │   ├── Unreachable                no node answered in time; no write was sent
     │   ├── Overloaded                 (of quorate.errors) refused for now; try again later
+    │   ├── Conflict                   other transactions were in the way until the time was over
     │   ├── ClientClosed               this client is closed
     │   ├── HoldLostBefore             a HoldLost: the transaction under it was refused
     │   ├── TimedOutBefore             a TimedOut: ``timeout_ms`` passed; no write was sent
@@ -60,6 +61,7 @@ __all__ = [
     "BadVersion",
     "CallFailed",
     "ClientClosed",
+    "Conflict",
     "ConnectionLost",
     "DidNotHappen",
     "EphemeralParent",
@@ -129,6 +131,14 @@ class QuotaExceeded(Refused):
 
 class Unsupported(Refused):
     """The service does not support this request; it is older, or another product."""
+
+
+class Moved(DidNotHappen):
+    """Another group owns the path. The client follows it, so callers do not see this."""
+
+
+class Conflict(DidNotHappen):
+    """A transaction met others, or changes to what it had read, until its time was over."""
 
 
 class AuthFailed(DidNotHappen):
@@ -221,6 +231,10 @@ _MISTAKES: Final[dict[int, tuple[type[UsageError], str]]] = {
         "the service cannot use this access control list: it needs 1 to 1,000 entries, all valid",
     ),
     ErrorCode.BAD_ARGUMENTS: (UsageError, "the service rejected the arguments as invalid"),
+    ErrorCode.ACROSS_SHARDS: (
+        UsageError,
+        "this cannot be done at a placed or spread path, or across groups (docs/groups.md#limits)",
+    ),
     ErrorCode.MARSHALLING_ERROR: (
         UsageError,
         "the service could not read the request, or its answer would be too long (reply_max)",
@@ -276,6 +290,10 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
     if code in _MISTAKES:
         mistake, reason = _MISTAKES[code]
         return mistake(f"{where}: {reason}")
+    if code == ErrorCode.MOVED:
+        return Moved(f"{where}: another group owns this path")
+    if code == ErrorCode.CONFLICT:
+        return Conflict(f"{where}: another transaction is in the way")
     if code in _LATER:
         return Overloaded(f"{where}: the service is refusing writes for now; nothing happened")
     if code == ErrorCode.AUTH_FAILED:

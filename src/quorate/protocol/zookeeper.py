@@ -56,6 +56,19 @@ class OpCode(IntEnum):
     CALL = 0x71750002  # quorate extension: a command of a replicated object, see docs/objects.md
     ASK = 0x71750003  # quorate extension: a query of one
     NEGOTIATE = 0x71750004  # quorate extension: hang-up timeout and limits, see extensions.py
+    # quorate extensions for several groups, see groups.py
+    PREPARE = 0x71750010
+    DECIDE = 0x71750011
+    FINISH = 0x71750012
+    OUTCOME = 0x71750013
+    FORGET = 0x71750014
+    RESHARD = 0x71750015
+    LIST = 0x71750020
+    COUNT = 0x71750021
+    EXPORT = 0x71750022
+    PENDING = 0x71750023
+    UNCHANGED = 0x71750030
+    HAND_OVER = 0x71750031
 
 
 WRITES: Final = frozenset(
@@ -71,6 +84,12 @@ WRITES: Final = frozenset(
         OpCode.CLOSE_SESSION,
         OpCode.ONCE,
         OpCode.CALL,
+        OpCode.PREPARE,
+        OpCode.DECIDE,
+        OpCode.FINISH,
+        OpCode.OUTCOME,
+        OpCode.FORGET,
+        OpCode.RESHARD,
     }
 )
 """Requests that go through the log."""
@@ -87,6 +106,10 @@ READS: Final = frozenset(
         OpCode.GET_ALL_CHILDREN_NUMBER,
         OpCode.WHO_AM_I,
         OpCode.ASK,
+        OpCode.LIST,
+        OpCode.COUNT,
+        OpCode.EXPORT,
+        OpCode.PENDING,
     }
 )
 """Requests that one replica answers from its own tree."""
@@ -137,6 +160,10 @@ class ErrorCode(IntEnum):
     SERIAL_SETTLED = -7001
     SERIAL_REUSED = -7002
     RESULTS_FULL = -7003
+    # quorate extensions, sent only by groups, and only to quorate's client.
+    MOVED = -7004
+    CONFLICT = -7005
+    ACROSS_SHARDS = -7006
 
 
 class EventType(IntEnum):

@@ -53,6 +53,9 @@ LEVEL_WITH_FLOORS: Final = 2
 LEVEL_WITH_REFUSALS: Final = 2
 """From this level on, an exactly-once write over the cap on data is logged as ``OVER_CAP``."""
 
+LEVEL_WITH_GROUPS: Final = 2
+"""From this level on, a multi may have ``unchanged`` parts, and a cluster may be a group."""
+
 GAPS_MAX: Final = 16
 FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20

@@ -502,6 +502,12 @@ def check(wire_path: bytes, path: str, version: object) -> Request[None]:
     return Request("check", path, part, _nothing)
 
 
+def unchanged(wire_path: bytes, path: str, mzxid: int, pzxid: int) -> Request[None]:
+    """A precondition that a znode which was deleted and created again does not satisfy."""
+    body = encode_buffer(wire_path) + LONG.pack(mzxid) + LONG.pack(pzxid)
+    return Request("check", path, wire.Part(OpCode.UNCHANGED, body), _nothing)
+
+
 class Multi(Request[list[str | Stat | None]]):
     """Several writes, all or nothing. Its value has a path, a Stat or None for each part.
 

@@ -1,0 +1,1 @@
+"""One namespace over several groups: pure, like the sessions that it drives."""

@@ -1,0 +1,83 @@
+"""Procedures: work that takes several requests to several groups, written as generators.
+
+A procedure yields steps, and the router resumes it with their results. It has no I/O and no clock,
+so clients, supervisors and the simulator run the same code. No step raises: errors are results.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from enum import IntEnum
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
+
+from quorate.client.core.host_selector import Rng
+from quorate.client.core.requests import Request
+from quorate.protocol.shards import ShardMap
+
+T = TypeVar("T")
+
+
+class Role(IntEnum):
+    """Which of a client's two sessions in a group."""
+
+    MAIN = 0  # a caller's requests, which may wait at a locked path
+    COMMIT = 1  # those that never wait; a finish must not queue behind the write that it frees
+
+
+class Send(NamedTuple):
+    """A request for one session, which is opened if need be. ``Moved`` is a result, not a retry.
+
+    A read in the main session sees all that the client has seen, in any group. The request fails at
+    its ``due_ms``, and after the client's ``request_timeout_ms``.
+    """
+
+    group: int
+    role: Role
+    request: Request[Any]
+
+
+class SessionIn(NamedTuple):
+    """Wait until the commit session in a group is connected; the result is its id, or an error."""
+
+    group: int
+    due_ms: int | None
+
+
+class Pause(NamedTuple):
+    """Wait; the result is None. Closing the client ends the wait early."""
+
+    duration_ms: int
+
+
+Step: TypeAlias = list[Send] | SessionIn | Pause
+"""Requests in a list are sent together. Its result has the value or the error of each."""
+
+Procedure: TypeAlias = Generator[Step, Any, T]
+"""Returns its value, or raises a ``QuorateError``."""
+
+
+class Context(Protocol):
+    """What a procedure sees of its router."""
+
+    @property
+    def now_ms(self) -> int:
+        """The time on a monotonic clock."""
+
+    @property
+    def rng(self) -> Rng:
+        """For backoff."""
+
+    @property
+    def shards(self) -> ShardMap:
+        """The newest map that any node has sent."""
+
+    @property
+    def groups(self) -> int:
+        """How many groups there are."""
+
+    @property
+    def is_closing(self) -> bool:
+        """Whether the client is being closed: finish what is begun, and begin nothing."""
+
+    def spawn(self, procedure: Procedure[None]) -> None:
+        """Run a procedure that no caller waits for. Closing waits for it, briefly."""

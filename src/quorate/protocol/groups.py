@@ -1,0 +1,174 @@
+"""The requests with which clients and supervisors work across groups (docs/groups-protocol.md).
+
+Writes; ``once`` may wrap each. *Parts* and *results* are those of a multi, with its end mark.
+
+    prepare    id | parts                        -> results of a trial
+    decide     id | buffer others | longs forget | parts  -> results
+    finish     id | boolean commit               -> results, if this request applied the parts
+    outcome    id                                -> boolean committed
+    forget     long session | longs numbers      -> nothing
+    reshard    string path | int group           -> nothing
+
+Reads:
+
+    list       string path | buffer cursor       -> page
+    count      string path                       -> long map version | long owned descendants
+    export     string path                       -> long map version | buffer top
+    pending    nothing                           -> pending
+
+Further parts:
+
+    unchanged  string path | long mzxid | long pzxid          in any multi
+    setACL     as the request                                 in prepare and decide
+    hand over  string path | int group | long map version | buffer top        the same
+
+    id         int home | long session | long number
+
+A prepare or decide that was refused as a whole has ``MOVED``, ``CONFLICT`` or ``ACROSS_SHARDS`` in
+its header, and so has a multi. The error of a single part is in the results, as always.
+"""
+
+from __future__ import annotations
+
+from struct import Struct
+from typing import Final, NamedTuple
+
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+
+SUPERVISOR_SCHEME: Final = "supervisor"
+"""The scheme of an ``auth`` request with the groups' secret, and of the identity that it gives.
+
+``outcome``, ``export``, a hand-over, and another session's ``finish`` or ``forget`` need it.
+"""
+
+TRANSACTION_GROUPS_MAX: Final = 16
+"""Groups in one transaction of a caller."""
+
+TRANSACTION_AGE_MS_MAX: Final = 1_000
+"""A supervisor settles a transaction that has been prepared, or not forgotten, for this long."""
+
+ANY_ZXID: Final = -1
+"""In ``unchanged``: this zxid is not compared."""
+
+ABSENT_ZXID: Final = -2
+"""In ``unchanged``, as the mzxid: the znode must be missing."""
+
+SPREAD: Final = 0
+"""In ``reshard`` and a hand-over, in place of a group: spread the path's children."""
+
+WITHDRAW: Final = -1
+"""In a supervisor's ``reshard``, in place of a group: drop the request for this path."""
+
+_ID: Final = Struct(">iqq")
+
+
+class TransactionId(NamedTuple):
+    """Names a transaction across groups.
+
+    Attributes:
+        home: the group that decides it.
+        session: the client's commit session there; no other may send the ``decide``.
+        number: unique in that session.
+    """
+
+    home: int
+    session: int
+    number: int
+
+
+def encode_id(txn: TransactionId) -> bytes:
+    """Encode an id."""
+    return _ID.pack(txn.home, txn.session, txn.number)
+
+
+def read_id(reader: Reader) -> TransactionId:
+    """Decode an id. Like every reader here, it raises ``RemoteProtocolError`` if malformed."""
+    return TransactionId(reader.int32(), reader.int64(), reader.int64())
+
+
+def encode_longs(numbers: list[int]) -> bytes:
+    """A count, then the numbers."""
+    return INT.pack(len(numbers)) + b"".join([LONG.pack(number) for number in numbers])
+
+
+def read_longs(reader: Reader) -> list[int]:
+    """Decode what ``encode_longs`` made."""
+    return [reader.int64() for _ in range(reader.count(8))]
+
+
+class Page(NamedTuple):
+    """Some of the children that one group lists under a path. The path's Stat there follows it.
+
+    Attributes:
+        map_version: of the group's map.
+        ranges: a byte for each range that the group owns; all of them unless the path is spread.
+        names: in no order. A child that exists during a whole listing is on exactly one page.
+        cursor: asks for the next page; empty on the last.
+    """
+
+    map_version: int
+    ranges: bytes
+    names: list[bytes]
+    cursor: bytes
+
+
+def encode_page(page: Page) -> bytes:
+    """Encode a page."""
+    names = INT.pack(len(page.names)) + b"".join([encode_buffer(name) for name in page.names])
+    head = LONG.pack(page.map_version) + encode_buffer(page.ranges)
+    return head + names + encode_buffer(page.cursor)
+
+
+def read_page(reader: Reader) -> Page:
+    """Decode a page; the reader is then at the Stat."""
+    return Page(reader.int64(), reader.string(), reader.strings(), reader.string())
+
+
+class OpenTransaction(NamedTuple):
+    """A transaction that a group still has to finish, or to forget.
+
+    Attributes:
+        txn: its id.
+        age_ms: since it was prepared or decided here, in the log's time.
+        others: at its home, a byte for each other group in it; empty where it is prepared.
+        locks: how many paths it locks here.
+    """
+
+    txn: TransactionId
+    age_ms: int
+    others: bytes
+    locks: int
+
+
+class Pending(NamedTuple):
+    """The work that a group has for supervisors; the oldest first, and at most 1,000 of a kind.
+
+    Attributes:
+        transactions: prepared here, or committed here and not forgotten.
+        reshards: the group, or ``SPREAD``, that clients have asked for, by path.
+    """
+
+    transactions: list[OpenTransaction]
+    reshards: dict[bytes, int]
+
+
+def encode_pending(pending: Pending) -> bytes:
+    """Encode the reply to ``pending``."""
+    rows = [INT.pack(len(pending.transactions))]
+    for txn, age_ms, others, locks in pending.transactions:
+        rows.append(encode_id(txn) + LONG.pack(age_ms) + encode_buffer(others) + INT.pack(locks))
+    rows.append(INT.pack(len(pending.reshards)))
+    rows += [encode_buffer(path) + INT.pack(group) for path, group in pending.reshards.items()]
+    return b"".join(rows)
+
+
+def read_pending(reader: Reader) -> Pending:
+    """Decode the reply to ``pending``."""
+    pending = Pending([], {})
+    for _ in range(reader.count(36)):
+        each = OpenTransaction(read_id(reader), reader.int64(), reader.string(), reader.int32())
+        pending.transactions.append(each)
+    for _ in range(reader.count(8)):
+        path = reader.string()
+        pending.reshards[path] = reader.int32()
+    return pending
