@@ -14,8 +14,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from enum import IntEnum
+from functools import partial
 from struct import Struct
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from quorate.client.errors import error_of
 from quorate.client.values import OPEN_ACL, Acl, AclEntry, Stat, Znode
@@ -29,6 +30,7 @@ from quorate.protocol.extensions import (
     encode_negotiate,
     parse_granted,
 )
+from quorate.protocol.groups import ANY_ZXID
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.zookeeper import (
     ANY_VERSION,
@@ -506,6 +508,30 @@ def unchanged(wire_path: bytes, path: str, mzxid: int, pzxid: int) -> Request[No
     """A precondition that a znode which was deleted and created again does not satisfy."""
     body = encode_buffer(wire_path) + LONG.pack(mzxid) + LONG.pack(pzxid)
     return Request("check", path, wire.Part(OpCode.UNCHANGED, body), _nothing)
+
+
+class Listing(NamedTuple):
+    """The children of a znode, as a transaction reads them.
+
+    Attributes:
+        names: sorted.
+        checks: ``unchanged`` parts that fail once a child has been created or deleted.
+    """
+
+    names: list[str]
+    checks: list[Request[None]]
+
+
+def listing(wire_path: bytes, path: str) -> Request[Listing]:
+    """The names of the children, with what validates them. No other request is getChildren2."""
+    part = wire.get(OpCode.GET_CHILDREN2, wire_path)
+    return Request("children", path, part, partial(_listing, wire_path, path))
+
+
+def _listing(wire_path: bytes, path: str, frame: bytes, at: int) -> Listing:
+    reader = Reader(frame, at)
+    names = sorted([name.decode() for name in reader.strings()])
+    return Listing(names, [unchanged(wire_path, path, ANY_ZXID, _stat(frame, reader.at).pzxid)])
 
 
 class Multi(Request[list[str | Stat | None]]):
