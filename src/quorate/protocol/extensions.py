@@ -6,9 +6,10 @@ password that has a fixed prefix, which marks every later handshake of that sess
 
     negotiate   int hangupTimeout | string clientHost | int clientPort | string nodeHost
                 | int nodePort
-    reply       int hangupTimeout | long requestMax | long replyMax
+    reply       int hangupTimeout | long requestMax | long replyMax | in a group: layout
 
-Both sides ignore further bytes, so that a later release can add fields.
+Both sides ignore further bytes, so that a later release can add fields. A single cluster would
+put them behind a group of 0.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from struct import Struct
 from typing import Final, NamedTuple, TypeAlias
 
 from quorate.protocol.jute import INT, Reader, encode_buffer
+from quorate.protocol.shards import Layout, encode_layout, read_layout
 
 OWN_CLIENT: Final = b"quorate client 1"
 """The password with which quorate's client asks for a new session."""
@@ -63,11 +65,13 @@ class Granted(NamedTuple):
         hangup_timeout_ms: the session ends this long after the client hangs up; 0: not granted.
         request_bytes_max: longest request, without its length prefix.
         reply_bytes_max: longest reply to a read.
+        layout: of the groups; None on a single cluster.
     """
 
     hangup_timeout_ms: int
     request_bytes_max: int
     reply_bytes_max: int
+    layout: Layout | None = None
 
 
 def is_own_session(password: bytes) -> bool:
@@ -97,7 +101,9 @@ def _read_address(reader: Reader) -> SocketAddress:
 
 def encode_granted(granted: Granted) -> bytes:
     """The body of the reply."""
-    return _GRANTED.pack(*granted)
+    hangup_timeout_ms, request_bytes_max, reply_bytes_max, layout = granted
+    limits = _GRANTED.pack(hangup_timeout_ms, request_bytes_max, reply_bytes_max)
+    return limits if layout is None else limits + encode_layout(layout)
 
 
 def parse_granted(frame: bytes, at: int = 0) -> Granted:
@@ -107,4 +113,7 @@ def parse_granted(frame: bytes, at: int = 0) -> Granted:
         RemoteProtocolError: malformed.
     """
     reader = Reader(frame, at)
-    return Granted(reader.int32(), reader.int64(), reader.int64())
+    hangup_ms, request_bytes, reply_bytes = reader.int32(), reader.int64(), reader.int64()
+    has_layout = any(frame[reader.at : reader.at + 4])
+    layout = read_layout(reader) if has_layout else None
+    return Granted(hangup_ms, request_bytes, reply_bytes, layout)

@@ -124,8 +124,8 @@ def _plain_view(fields: Fields) -> type:
     return View
 
 
-def _without_super_digest(fields: Fields) -> type:
-    fields["super_digest"] = ""
+def _without_secrets(fields: Fields) -> type:
+    fields["super_digest"], fields["groups_secret"] = "", b""
     return ServiceSettings
 
 
@@ -148,7 +148,7 @@ _EDITS: dict[type, Callable[[Fields], type]] = {
     RecordedServer: _plain_server,
     **{kind: partial(_without_transient, kind) for kind in TRANSIENT},
     View: _plain_view,
-    ServiceSettings: _without_super_digest,
+    ServiceSettings: _without_secrets,
     Client: _without_waiting_credentials,
     ClientConnection: _without_partial_credentials,
 }

@@ -8,12 +8,14 @@ through the log, so that all replicas authorize alike; credentials stay on this 
     digest   user name and password hash         sasl     a user name proved by password
     super    any of these that the settings list as a superuser; bypasses every ACL
 
+In a group, the groups' secret proves the identity ``supervisor``, which no ACL can name.
+
 No ACL checks and no I/O here: the caller supplies the certificate's subject and a user lookup.
 
 Invariants:
     * a cleartext password never leaves this module; logs, snapshots and other nodes see digests,
       and for ``sasl`` names only
-    * one connection adds at most ``IDENTITIES_MAX`` identities to its session
+    * one connection adds at most ``IDENTITIES_MAX`` identities to its session, and ``supervisor``
     * where authentication is required, nothing is read, written or watched before it
 """
 
@@ -28,6 +30,7 @@ from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.connection import FrameKind
+from quorate.protocol.groups import SUPERVISOR_SCHEME
 from quorate.protocol.jute import NULL, Reader, encode_buffer
 from quorate.protocol.sasl import NONCE_BYTES, Exchange, Secrets
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, OpCode, decode_auth_request
@@ -39,6 +42,7 @@ IDENTITIES_MAX: Final = 64
 _CREDENTIALS_BYTES_MAX: Final = 4096
 _SUBJECT_CHARACTERS_MAX: Final = 4096
 _SUPER: Final = ("super", "")
+_SUPERVISOR: Final = (SUPERVISOR_SCHEME, "")
 BEFORE_AUTH: Final = frozenset(
     {
         FrameKind.WORD,
@@ -111,6 +115,8 @@ class Authenticator:
                 return (("ip", plain_address(address)),)
             if request.scheme == "x509" and credentials.subject:
                 return self.introduce(credentials, address)
+            if request.scheme == SUPERVISOR_SCHEME:
+                return self._admit_supervisor(credentials, request.auth)
             if request.scheme != "digest" or len(request.auth) > _CREDENTIALS_BYTES_MAX:
                 return ()
             return self._admit(credentials, _digest_identities(request.auth, self._settings))
@@ -143,6 +149,15 @@ class Authenticator:
             return []
         credentials.confirmation = proof.confirmation
         return [("sasl", proof.user)]
+
+    def _admit_supervisor(self, credentials: Credentials, secret: bytes) -> tuple[Identity, ...]:
+        """Supervisors have no other credentials, so the secret also stands for a required one."""
+        expected = self._settings.groups_secret
+        if not expected or not compare_digest(secret, expected):
+            return ()
+        credentials.identities[_SUPERVISOR] = None
+        credentials.is_admitted = True
+        return (_SUPERVISOR,)
 
     def _admit(
         self, credentials: Credentials, identities: Iterable[Identity]

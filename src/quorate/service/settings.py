@@ -6,11 +6,12 @@ Limits on connections and their unread output are in ``node/listeners/clients.py
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.errors import SettingsError
 from quorate.protocol.four_letter import ALLOWED_WORDS
+from quorate.protocol.shards import GROUPS_MAX
 from quorate.protocol.zookeeper import FRAME_SIZE_MAX
 from quorate.service.session_clock import BUCKET_MS
 from quorate.tree.table import DEFAULT_PACKING, Packing
@@ -64,6 +65,9 @@ class ServiceSettings:
         kept_names: the classes that ``find_class`` has some code of.
         earlier_environment: what the calls in the log first ran under, if that has changed.
         packing: when znodes change their form in memory.
+        group: the number of this node's group, from 1; 0 on a single cluster.
+        group_servers: of each group in order, its client addresses as ``host:port,host:port``.
+        groups_secret: what the supervisors of all groups authenticate with.
     """
 
     session_timeout_min_ms: int = 4_000
@@ -103,6 +107,9 @@ class ServiceSettings:
     kept_names: tuple[str, ...] = ()
     earlier_environment: str = ""
     packing: Packing = DEFAULT_PACKING
+    group: int = 0
+    group_servers: tuple[str, ...] = ()
+    groups_secret: bytes = field(default=b"", repr=False)
 
     def __post_init__(self) -> None:
         if not 0 < self.session_timeout_min_ms <= self.session_timeout_max_ms:
@@ -119,6 +126,14 @@ class ServiceSettings:
             raise SettingsError("reply_bytes_max must not be below output_bytes_max")
         if self.super_digest and ":" not in self.super_digest:
             raise SettingsError("super_digest must have the form user:base64(sha1(user:password))")
+        count = len(self.group_servers)
+        if (self.group or count) and not 1 <= self.group <= count <= GROUPS_MAX:
+            raise SettingsError(
+                f"group must be one of the 1 to {GROUPS_MAX} groups in group_servers: "
+                f"got group {self.group} of {count}"
+            )
+        if self.group and not self.groups_secret:
+            raise SettingsError("a node of a group needs groups_secret")
 
     def negotiate_timeout_ms(self, wanted_ms: int, *, is_own_client: bool) -> int:
         """Clamp a requested session timeout to the allowed range."""

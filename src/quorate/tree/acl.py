@@ -18,6 +18,7 @@ from __future__ import annotations
 from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple, TypeAlias
 
+from quorate.protocol.groups import SUPERVISOR_SCHEME
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.zookeeper import ErrorCode, Permission
 from quorate.tree.refused import Refused
@@ -34,6 +35,8 @@ ADMIN: Final = int(Permission.ADMIN)
 
 _SASL_SUPER: Final = ("sasl", "super")
 """As in ZooKeeper, this SASL user matches every ``sasl`` entry, but no other scheme."""
+
+_NOT_GRANTED: Final = frozenset({"ip", "super", SUPERVISOR_SCHEME})
 
 ENTRY_SIZE_MIN: Final = 12
 """Bytes of the smallest entry on the wire: the bits and two empty strings."""
@@ -211,8 +214,8 @@ def resolve_acl(
     """
     if not entries:
         raise Refused(ErrorCode.INVALID_ACL)
-    # ``auth`` excludes "ip", which is not authenticated, and "super", which cannot be granted.
-    mine = [identity for identity in identities if identity[0] not in {"ip", "super"}]
+    # ``auth`` excludes "ip", which is not authenticated, and those that cannot be granted.
+    mine = [identity for identity in identities if identity[0] not in _NOT_GRANTED]
     resolved: dict[Entry, None] = {}
     for entry in entries:
         if entry.scheme == "auth":
