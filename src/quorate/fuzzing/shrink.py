@@ -6,7 +6,7 @@ cuts come first, because they speed up every later attempt:
     1. everything after the failure; one node and one client; shorter runs; earlier snapshots;
        whole clients and fault kinds
     2. actions together with what undoes them, then single actions, then requests
-    3. fewer nodes, better links, rounder times
+    3. fewer nodes and groups, better links, rounder times
     4. default settings: last, because a default may need many requests to reach a bug
 
 This works because random streams are named (``world.py``): the remaining parts draw the same values
@@ -144,7 +144,7 @@ class _Shrinker:
             if round_number < PROVOKED_ROUNDS:
                 self._provoke()
                 self._cut_time()
-            self._cut_groups()
+            self._cut_kinds()
             self._cut_actions()
             self._cut_steps()
             self._simplify()
@@ -230,7 +230,7 @@ class _Shrinker:
             steps=tuple(step for step in best.steps if step.at_us < end_us),
         )
 
-    def _cut_groups(self) -> None:
+    def _cut_kinds(self) -> None:
         """Try without faults, without requests, then without each client and kind of action."""
         self._with(actions=())
         self._with(steps=())
@@ -281,6 +281,10 @@ class _Shrinker:
         # Spares are numbered after the nodes, so removing nodes would renumber them.
         for nodes in range(1, self._best.nodes if not self._best.spares else 1):
             if self._try(_with_nodes(self._best, nodes)):
+                break
+        for groups in range(1, self._best.groups):
+            actions = tuple(each for each in self._best.actions if each.group <= groups)
+            if self._with(groups=groups, actions=actions):
                 break
         for position in range(len(self._best.actions)):
             self._simplify_action(position)
@@ -358,7 +362,8 @@ def _pairs(actions: Iterable[Action]) -> list[tuple[Action, ...]]:
 
 
 def _is_about_the_same(cause: Action, cure: Action) -> bool:
-    return not nodes_of(cure) or nodes_of(cause)[:2] == nodes_of(cure)[:2]
+    is_same_node = not nodes_of(cure) or nodes_of(cause)[:2] == nodes_of(cure)[:2]
+    return is_same_node and cause.group == cure.group
 
 
 def _with_nodes(scenario: Scenario, nodes: int) -> Scenario:

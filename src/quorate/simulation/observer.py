@@ -19,6 +19,13 @@ if TYPE_CHECKING:
 class Observer:
     """Ignores everything; a subclass overrides what it needs."""
 
+    def in_group(self, group: int) -> Observer:
+        """In a run of several groups: who is told of this group's nodes, links and faults.
+
+        Requests, answers, events and the scenario's actions are told to this observer itself.
+        """
+        return self if group == 1 else Observer()
+
     def wrap_engine(self, node: int, engine: Engine, recovered: Recovered) -> Engine:  # noqa: ARG002
         """A node creates its engine. A wrapper sees its effects before the checkers do."""
         return engine

@@ -1,4 +1,4 @@
-"""One simulation run: a scenario executed on a virtual cluster and checked at every step.
+"""One simulation run: a scenario executed on virtual clusters and checked at every step.
 
 It has two phases (Paxos Made Live §5.1). While faults are injected, safety must hold. Then the
 faults end, and within the scenario's bound all replicas must converge and every request be
@@ -25,13 +25,13 @@ from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.faults.actions import Action, format_action, method_name
 from quorate.simulation.model.cluster import Costs, VirtualCluster
 from quorate.simulation.model.dialled_links import DialledLinks
-from quorate.simulation.model.host import INITIALISING, Build, WrapEngine
+from quorate.simulation.model.host import INITIALISING, Build, Host, WrapEngine
 from quorate.simulation.observer import Observer
 from quorate.simulation.properties import Violation
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.simulation.workloads.workload import Stage, Workload
-from quorate.simulation.world import World
+from quorate.simulation.world import GroupWorld, World
 
 CLUSTER_ID = b"simulated-cluste"
 CALM_STEP_US = 200_000
@@ -88,6 +88,11 @@ class Run:
     Args:
         workload: overrides the scenario's workload, for a user's state machine.
         wrap_engine: wraps each engine, for example with a mutation.
+
+    Attributes:
+        clusters: one for each group, each with its own checkers.
+        cluster: the first of them.
+        checkers: the first one's.
     """
 
     def __init__(
@@ -99,7 +104,6 @@ class Run:
     ) -> None:
         self.scenario = scenario
         self.world = World(scenario.seed)
-        self.checkers = Checkers()
         self.workload = workload_named(scenario.workload) if workload is None else workload
         for step in scenario.steps:
             try:
@@ -107,35 +111,49 @@ class Run:
             except ValueError as error:
                 message = f"client {step.client}, {' '.join(step.words)}: {error}"
                 raise BadInput("scenario", 0, message) from None
-        self.cluster = VirtualCluster(
-            self.world,
-            self.checkers,
-            nodes=scenario.nodes,
-            build=_with_engine(scenario.engine, self.workload.build),
-            cluster_id=CLUSTER_ID,
-            hints=bool(scenario.settings.hints),
-            spares=scenario.spares,
-            wrap_engine=_wrapping(wrap_engine) if scenario.settings.checked else wrap_engine,
-            is_founded=bool(scenario.settings.founding),
-            costs=Costs(
-                scenario.settings.link_bytes_per_ms,
-                scenario.settings.message_us,
-                patience_us=scenario.settings.election_timeout_ms * 1_000,
-            ),
-        )
-        self.cluster.on_down = self.workload.on_down
-        for host in self.cluster.hosts.values():
-            host.on_turn = self.workload.on_turn
-            host.is_id_auto = bool(scenario.settings.auto_ids)
-        self.workload.enter(Stage(scenario, self.world, self.cluster, self.checkers))
+        if scenario.groups > 1 and not self.workload.has_groups:
+            raise BadInput("scenario", 0, f"the workload {scenario.workload} needs a single group")
+        groups = range(1, scenario.groups + 1)
+        self.clusters = tuple(self._make_cluster(group, wrap_engine) for group in groups)
+        self.cluster = self.clusters[0]
+        self.checkers = self.cluster.checkers
+        self.workload.enter(Stage(scenario, self.world, self.cluster, self.checkers, self.clusters))
         if self.cluster.outsiders is not None:
             self.cluster.outsiders.build_for = self._build_for
         self._step_queues: dict[int, deque[Step]] = {}
         self._acting: set[int] = set()
 
+    def _make_cluster(self, group: int, wrap_engine: WrapEngine | None) -> VirtualCluster:
+        scenario, settings = self.scenario, self.scenario.settings
+        cluster = VirtualCluster(
+            self.world if scenario.groups == 1 else GroupWorld(self.world, group),
+            Checkers(),
+            nodes=scenario.nodes,
+            build=_with_engine(scenario.engine, self.workload.build),
+            cluster_id=CLUSTER_ID if group == 1 else b"simulated-group%d" % group,
+            hints=bool(settings.hints),
+            spares=scenario.spares,
+            wrap_engine=_wrapping(wrap_engine) if settings.checked else wrap_engine,
+            is_founded=bool(settings.founding),
+            costs=Costs(
+                settings.link_bytes_per_ms,
+                settings.message_us,
+                patience_us=settings.election_timeout_ms * 1_000,
+            ),
+            group=group,
+        )
+        cluster.on_down = self.workload.on_down
+        for host in cluster.hosts.values():
+            host.on_turn = self.workload.on_turn
+            host.is_id_auto = bool(settings.auto_ids)
+        return cluster
+
     def observe(self, observer: Observer) -> None:
         """Add an observer, before the nodes start."""
         self.world.observers.append(observer)
+        for cluster in self.clusters:
+            if cluster.world is not self.world:
+                cluster.world.observers.append(observer.in_group(cluster.group))
 
     def run(self) -> Outcome:
         """Run to the end.
@@ -155,7 +173,7 @@ class Run:
     def _build_for(self, checkers: Checkers) -> Build:
         """A core builder for outsiders, backed by a separate copy of the workload."""
         twin = copy(self.workload)
-        twin.enter(Stage(self.scenario, self.world, self.cluster, checkers))
+        twin.enter(Stage(self.scenario, self.world, self.cluster, checkers, self.clusters))
         return _with_engine(self.scenario.engine, twin.build)
 
     def _run(self) -> None:
@@ -164,20 +182,23 @@ class Run:
             world.at(action.at_us, partial(self._act, action))
         for step in scenario.steps:
             self._step_queues.setdefault(step.client, deque()).append(step)
-        self.cluster.start()
+        for cluster in self.clusters:
+            cluster.start()
         for client in self._step_queues:
             self._next_step(client)
         world.run(scenario.duration_us)
         for queue in self._step_queues.values():
             queue.clear()
-        self.cluster.end_faults()
-        self._wait_for_starts()
+        for cluster in self.clusters:
+            cluster.end_faults()
+        for cluster in self.clusters:
+            self._wait_for_starts(cluster)
         end_us = world.now_us + scenario.calm_us
         if isinstance(self.cluster.links, DialledLinks):
             self._wait_for_leaders(self.cluster.links)
         while world.now_us < end_us and not self._is_settled():
             world.run(min(CALM_STEP_US, end_us - world.now_us))
-        for host in self.cluster.members():  # removed nodes are not repaired
+        for host in self._members():  # removed nodes are not repaired
             self.checkers.conduct.damaged_nodes_are_repaired(
                 host.node_id, is_repaired=not host.is_being_repaired
             )
@@ -186,10 +207,13 @@ class Run:
                 self.checkers.identity.starts_come_to_an_end(host.node_id, host.waits_for)
         self.workload.check()
 
-    def _wait_for_starts(self) -> None:
+    def _members(self) -> list[Host]:
+        return [host for cluster in self.clusters for host in cluster.members()]
+
+    def _wait_for_starts(self, cluster: VirtualCluster) -> None:
         """Check that the steps of start-up that have a timeout end; recovery is timed from then."""
         end_us = self.world.now_us + START_UP_US
-        for host in self.cluster.hosts.values():
+        for host in cluster.hosts.values():
             while host.waits_for not in ("", INITIALISING):
                 if self.world.now_us > end_us:
                     self.checkers.identity.starts_come_to_an_end(host.node_id, host.waits_for)
@@ -207,9 +231,10 @@ class Run:
             self.checkers.identity.clusters_serve_soon(self.cluster.leaderless(), waited_us)
 
     def _is_settled(self) -> bool:
-        if self._acting or any(host.is_being_repaired for host in self.cluster.members()):
+        if self._acting or any(host.is_being_repaired for host in self._members()):
             return False
-        starting = [host for host in self.cluster.hosts.values() if host.is_starting]
+        hosts = [host for cluster in self.clusters for host in cluster.hosts.values()]
+        starting = [host for host in hosts if host.is_starting]
         if any(host.is_id_auto or not host.is_leaving for host in starting):
             return False
         return self.workload.is_settled()
@@ -222,8 +247,10 @@ class Run:
         """Carry out an action now."""
         for observer in self.world.observers:
             observer.on_fault(format_action(action))
-        method: Callable[..., None] = getattr(self.cluster, method_name(action.name))
-        method(*action.arguments)
+        for cluster in self.clusters:
+            if action.group in (0, cluster.group):
+                method: Callable[..., None] = getattr(cluster, method_name(action.name))
+                method(*action.arguments)
 
     # ---- clients -------------------------------------------------------------------------------
 
@@ -254,7 +281,7 @@ class Run:
     # ---- the end -------------------------------------------------------------------------------
 
     def _outcome(self) -> Outcome:
-        world, cluster, engine = self.world, self.cluster, self.checkers.engine
+        world, clusters = self.world, self.clusters
         digest = self.workload.digest() & 0xFFFFFFFFFFFFFFFF
         return Outcome(
             seed=self.scenario.seed,
@@ -262,14 +289,14 @@ class Run:
             digest=f"{world.trace:08x}-{digest:016x}",
             events=world.events,
             virtual_us=world.now_us,
-            messages=cluster.network.sent,
-            crashes=cluster.crashes,
-            stops=cluster.stops,
-            partitions=cluster.partitions,
-            elections=engine.elections,
-            changes=self.checkers.membership.changes,
-            delivered=engine.delivered_last,
-            retired=len(cluster.hosts) - len(cluster.usable()),
+            messages=sum(each.network.sent for each in clusters),
+            crashes=sum(each.crashes for each in clusters),
+            stops=sum(each.stops for each in clusters),
+            partitions=sum(each.partitions for each in clusters),
+            elections=sum(each.checkers.engine.elections for each in clusters),
+            changes=sum(each.checkers.membership.changes for each in clusters),
+            delivered=sum(each.checkers.engine.delivered_last for each in clusters),
+            retired=sum(len(each.hosts) - len(each.usable()) for each in clusters),
             figures=self.workload.counters(),
         )
 

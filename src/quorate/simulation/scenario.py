@@ -36,6 +36,7 @@ from quorate.simulation.units import format_duration, parse_duration_us, parse_w
 
 FORMAT = "quorate scenario 1"
 NODES_MAX = 9
+GROUPS_MAX = 9
 CLIENTS_MAX = 64
 SCENARIO_BYTES_MAX = 16 << 20
 
@@ -105,6 +106,7 @@ class Scenario:
         actions: what happens to the cluster, by time.
         steps: what clients do, by time.
         engine: the consensus engine of all nodes.
+        groups: how many clusters of this size share one namespace.
     """
 
     seed: int
@@ -118,12 +120,14 @@ class Scenario:
     actions: tuple[Action, ...] = ()
     steps: tuple[Step, ...] = ()
     engine: str = DEFAULT_ENGINE
+    groups: int = 1
 
     def summary(self) -> str:
         """The scenario in a few words, for the line that a run begins and ends with."""
         engine = "" if self.engine == DEFAULT_ENGINE else f"{self.engine}/"
+        groups = "" if self.groups == 1 else f"{self.groups} groups of "
         return (
-            f"{engine}{self.workload}/{self.nodes} nodes/{self.clients} clients/"
+            f"{engine}{self.workload}/{groups}{self.nodes} nodes/{self.clients} clients/"
             f"{format_duration(self.duration_us)}/{len(self.actions)} actions/"
             f"{len(self.steps)} steps"
         )
@@ -134,19 +138,21 @@ _HEAD: dict[str, tuple[str, Callable[[str], Any], Callable[[Any], str]]] = {
     "seed": ("seed", parse_whole, str),
     "workload": ("workload", str, str),
     "engine": ("engine", str, str),
+    "groups": ("groups", parse_whole, str),
     "nodes": ("nodes", parse_whole, str),
     "spares": ("spares", parse_whole, str),
     "clients": ("clients", parse_whole, str),
     "duration": ("duration_us", parse_duration_us, format_duration),
     "calm": ("calm_us", parse_duration_us, format_duration),
 }
+_LEFT_OUT = (("spares", 0), ("engine", DEFAULT_ENGINE), ("groups", 1))
 
 
 def format_scenario(scenario: Scenario, comment: str = "") -> str:
     """Write a scenario file; ``comment`` goes on top."""
     lines = [FORMAT, *(f"# {line}" for line in comment.splitlines())]
     for word, (name, _, write) in _HEAD.items():
-        if (word, getattr(scenario, name)) not in (("spares", 0), ("engine", DEFAULT_ENGINE)):
+        if (word, getattr(scenario, name)) not in _LEFT_OUT:
             lines.append(f"{word} {write(getattr(scenario, name))}")
     lines += [f"set {each.name} {getattr(scenario.settings, each.name)}" for each in _SETTINGS]
     lines.append("")
@@ -225,6 +231,10 @@ def _problem_of(scenario: Scenario) -> str | None:
     if scenario.engine not in ENGINES:
         known = ", ".join(ENGINES)
         return f"unknown engine {scenario.engine!r}; known: {known}"
+    if not 1 <= scenario.groups <= GROUPS_MAX:
+        return f"groups must be 1 to {GROUPS_MAX}, not {scenario.groups}"
+    if scenario.groups > 1 and scenario.settings.founding:
+        return "`set founding 1` needs a single group"
     if not 1 <= scenario.nodes <= NODES_MAX:
         return f"nodes must be 1 to {NODES_MAX}, not {scenario.nodes}"
     if not 0 <= scenario.spares <= NODES_MAX:
@@ -236,6 +246,8 @@ def _problem_of(scenario: Scenario) -> str | None:
     for action in scenario.actions:
         if action.name in FOUNDED and not scenario.settings.founding:
             return f"`{format_action(action)}` needs `set founding 1`"
+        if action.group > scenario.groups:
+            return f"`{format_action(action)}` names a group that does not exist"
         if max(nodes_of(action), default=0) > (count := scenario.nodes + scenario.spares):
             return f"`{format_action(action)}` names a node that does not exist: there are {count}"
     for step in scenario.steps:

@@ -6,6 +6,7 @@ It is an observer, so tracing does not change the run.
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import copy
 from functools import partial
 from typing import NamedTuple
 
@@ -22,7 +23,7 @@ class TraceLine(NamedTuple):
 
     Attributes:
         at_us: virtual time.
-        who: "node 2", "client 1", or "fault".
+        who: "node 2", "node 3.2" in group 3, "client 1", or "fault".
     """
 
     at_us: int
@@ -45,26 +46,37 @@ class Timeline(Observer):
         self._world = run.world
         self._tell = tell
         self._answers: dict[int, str] = {}
+        self.group = 0  # whose nodes it is told of; 0: those of a single cluster
         run.observe(self)
+
+    def in_group(self, group: int) -> Observer:
+        twin = copy(self)
+        twin.group = group
+        return twin
+
+    def _node(self, node: int) -> str:
+        return f"node {self.group}.{node}" if self._group else f"node {node}"
 
     def on_event(self, who: str, what: str) -> None:
         self._tell(TraceLine(self._world.now_us, who, what))
 
     def on_fault(self, description: str) -> None:
-        self.on_event("fault", description)
+        where = f"group {self.group} " if self._group else ""
+        self.on_event("fault", where + description)
 
     def on_faults_ended(self) -> None:
-        self.on_fault("none from here on: the cluster must recover")
+        if self.group <= 1:
+            self.on_event("fault", "none from here on: the cluster must recover")
 
     def on_up(self, node: int, life: int) -> None:
         again = "" if life == 1 else f" again, for the {_nth(life)} time"
-        self.on_event(f"node {node}", f"starts{again}")
+        self.on_event(self._node(node), f"starts{again}")
 
     def on_not_up(self, node: int, reason: str) -> None:
-        self.on_event(f"node {node}", reason)
+        self.on_event(self._node(node), reason)
 
     def on_down(self, node: int, reason: str) -> None:
-        self.on_event(f"node {node}", f"is down: {reason}" if reason else "is down")
+        self.on_event(self._node(node), f"is down: {reason}" if reason else "is down")
 
     def wrap_engine(self, node: int, engine: Engine, recovered: Recovered) -> Engine:  # noqa: ARG002
         return watched(engine, lambda: None, partial(self._on_effects, node))
@@ -73,7 +85,7 @@ class Timeline(Observer):
         news = effects.leadership
         if news is not None and news.leader == node:
             how = "leads" if news.established else "is elected in"
-            self.on_event(f"node {node}", f"{how} epoch {news.epoch}")
+            self.on_event(self._node(node), f"{how} epoch {news.epoch}")
 
     def on_request(self, step: Step) -> None:
         self.on_event(f"client {step.client}", f"asks: {' '.join(step.words)}")

@@ -136,5 +136,31 @@ class World:
         self.now_us = end
 
 
+class GroupWorld(World):
+    """One group's view of a World: the same time, queue and trace, with its own streams.
+
+    Nodes have the same numbers in every group, so a group also has its own observers.
+    """
+
+    def __init__(self, world: World, group: int) -> None:
+        self._world, self._prefix = world, f"group {group}/"
+        self.seed = world.seed
+        self.observers = []
+        rng = self.rng("world")
+        self.draw, self.chance = rng.draw, rng.chance
+        self.between, self.bytes = rng.between, rng.bytes
+        # Bound methods, since a call that only delegates would slow every event.
+        vars(self).update(after=world.after, at=world.at, mark=world.mark, run=world.run)
+
+    @property
+    def now_us(self) -> int:  # type: ignore[override]
+        """Virtual time."""
+        return self._world.now_us
+
+    def rng(self, name: str) -> Rng:
+        """A new random stream with this name, which no other group draws from."""
+        return self._world.rng(self._prefix + name)
+
+
 Dice = Rng
 """The name under which released programs import ``Rng``."""

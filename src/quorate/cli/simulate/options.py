@@ -16,6 +16,7 @@ from quorate.fuzzing.trial import WorkloadOf
 from quorate.simulation.faults.plan import MEMBERSHIP, ScenarioOptions, parse_kinds
 from quorate.simulation.scenario import (
     CLIENTS_MAX,
+    GROUPS_MAX,
     NODES_MAX,
     SCENARIO_BYTES_MAX,
     Scenario,
@@ -23,6 +24,7 @@ from quorate.simulation.scenario import (
 )
 from quorate.simulation.units import format_duration, parse_duration_us
 from quorate.simulation.workloads.catalogue import workload_named, workload_names
+from quorate.simulation.workloads.workload import Workload
 from quorate.testing.machines.loading import load_machine_test
 from quorate.testing.machines.specification import MachineTest
 from quorate.testing.machines.workload import workload_of_machine
@@ -34,7 +36,16 @@ else:
     _IntType = click.ParamType  # not generic in click 8.1
 
 Command = Callable[..., None]
-_RUN_OPTION_NAMES = ("nodes", "clients", "duration", "faults", "workload", "engine", "machine")
+_RUN_OPTION_NAMES = (
+    "groups",
+    "nodes",
+    "clients",
+    "duration",
+    "faults",
+    "workload",
+    "engine",
+    "machine",
+)
 
 
 class Duration(_IntType):
@@ -61,7 +72,16 @@ machine = click.option(
     help="Your replicated class or MachineTest, in a module or as FILE.py:NAME.",
 )
 _run_options = [
-    click.option("--nodes", type=click.IntRange(1, NODES_MAX), help="Voters [default: 3 or 5]."),
+    click.option(
+        "--nodes",
+        type=click.IntRange(1, NODES_MAX),
+        help="Voters [default: 3 or 5; in groups 1 or 3].",
+    ),
+    click.option(
+        "--groups",
+        type=click.IntRange(1, GROUPS_MAX),
+        help="Clusters in a run of the workload groups [default: 2 or 3].",
+    ),
     click.option(
         "--clients",
         type=click.IntRange(0, CLIENTS_MAX),
@@ -72,9 +92,8 @@ _run_options = [
     click.option(
         "--duration",
         type=Duration(),
-        default="60s",
-        show_default=True,
-        help="Virtual time with faults; afterwards the cluster must recover.",
+        help="Virtual time with faults; afterwards the cluster must recover "
+        "[default: 60s; in groups 3s].",
     ),
     click.option(
         "--faults",
@@ -120,23 +139,34 @@ def scenario_options(options: dict[str, Any]) -> ScenarioOptions:
     named = [kind.strip() for kind in options["faults"].split(",")]
     if engine != DEFAULT_ENGINE and MEMBERSHIP in named:
         raise UsageError(f"--faults: the {engine} engine has fixed membership; leave that kind out")
+    if options["groups"] and not _workload(options).has_groups:
+        raise UsageError("--groups needs --workload groups")
     return ScenarioOptions(
         workload=where or options["workload"] or "",
         nodes=options["nodes"] or 0,
         clients=options["clients"],
-        duration_us=options["duration"],
+        duration_us=_duration_us(options),
         faults=faults,
         engine=engine,
+        groups=options["groups"] or 0,
     )
+
+
+def _workload(options: dict[str, Any]) -> Workload:
+    return workload_named(options.get("workload") or "cells")
+
+
+def _duration_us(options: dict[str, Any]) -> int:
+    return options.get("duration") or _workload(options).usual_duration_us
 
 
 def arguments_of(options: dict[str, Any]) -> list[str]:
     """The options as command-line arguments."""
     arguments: list[str] = []
     for name in _RUN_OPTION_NAMES:
-        value = options.get(name)
+        value = format_duration(_duration_us(options)) if name == "duration" else options.get(name)
         if value is not None:
-            arguments += [f"--{name}", format_duration(value) if name == "duration" else str(value)]
+            arguments += [f"--{name}", str(value)]
     return arguments
 
 

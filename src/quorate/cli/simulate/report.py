@@ -228,6 +228,7 @@ def counts(scenario: Scenario) -> str:
     sizes = [
         (len(scenario.actions), "action"),
         (len(scenario.steps), "step"),
+        *([(scenario.groups, "group")] if scenario.groups > 1 else []),
         (scenario.nodes, "node"),
         (scenario.clients, "client"),
     ]

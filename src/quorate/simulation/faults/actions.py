@@ -41,11 +41,13 @@ class Action(NamedTuple):
         at_us: when, in microseconds from the start of the run.
         name: one of ACTIONS.
         arguments: as the method of VirtualCluster takes them.
+        group: whose nodes it means; 0: those of every group, as if groups shared machines.
     """
 
     at_us: int
     name: str
     arguments: tuple[Any, ...] = ()
+    group: int = 0
 
 
 class _Shape(NamedTuple):
@@ -250,7 +252,8 @@ def format_action(action: Action) -> str:
     """Format an action for a scenario file, without its time."""
     shapes = _SHAPES[action.name]
     words = [shape.format(value) for shape, value in zip(shapes, action.arguments, strict=False)]
-    return " ".join([action.name, *words])
+    where = ["group", str(action.group)] if action.group else []
+    return " ".join([*where, action.name, *words])
 
 
 def parse_action(at_us: int, words: list[str]) -> Action:
@@ -259,6 +262,11 @@ def parse_action(at_us: int, words: list[str]) -> Action:
     Raises:
         ValueError: unknown action or invalid arguments; the message gives the usage.
     """
+    group = 0
+    if words[0] == "group":
+        if len(words) < 3 or (group := parse_whole(words[1])) < 1:
+            raise ValueError("write a group's number and an action, as in `group 2 crash 1`")
+        words = words[2:]
     name, *rest = words
     if name not in _SHAPES:
         raise ValueError(f"unknown action {name!r}; known: {', '.join(ACTIONS)}")
@@ -268,7 +276,7 @@ def parse_action(at_us: int, words: list[str]) -> Action:
         count = f"{needed}" if needed == len(shapes) else f"{needed} to {len(shapes)}"
         raise ValueError(f"{name} takes {count} arguments: {usage(name)}")
     values = [shape.parse(word) for shape, word in zip(shapes, rest, strict=False)]
-    return Action(at_us, name, tuple(values))
+    return Action(at_us, name, tuple(values), group)
 
 
 def nodes_of(action: Action) -> list[int]:

@@ -50,13 +50,14 @@ class ScenarioOptions:
 
     Attributes:
         workload: name of a workload; "": drawn.
-        nodes: 0: 3 or 5, drawn.
+        nodes: 0: 3 or 5, drawn; in groups 1 or 3.
         duration_us: how long faults act.
         faults: kinds that may exist, see KINDS, and single plots of the ambushes, as
             ``ambush:rivals``, which every run then has; None: all kinds.
         leases: whether reads are answered by leases; None: some runs.
         once: whether clients ask for writes exactly once; None: some runs.
         engine: the consensus engine; only the default one gets changes of membership.
+        groups: for a workload that has groups; 0: 2 or 3, drawn.
     """
 
     workload: str = ""
@@ -67,6 +68,7 @@ class ScenarioOptions:
     leases: bool | None = None
     once: bool | None = None
     engine: str = DEFAULT_ENGINE
+    groups: int = 0
 
 
 # ---- kinds of fault: each adds one occurrence to the draft ---------------------------------------
@@ -331,6 +333,12 @@ IDENTITY = "identity"
 
 IDENTITY_SHARE = 0.2
 
+MACHINES_SHARE = 0.25
+"""Share of the runs of groups in which each fault hits the same node of every group."""
+
+SPARED_SHARE = 0.3
+"""In the other runs, share of the groups without a fault."""
+
 DRAWN_APART = (MEMBERSHIP, REPAIR, WALL_CLOCKS, LOAD, IDENTITY)
 """Kinds with their own random stream: enabling them leaves a seed's other faults unchanged."""
 
@@ -404,18 +412,44 @@ def draw_scenario(
         engine=options.engine,
     )
     allowed = list(KINDS) if options.faults is None else list(options.faults)
+    workload = workload_of(name)
+    if workload.has_groups:
+        nodes, groups = rng.pick((1, 3, 3)), rng.pick((2, 2, 3))
+        scenario = replace(scenario, nodes=options.nodes or nodes, groups=options.groups or groups)
+        scenario = _with_faults_of_groups(rng, scenario, allowed)
+    else:
+        scenario = _with_faults(rng, scenario, allowed)
+    steps: Iterable[Step] = workload.plan(Rng(seed, "workload"), scenario)
+    return replace(scenario, steps=tuple(steps))
+
+
+def _with_faults_of_groups(rng: Rng, scenario: Scenario, allowed: list[str]) -> Scenario:
+    """Draw one schedule for all groups, or one for each. Groups are not founded in a run."""
+    allowed = [kind for kind in allowed if kind != IDENTITY]
+    if rng.chance(MACHINES_SHARE):
+        return _with_faults(rng, scenario, allowed)
+    actions: list[Action] = []
+    for group in range(1, scenario.groups + 1):
+        if not rng.chance(SPARED_SHARE):
+            own = _with_faults(rng, replace(scenario, seed=rng.draw(1 << 48)), allowed)
+            actions += [action._replace(group=group) for action in own.actions]
+            spares = max(scenario.spares, own.spares)
+            scenario = replace(scenario, settings=own.settings, spares=spares)
+    return replace(scenario, actions=tuple(_by_time(actions)))
+
+
+def _with_faults(rng: Rng, scenario: Scenario, allowed: list[str]) -> Scenario:
     scenario, actions = _draw_actions(
         rng, scenario, [kind for kind in allowed if kind != MEMBERSHIP]
     )
-    if MEMBERSHIP in allowed and options.engine == DEFAULT_ENGINE:
+    if MEMBERSHIP in allowed and scenario.engine == DEFAULT_ENGINE:
         scenario, actions = _with_membership(scenario, actions, is_all=allowed == [MEMBERSHIP])
     if IDENTITY in allowed:
-        rng = Rng(seed, IDENTITY)
+        rng = Rng(scenario.seed, IDENTITY)
         if not set(allowed) & set(_KINDS) or rng.chance(IDENTITY_SHARE):
             scenario, more = draw_identity(rng, scenario, is_alone=allowed == [IDENTITY])
             actions = _by_time([*actions, *more])
-    steps: Iterable[Step] = workload_of(name).plan(Rng(seed, "workload"), scenario)
-    return replace(scenario, actions=tuple(actions), steps=tuple(steps))
+    return replace(scenario, actions=tuple(actions))
 
 
 def _draw_reads(seed: int, options: ScenarioOptions, settings: RunSettings) -> RunSettings:

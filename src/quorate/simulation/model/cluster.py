@@ -67,6 +67,7 @@ class VirtualCluster:
         costs: bandwidth and processing time.
         is_founded: nodes bootstrap from empty directories and dial each other by address; otherwise
             they start as a configured cluster.
+        group: its number among the clusters of a run.
     """
 
     def __init__(
@@ -82,8 +83,10 @@ class VirtualCluster:
         spares: int = 0,
         costs: Costs = NO_COSTS,
         is_founded: bool = False,
+        group: int = 1,
     ) -> None:
         self.world = world
+        self.group = group
         self.checkers = checkers
         self.network = VirtualNetwork(world, self._deliver, costs.link_bytes_per_ms)
         self.on_down: Callable[[Host], None] = lambda _: None
@@ -95,6 +98,7 @@ class VirtualCluster:
             may_repair=nodes + spares > 1,
             message_us=costs.message_us,
             is_founded=is_founded,
+            group=group,
         )
         machines: dict[int, Host] = {}  # with outsiders
         self.ports = PeerPorts(world, self.network, machines)

@@ -114,12 +114,14 @@ class HostSettings:
         may_repair: whether others can help with a damaged log.
         message_us: how long it is busy with a message, and with each kilobyte of it.
         is_founded: an empty directory founds or joins a cluster; otherwise it gets ``cluster_id``.
+        group: which of the run's clusters it belongs to.
     """
 
     cluster_id: bytes
     may_repair: bool = True
     message_us: int = 0
     is_founded: bool = False
+    group: int = 1
 
 
 class Host:
@@ -172,6 +174,7 @@ class Host:
         wrap_engine: WrapEngine | None = None,
     ) -> None:
         self.node_id = self.number = node_id
+        self.group = settings.group
         self.has_power = True
         self.address = f"node-{node_id}"
         self.listed: dict[int, str] = {}

@@ -23,16 +23,25 @@ from quorate.storage.store import Store
 
 
 class Stage(NamedTuple):
-    """What a workload acts on."""
+    """What a workload acts on. ``cluster`` and ``checkers`` are those of the first group."""
 
     scenario: Scenario
     world: World
     cluster: VirtualCluster
     checkers: Checkers
+    clusters: tuple[VirtualCluster, ...] = ()
 
 
 class Workload(ABC):
-    """What runs, what clients do, and how their answers are checked."""
+    """What runs, what clients do, and how their answers are checked.
+
+    Attributes:
+        has_groups: whether it runs on several clusters.
+        usual_duration_us: of a run whose duration nobody has chosen.
+    """
+
+    has_groups = False
+    usual_duration_us = 60_000_000
 
     @abstractmethod
     def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
@@ -44,7 +53,7 @@ class Workload(ABC):
 
     def enter(self, stage: Stage) -> None:
         """Set up the workload before the nodes start."""
-        self._scenario, self._world, self._cluster, self._checkers = stage
+        self._scenario, self._world, self._cluster, self._checkers, self._clusters = stage
 
     @abstractmethod
     def build(self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine) -> Any:
