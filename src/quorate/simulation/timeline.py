@@ -55,13 +55,13 @@ class Timeline(Observer):
         return twin
 
     def _node(self, node: int) -> str:
-        return f"node {self.group}.{node}" if self._group else f"node {node}"
+        return f"node {self.group}.{node}" if self.group else f"node {node}"
 
     def on_event(self, who: str, what: str) -> None:
         self._tell(TraceLine(self._world.now_us, who, what))
 
     def on_fault(self, description: str) -> None:
-        where = f"group {self.group} " if self._group else ""
+        where = f"group {self.group} " if self.group else ""
         self.on_event("fault", where + description)
 
     def on_faults_ended(self) -> None:
