@@ -3,9 +3,12 @@
     DIR/node-N/data    the node's data directory
     DIR/node-N/log     its standard output and error
 
+With several groups these are in ``DIR/group-G``; ``DIR/groups`` has their number, and
+``DIR/groups-secret`` their secret.
+
 Ports follow from the base port B: node N listens for clients on B + N - 1, for other nodes on
-B + 100 + N - 1, and for administration on B + 200 + N - 1. Only loopback is used. With a directory
-of certificates all three require mutual TLS.
+B + 100 + N - 1, and for administration on B + 200 + N - 1. Each further group's ports are 10
+higher. Only loopback is used. With a directory of certificates all three require mutual TLS.
 
 Invariant: no node outlives this process. Each node's standard input is a pipe whose other end only
 this process holds; when it dies, even by kill -9, the nodes read end-of-file and stop.
@@ -14,6 +17,7 @@ this process holds; when it dies, even by kill -9, the nodes read end-of-file an
 from __future__ import annotations
 
 import os
+import secrets
 import signal
 import socket
 import ssl
@@ -31,6 +35,7 @@ from quorate.node.exit_codes import EXIT_REMOVED
 _HOST = "127.0.0.1"
 PEER_PORT_OFFSET = 100
 ADMIN_PORT_OFFSET = 200
+GROUP_PORT_STEP = 10
 _STOP_SECONDS = 10.0
 _TAIL_BYTES, _TAIL_LINES = 4096, 5
 
@@ -44,7 +49,18 @@ class LocalNode:
     client: Address
     peer: Address
     admin: Address
+    group: int = 0  # 0 in a single cluster
     process: subprocess.Popen[bytes] | None = None
+
+    @property
+    def name(self) -> str:
+        """What messages call it."""
+        return f"node {self.node_id}" + (f" of group {self.group}" if self.group else "")
+
+    @property
+    def key(self) -> int:
+        """Tells it from the nodes of all groups; in a single cluster, its id."""
+        return GROUP_PORT_STEP * self.group + self.node_id
 
     @property
     def log(self) -> Path:
@@ -91,10 +107,11 @@ class LocalCluster:
 
     Args:
         directory: holds one folder per node.
-        nodes: how many.
+        nodes: how many, in each group.
         base_port: client port of node 1.
         certificates: what ``quorate certs dev`` made, for TLS everywhere; None: no TLS.
         records: each node keeps a recording in its folder.
+        groups: how many; 1 is a single cluster.
     """
 
     def __init__(
@@ -105,31 +122,28 @@ class LocalCluster:
         certificates: Path | None = None,
         *,
         records: bool = False,
+        groups: int = 1,
     ) -> None:
+        self._directory = directory
         self._records = records
         self.certificates = certificates
         self.flags: list[str] = []  # for every node
-        self.nodes = [
-            LocalNode(
-                number,
-                directory / f"node-{number}",
-                Address(_HOST, base_port + number - 1),
-                Address(_HOST, base_port + PEER_PORT_OFFSET + number - 1),
-                Address(_HOST, base_port + ADMIN_PORT_OFFSET + number - 1),
-            )
-            for number in range(1, nodes + 1)
+        self.groups = [
+            [_make_node(directory, base_port, group, number) for number in range(1, nodes + 1)]
+            for group in (range(1, groups + 1) if groups > 1 else [0])
         ]
+        self.nodes = [node for group in self.groups for node in group]
 
     @property
     def servers(self) -> str:
-        """The connection string for clients."""
-        return ",".join(str(node.client) for node in self.nodes)
+        """The connection string for clients, which learn of further groups from the first."""
+        return _servers(self.groups[0])
 
     @property
     def page(self) -> str:
         """The address of the live page, with the ports that it tries when its node dies."""
         scheme = "http" if self.certificates is None else "https"
-        ports = ",".join(str(node.admin.port) for node in self.nodes)
+        ports = ",".join(str(node.admin.port) for node in self.groups[0])
         return f"{scheme}://{self.nodes[0].admin}/#ports={ports}"
 
     def context(self) -> ssl.SSLContext | None:
@@ -155,22 +169,70 @@ class LocalCluster:
                         sock.bind(address)
                     except OSError as error:
                         raise UsageError(
-                            f"port {address.port} (node {node.node_id}, {use}) cannot be used: "
+                            f"port {address.port} ({node.name}, {use}) cannot be used: "
                             f"{error.strerror}; free it (is another cluster running?) or "
                             "choose another --base-port"
                         ) from None
 
+    def check_directory(self) -> None:
+        """Check that the directory is new, or was made for as many groups and has them all.
+
+        Raises:
+            UsageError: it would be opened as if it were empty, or some of it.
+        """
+        directory, wanted = self._directory, len(self.groups)
+        if (directory / "groups").is_file():
+            made = (directory / "groups").read_text(errors="replace").strip()[:10]
+        elif any(directory.glob("node-*/data")):
+            made = "1"
+        elif folders := {data.parents[1] for data in directory.glob("group-*/node-*/data")}:
+            made = str(len(folders))
+        else:
+            return
+        if made != str(wanted):
+            holds = "a single cluster" if made == "1" else f"{made} groups"
+            advice = "leave --groups out" if made == "1" else f"give --groups {made}"
+            raise UsageError(
+                f"{directory} holds {holds}, and that cannot change: {advice}, choose another "
+                "--dir, or delete this one to start over"
+            )
+        for first, *_ in self.groups:
+            if not first.directory.parent.is_dir():
+                raise UsageError(
+                    f"{first.directory.parent} is missing, and the other groups cannot do without "
+                    f"its data: put it back, or delete {directory} to start over"
+                )
+
+    def _prepare_groups(self) -> list[str]:
+        """Make the files of several groups; return the flags that all their nodes share."""
+        if len(self.groups) == 1:
+            return []
+        secret, count = self._directory / "groups-secret", self._directory / "groups"
+        if not secret.exists():
+            with open(secret, "x", opener=lambda path, how: os.open(path, how, 0o600)) as file:
+                file.write(secrets.token_hex(32) + "\n")
+        if not count.exists():
+            count.write_text(f"{len(self.groups)}\n")
+        servers = ";".join(map(_servers, self.groups))
+        return ["--groups", servers, "--groups-secret-file", str(secret)]
+
     def start(self) -> None:
         """Start every node."""
-        members = ",".join(f"{node.node_id}={node.peer}" for node in self.nodes)
+        for node in self.nodes:
+            node.directory.mkdir(parents=True, exist_ok=True)
+        flags = [*self.flags, *self._prepare_groups()]
+        # To ``up`` it is a number, and to a node a list of addresses.
+        environ = {name: text for name, text in os.environ.items() if name != "QUORATE_GROUPS"}
         reading, self._writing = os.pipe()
         try:
             for node in self.nodes:
-                node.directory.mkdir(parents=True, exist_ok=True)
+                mates = [each for each in self.nodes if each.group == node.group]
+                members = ",".join(f"{each.node_id}={each.peer}" for each in mates)
                 record = ["--record", str(node.directory / "recording")] if self._records else []
                 with node.log.open("ab") as log:
                     node.process = subprocess.Popen(  # noqa: S603 - our own program
-                        [*_serve_command(node, members, self.certificates), *record, *self.flags],
+                        [*_serve_command(node, members, self.certificates), *record, *flags],
+                        env=environ,
                         stdin=reading,
                         stdout=log,
                         stderr=log,
@@ -194,12 +256,29 @@ class LocalCluster:
                 process.wait()
 
 
+def _make_node(directory: Path, base_port: int, group: int, number: int) -> LocalNode:
+    port = base_port + GROUP_PORT_STEP * max(0, group - 1) + number - 1
+    return LocalNode(
+        number,
+        (directory / f"group-{group}" if group else directory) / f"node-{number}",
+        Address(_HOST, port),
+        Address(_HOST, port + PEER_PORT_OFFSET),
+        Address(_HOST, port + ADMIN_PORT_OFFSET),
+        group,
+    )
+
+
+def _servers(nodes: list[LocalNode]) -> str:
+    return ",".join(str(node.client) for node in nodes)
+
+
 def _serve_command(node: LocalNode, members: str, certificates: Path | None) -> list[str]:
     command = [
         *(sys.executable, "-m", "quorate", "serve", "--stop-with-stdin"),
         *("--id", str(node.node_id), "--data", str(node.directory / "data")),
         *("--peer-listen", str(node.peer), "--cluster", members),
         *("--admin-listen", str(node.admin)),
+        *(("--group", str(node.group)) if node.group else ()),
     ]
     if certificates is None:
         return [*command, "--listen", str(node.client)]

@@ -16,7 +16,7 @@ from typing import Any
 import click
 
 from quorate.cli.ask import status_page
-from quorate.cli.local_cluster import LocalCluster, LocalNode
+from quorate.cli.local_cluster import GROUP_PORT_STEP, PEER_PORT_OFFSET, LocalCluster, LocalNode
 from quorate.cli.options import DIRECTORY
 from quorate.cli.up_screen import Screen
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
@@ -26,6 +26,7 @@ _POLL_SECONDS_STARTING = 0.05
 _POLL_SECONDS = 0.25
 _ASK_SECONDS = 0.5
 _NODES_MAX = 9
+_GROUPS_MAX = PEER_PORT_OFFSET // GROUP_PORT_STEP
 _POLLS_PATIENT = 12
 """A switch that only waits for a node is not reported sooner: every start has one."""
 
@@ -39,7 +40,7 @@ class Watcher:
         self._context = cluster.context()
         self._serving: set[int] = set()
         self._dead: set[int] = set()
-        self._leader = 0
+        self._leaders: dict[int, int] = {}
         self._waited: dict[str, int] = {}
         self._reasons: dict[str, str] = {}
         self.is_ready = False
@@ -48,8 +49,9 @@ class Watcher:
         """Poll every node once and report changes; False when no node is left."""
         pages: dict[int, dict[str, Any] | None] = {}
         for node in self._cluster.nodes:
-            pages[node.node_id] = self._poll_node(node)
-        self._report_leader(pages)
+            pages[node.key] = self._poll_node(node)
+        for nodes in self._cluster.groups:
+            self._report_leader(nodes, pages)
         if not self.is_ready and len(self._serving) == len(self._cluster.nodes):
             self.is_ready = True
             self._screen.report(f"live page: {self._cluster.page}")
@@ -58,39 +60,43 @@ class Watcher:
         return len(self._dead) < len(self._cluster.nodes)
 
     def _poll_node(self, node: LocalNode) -> dict[str, Any] | None:
-        number = node.node_id
+        number = node.key
         if number in self._dead:
             return None
         if not node.is_running:
             self._dead.add(number)
             self._serving.discard(number)
             if node.was_removed:
-                self._screen.report(f"node {number} was removed from the cluster and has stopped")
+                self._screen.report(f"{node.name} was removed from the cluster and has stopped")
                 return None
             tail = "".join(f"\n    {line}" for line in node.log_tail())
             self._screen.report(
-                f"node {number} died ({node.exit_reason()}); end of {node.log}:{tail}"
+                f"{node.name} died ({node.exit_reason()}); end of {node.log}:{tail}"
             )
             return None
         page = status_page(node.admin, _ASK_SECONDS, self._context)
         if page is not None and page.get("serving") and number not in self._serving:
             self._serving.add(number)
-            self._screen.report(f"node {number} serves clients on {node.client} (pid {node.pid})")
+            self._screen.report(f"{node.name} serves clients on {node.client} (pid {node.pid})")
         elif page is not None and not page.get("serving") and number in self._serving:
             self._serving.discard(number)
-            self._screen.report(f"node {number} does not serve: it has no leader")
+            self._screen.report(f"{node.name} does not serve: it has no leader")
         return page
 
-    def _report_leader(self, pages: dict[int, dict[str, Any] | None]) -> None:
-        leading = [page for page in pages.values() if page and page.get("role") == "leader"]
+    def _report_leader(
+        self, nodes: list[LocalNode], pages: dict[int, dict[str, Any] | None]
+    ) -> None:
+        answers = [(node, page) for node in nodes if (page := pages[node.key])]
+        leading = [(node, page) for node, page in answers if page.get("role") == "leader"]
         if not leading:
             return
-        newest = max(leading, key=lambda page: int(page["epoch"]))
-        if newest["node_id"] != self._leader and newest.get("serving"):
-            self._leader = newest["node_id"]
-            self._screen.report(f"node {self._leader} leads (epoch {newest['epoch']})")
+        leader, newest = max(leading, key=lambda each: int(each[1]["epoch"]))
+        if leader.node_id != self._leaders.get(leader.group) and newest.get("serving"):
+            self._leaders[leader.group] = leader.node_id
+            self._screen.report(f"{leader.name} leads (epoch {newest['epoch']})")
+        where = f" in group {leader.group}" if leader.group else ""
         for each in newest.get("objects", ()):
-            self._report_class(each["name"], each["waiting"], each["runs_given_code"])
+            self._report_class(each["name"] + where, each["waiting"], each["runs_given_code"])
 
     def _report_class(self, name: str, reason: str, runs_given_code: bool) -> None:
         if runs_given_code:
@@ -113,6 +119,15 @@ class Watcher:
     default=3,
     show_default=True,
     help="How many nodes; 3 survive the loss of 1, 5 of 2.",
+)
+@click.option(
+    "--groups",
+    envvar="QUORATE_GROUPS",
+    type=click.IntRange(1, _GROUPS_MAX),
+    default=1,
+    show_default=True,
+    help="How many clusters of --nodes each share one namespace; fixed for a DIR. Each further "
+    "group's ports are 10 higher.",
 )
 @click.option(
     "--dir",
@@ -159,6 +174,7 @@ class Watcher:
 )
 def command(
     nodes: int,
+    groups: int,
     directory: Path,
     base_port: int,
     with_tls: bool,
@@ -169,17 +185,19 @@ def command(
 ) -> None:
     """Run a local cluster, one process per node, until Ctrl-C.
 
-    Each node's data and log are kept in DIR/node-N; the next "up" continues from there. Nodes are
-    not restarted when they die. To start over, delete DIR.
+    Each node's data and log are kept in DIR/node-N, or DIR/group-G/node-N; the next "up" continues
+    from there. Nodes are not restarted when they die. To start over, delete DIR.
 
     Closing the terminal ends the cluster, as Ctrl-C does, unless it was started with nohup. A node
     that is sent SIGHUP reloads its files.
     """
     classes = ",".join(objects)
     # One clear error instead of three dead nodes.
-    check_sources(parse_classes(classes), *directory.glob("node-*/data"))
+    kept = [*directory.glob("node-*/data"), *directory.glob("group-*/node-*/data")]
+    check_sources(parse_classes(classes), *kept)
     certificates = _make_certificates(directory / "certs", nodes) if with_tls else None
-    cluster = LocalCluster(directory, nodes, base_port, certificates, records=record)
+    cluster = LocalCluster(directory, nodes, base_port, certificates, records=record, groups=groups)
+    cluster.check_directory()
     cluster.flags += ["--objects", classes] if classes else []
     cluster.flags += ["--engine", engine]
     cluster.check_ports()
@@ -220,8 +238,9 @@ def _run(
             opens_page = False
             # In a thread, because some browsers return only when they are closed.
             threading.Thread(target=_open_page, args=(cluster, screen), daemon=True).start()
+        seconds = _POLL_SECONDS if watcher.is_ready else _POLL_SECONDS_STARTING
         try:
-            signals.get(timeout=_POLL_SECONDS if watcher.is_ready else _POLL_SECONDS_STARTING)
+            signals.get(timeout=seconds * len(cluster.groups))  # each answer costs CPU time
         except Empty:
             continue
         screen.report("stopping")

@@ -39,9 +39,13 @@ class Screen:
             line = f"{serving} of {len(cluster.nodes)} nodes serve: {cluster.servers}"
         else:
             line = "no node serves (yet)"
-        newest = max((int(page["commit_index"]) for page in pages.values() if page), default=0)
-        rows = [_row(node, pages.get(node.node_id), newest) for node in cluster.nodes]
-        table = format_table(_HEADINGS, rows, right=("zxid", "lag"))
+        rows: list[list[Cell]] = []
+        for nodes in cluster.groups:
+            found = [pages.get(node.key) for node in nodes]
+            newest = max((int(page["commit_index"]) for page in found if page), default=0)
+            rows += [_row(node, page, newest) for node, page in zip(nodes, found, strict=True)]
+        headings = ("group", *_HEADINGS) if len(cluster.groups) > 1 else _HEADINGS
+        table = format_table(headings, rows, right=("zxid", "lag"))
         with self._lock:
             self._table = ["", *table, line, "Ctrl-C stops all nodes", ""]
             self._live.show(*self._table)
@@ -57,6 +61,7 @@ def _row(node: LocalNode, page: dict[str, Any] | None, newest: int) -> list[Cell
         state = "serving" if page.get("serving") else "waiting for a leader"
         lag = str(max(0, newest - int(page["applied_index"])))
     return [
+        *([str(node.group)] if node.group else []),
         *(str(node.node_id), Painted(role, _COLOURS.get(role, ""))),
         *(str(node.client), str(node.admin), str(node.pid)),
         *(state, zxid, lag, str(node.directory / "data")),

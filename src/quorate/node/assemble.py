@@ -183,7 +183,7 @@ def _identity(text: str) -> tuple[str, str]:
 
 
 def _server_settings(settings: NodeSettings, code: KeptCode | None) -> ServerSettings:
-    limits = settings.limits
+    limits, secret = settings.limits, settings.groups_secret_file
     return ServerSettings(
         engine_name=settings.engine,
         engine=EngineSettings(
@@ -240,5 +240,8 @@ def _server_settings(settings: NodeSettings, code: KeptCode | None) -> ServerSet
             earlier_environment=code.earlier_environment if code else "",
             retired_classes=settings.retired_classes,
             skipped_calls=settings.skipped_calls,
+            group=settings.group or 0,
+            group_servers=settings.groups or (),
+            groups_secret=secret.secret if secret else b"",
         ),
     )

@@ -84,6 +84,9 @@ def changes(old: NodeSettings, new: NodeSettings) -> dict[str, str]:
     found = {key: text for key, text in after.items() if text != before[key]}
     if old.super_digest != new.super_digest:
         found["super_digest"] = "another one"
+    was, now = old.groups_secret_file, new.groups_secret_file
+    if was and now and was.secret != now.secret:
+        found |= {"groups_secret_file": "another secret"}
     return found
 
 

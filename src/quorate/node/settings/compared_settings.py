@@ -16,12 +16,15 @@ COMPARED = (
     *("require_auth", "superusers", "super_digest", "reconfig", "read_only"),
     *("digest_algorithm", "exists_needs_read"),
     *("peer_tls", "client_tls"),
+    *("group", "groups", "groups_secret_file"),
 )
 
 assert set(COMPARED) <= set(BY_KEY)
 
 
 def compared_settings(settings: NodeSettings) -> dict[str, str]:
-    """Their values as text; a secret shows only whether it is set."""
+    """Their values as text; a secret shows only whether it is set, or a fingerprint."""
     in_force = describe(settings)
+    if secret := settings.groups_secret_file:
+        in_force["groups_secret_file"] = f"a secret with fingerprint {secret.fingerprint}"
     return {key: in_force[key] for key in COMPARED}

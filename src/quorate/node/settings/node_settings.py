@@ -46,6 +46,7 @@ from quorate.node.settings.client_limits import (
     words_text,
 )
 from quorate.node.settings.ensemble_settings import AS_LISTEN, ENSEMBLE_SETTINGS, NOT_ADVERTISED
+from quorate.node.settings.group_settings import GROUP_SETTINGS, GroupsSecret, check_group
 from quorate.node.settings.object_settings import OBJECT_SETTINGS, check_retired, check_sources
 from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.settings.units import (
@@ -242,6 +243,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Digest of the superuser, who bypasses every ACL (default: none).",
     ),
     *ENSEMBLE_SETTINGS,
+    *GROUP_SETTINGS,
     *AUDIT_SETTINGS,
     Setting.duration("slow_disk", "250ms", "Log and count WAL writes that take longer than this."),
     Setting.switch(
@@ -341,6 +343,9 @@ class NodeSettings:
     is_client_address_given: bool
     reconfig: str
     read_only: str
+    group: int | None
+    groups: tuple[str, ...] | None
+    groups_secret_file: GroupsSecret | None
     objects: tuple[Any, ...]  # from objects.classes.register
     retired_classes: tuple[str, ...]
     skipped_calls: tuple[str, ...]
@@ -443,6 +448,15 @@ def complete(
     check_sources(settings.objects, settings.data)
     check_retired(settings.retired_classes, settings.objects)
     _check(settings)
+    if is_embedded and settings.group:
+        raise SettingsError("an embedded member cannot be in a group; run `quorate serve` for it")
+    check_group(
+        settings.group,
+        settings.groups,
+        settings.groups_secret_file,
+        map(str, (*settings.listen, *settings.tls.client_tls_listen, settings.client_address)),
+        settings.feature_level_max,
+    )
     if not listen and not is_embedded:
         raise SettingsError(
             "--listen is none and --client-tls-listen is not given: no client "

@@ -1,0 +1,157 @@
+"""Settings that make a cluster one of several groups (docs/groups.md).
+
+Invariant: no message repeats the secret.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from quorate.errors import SettingsError
+from quorate.node.security.secret_files import check_file
+from quorate.node.settings.setting import Setting
+from quorate.node.settings.text_file import read_text
+from quorate.node.settings.units import parse_addresses, parse_count
+from quorate.protocol.shards import GROUPS_MAX
+
+_EXAMPLE: Final = "'a1:2181,a2:2181,a3:2181;b1:2181,b2:2181,b3:2181'"
+_SECRET: Final = re.compile(r"[!-~]{32,512}")
+_SECRET_VARIETY_MIN: Final = 8
+_GROUP_ADDRESSES_MAX: Final = 16
+_LEVEL: Final = 2
+
+
+class GroupsSecret:
+    """The secret that all groups share; it prints as the name of its file.
+
+    Raises:
+        SettingsError: the file cannot be used; the message says why.
+    """
+
+    def __init__(self, text: str) -> None:
+        self._path = path = Path(text)
+        check_file(path, "the file", is_secret=True)
+        try:
+            secret = read_text(path, f"the file {path}").strip()
+        except OSError as error:
+            raise SettingsError(f"the file {path}: {error.strerror}") from None
+        # Every client learns a hash of it, and could test guesses against that.
+        if not _SECRET.fullmatch(secret) or len(set(secret)) < _SECRET_VARIETY_MIN:
+            raise SettingsError(
+                f"the file {path} must hold one line of 32 to 512 random characters, without "
+                "spaces. `openssl rand -hex 32` makes one; copy it to all nodes of all groups"
+            )
+        self.secret = secret.encode()
+
+    def __str__(self) -> str:
+        return str(self._path)
+
+    @property
+    def fingerprint(self) -> str:
+        """Tells secrets apart without showing them."""
+        return hashlib.sha256(b"fingerprint " + self.secret).hexdigest()[:8]
+
+
+def _parse_group(text: str) -> int:
+    group = parse_count(text)
+    if not 1 <= group <= GROUPS_MAX:
+        raise SettingsError(f"groups are numbered from 1 to {GROUPS_MAX}, not {group}")
+    return group
+
+
+def _parse_groups(text: str) -> tuple[str, ...]:
+    """Each group's addresses, as ``host:port,host:port``."""
+    if text.strip().isdecimal():
+        raise SettingsError(
+            f"only `quorate up` takes a number of groups; a node needs addresses, as in {_EXAMPLE}"
+        )
+    parts = text.strip().removesuffix(";").split(";")
+    # The count is fixed for good, and a shell cuts an unquoted list at its first semicolon.
+    if not 2 <= len(parts) <= GROUPS_MAX:
+        raise SettingsError(
+            f"name 2 to {GROUPS_MAX} groups, not {len(parts)}; separate them with semicolons, and "
+            f"quote the list in a shell: {_EXAMPLE}"
+        )
+    seen: dict[str, int] = {}
+    groups = []
+    for group, part in enumerate(parts, 1):
+        if not part.strip() or part.count(",") >= _GROUP_ADDRESSES_MAX:
+            raise SettingsError(f"group {group} must have 1 to {_GROUP_ADDRESSES_MAX} addresses")
+        addresses = parse_addresses(part)
+        for address in addresses:
+            if address.is_wildcard:
+                raise SettingsError(f"{address} is every interface; name one that clients dial")
+            if seen.setdefault(str(address).lower(), group) != group:
+                raise SettingsError(
+                    f"{address} is in group {seen[str(address).lower()]} and in group {group}; a "
+                    "node belongs to one group"
+                )
+        groups.append(",".join(map(str, addresses)))
+    return tuple(groups)
+
+
+GROUP_SETTINGS: Final[tuple[Setting, ...]] = (
+    Setting(
+        "group",
+        _parse_group,
+        None,
+        "N",
+        "Make this cluster group N of several that share one namespace. It cannot be undone "
+        "(default: a single cluster).",
+    ),
+    Setting(
+        "groups",
+        _parse_groups,
+        None,
+        "HOST:PORT,...;...",
+        "With --group: the client addresses of all groups, in order, with ; between groups. The "
+        "addresses may change later, but not the number of groups.",
+    ),
+    Setting(
+        "groups_secret_file",
+        GroupsSecret,
+        None,
+        "FILE",
+        "With --group: a secret that all nodes of all groups share, and no client knows.",
+    ),
+)
+
+
+def check_group(
+    group: int | None,
+    groups: tuple[str, ...] | None,
+    secret: GroupsSecret | None,
+    own_addresses: Iterable[str],
+    level_max: int,
+) -> None:
+    """Refuse settings that cannot make a group.
+
+    Raises:
+        SettingsError: the message says why.
+    """
+    values = zip(GROUP_SETTINGS, (group, groups, secret), strict=True)
+    missing = [setting.flag for setting, value in values if value is None]
+    if len(missing) == len(GROUP_SETTINGS):
+        return
+    if group is None or groups is None or secret is None:
+        raise SettingsError(
+            f"{' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing: a node of a "
+            "group needs --group, --groups and --groups-secret-file, and a single cluster none"
+        )
+    if group > len(groups):
+        raise SettingsError(f"--group is {group}, but --groups names only {len(groups)} groups")
+    for address in own_addresses:
+        for other, servers in enumerate(groups, 1):
+            if other != group and address in servers.split(","):
+                raise SettingsError(
+                    f"--group is {group}, but --groups has this node's address {address} in group "
+                    f"{other}; correct one of them"
+                )
+    if level_max < _LEVEL:
+        raise SettingsError(
+            f"--feature-level-max is {level_max}, but groups need level {_LEVEL}; leave it out"
+        )

@@ -1,0 +1,94 @@
+"""Several real groups on free loopback ports.
+
+::
+
+    with Groups(tmp_path, count=2, size=1) as groups:      # size=3 to kill, pause and restart
+        groups.start()
+        client = quorate.sync.connect(groups.servers)
+        groups[2].leader().kill()                          # each group is a ``Cluster``
+        groups[2].start()
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Self
+
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster
+
+
+class Groups:
+    """Groups 1 to ``count`` of ``size`` nodes. A context manager: everything is dead at the end.
+
+    Args:
+        directory: gets a folder for each group, and the secret.
+        count: how many groups.
+        size: nodes in each.
+        options: for every node.
+        kind: ``Cluster`` has the default timeouts, so that a paused leader is soon replaced.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        count: int = 2,
+        size: int = 1,
+        options: Iterable[str] = (),
+        kind: Callable[[Path, int], Cluster] = SteadyCluster,
+    ) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        self.secret = secrets.token_hex(32)
+        self.secret_file = directory / "groups-secret"
+        self.secret_file.touch(0o600)
+        self.secret_file.write_text(self.secret)
+        self.clusters = {
+            group: kind(directory / f"group-{group}", size) for group in range(1, count + 1)
+        }
+        self._exits = ExitStack()
+        common = list(options)
+        for group, cluster in self.clusters.items():
+            cluster.options = [*self.flags(group), *common]
+            for node in cluster.nodes.values():
+                node.options = list(cluster.options)
+
+    def __enter__(self) -> Self:
+        for cluster in self.clusters.values():
+            self._exits.enter_context(cluster)
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self._exits.__exit__(*error)
+
+    def __getitem__(self, group: int) -> Cluster:
+        return self.clusters[group]
+
+    @property
+    def nodes(self) -> list[Node]:
+        return [node for cluster in self.clusters.values() for node in cluster.nodes.values()]
+
+    @property
+    def servers(self) -> str:
+        """The connection string of group 1, from which a client learns of the others."""
+        return self.clusters[1].servers
+
+    def flags(self, group: int) -> list[str]:
+        """The settings that put a node in this group."""
+        return [
+            *("--group", str(group), "--groups-secret-file", str(self.secret_file)),
+            *("--groups", ";".join(cluster.servers for cluster in self.clusters.values())),
+        ]
+
+    def start(self, seconds: float = PATIENCE) -> None:
+        """Start whoever does not run, all at once, and wait until all serve."""
+        for node in self.nodes:
+            if not node.is_running:
+                node.start()
+        for cluster in self.clusters.values():
+            cluster.wait_serving(seconds)
+
+    def kill_all(self) -> None:
+        for cluster in self.clusters.values():
+            cluster.kill_all()

@@ -1,0 +1,41 @@
+"""``quorate up --groups``: ports, folders, and directories that were made for something else."""
+
+import pytest
+from click.testing import CliRunner
+
+from quorate.cli import up
+from quorate.cli.local_cluster import LocalCluster
+
+
+def test_each_further_group_is_ten_ports_higher(tmp_path):
+    """Node n of group g listens on base + 10(g-1) + (n-1); clients are given group 1."""
+    cluster = LocalCluster(tmp_path, 3, 2181, groups=4)
+    last = cluster.nodes[-1]
+    assert (last.client.port, last.peer.port, last.admin.port) == (2213, 2313, 2413)
+    assert (last.name, last.directory) == ("node 3 of group 4", tmp_path / "group-4" / "node-3")
+    assert cluster.servers == "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183"
+    assert len({node.key for node in LocalCluster(tmp_path, 9, 2181, groups=10).nodes}) == 90
+
+
+@pytest.mark.parametrize(
+    ("folders", "count", "groups", "words"),
+    [
+        (["."], "", "2", "holds a single cluster, and that cannot change: leave --groups out"),
+        (["group-1", "group-2"], "2", "1", "holds 2 groups, and that cannot change: give --groups"),
+        (["group-1", "group-2"], "2", "3", "holds 2 groups"),
+        (["group-1", "group-2"], "", "1", "holds 2 groups"),
+        (["group-1", "group-2"], "3", "3", "group-3 is missing"),
+    ],
+)
+def test_a_directory_is_never_opened_as_if_empty(tmp_path, folders, count, groups, words):
+    """Another number of groups, or a missing group, is refused before anything is made."""
+    for folder in folders:
+        (tmp_path / folder / "node-1" / "data").mkdir(parents=True)
+    if count:
+        (tmp_path / "groups").write_text(count)
+    before = sorted(tmp_path.rglob("*"))
+    result = CliRunner().invoke(
+        up.command, ["--dir", str(tmp_path)], env={"QUORATE_GROUPS": groups}
+    )
+    assert words in str(result.exception)
+    assert sorted(tmp_path.rglob("*")) == before
