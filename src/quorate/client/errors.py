@@ -262,6 +262,12 @@ def shown_path(path: str) -> str:
     return printable(f"{path[:100]}...{path[-50:]} ({len(path):,} characters)")
 
 
+def where_of(name: str, path: str, part: int | None = None) -> str:
+    """How a message begins: with the part of the transaction, the operation and the path."""
+    where = f"{name} {shown_path(path)}".rstrip()
+    return where if part is None else f"part {part}, {where}"
+
+
 def error_of(code: int, name: str, path: str, part: int | None = None) -> QuorateError:
     """The exception for an error code in a reply.
 
@@ -271,9 +277,7 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
         path: of the znode, for the message.
         part: which part of a transaction, from 0.
     """
-    where = f"{name} {shown_path(path)}".rstrip()
-    if part is not None:
-        where = f"part {part}, {where}"
+    where = where_of(name, path, part)
     if code in _REFUSALS:
         refusal, reason = _REFUSALS[code]
         if refusal is NoNode and name == "create":

@@ -18,7 +18,7 @@ from functools import partial
 from struct import Struct
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
-from quorate.client.errors import error_of
+from quorate.client.errors import BadVersion, Unsupported, error_of, where_of
 from quorate.client.values import OPEN_ACL, Acl, AclEntry, Stat, Znode
 from quorate.errors import QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
@@ -510,6 +510,16 @@ def unchanged(wire_path: bytes, path: str, mzxid: int, pzxid: int) -> Request[No
     return Request("check", path, wire.Part(OpCode.UNCHANGED, body), _nothing)
 
 
+class Pinned(Request[None]):
+    """An ``unchanged`` part for one group's copy of a spread path."""
+
+    __slots__ = ("group",)
+
+    def __init__(self, part: Request[None], group: int) -> None:
+        super().__init__(part.name, part.path, (part.opcode, part.body), _nothing)
+        self.group = group
+
+
 class Listing(NamedTuple):
     """The children of a znode, as a transaction reads them.
 
@@ -543,15 +553,19 @@ class Multi(Request[list[str | Stat | None]]):
 
     Attributes:
         zxid: of the transaction, once it is answered.
+        zxids: across groups, that of each part instead; 0 if it is unknown.
+        labels: for some positions, the operation and the number that an error names instead.
     """
 
-    __slots__ = ("first", "parts", "zxid")
+    __slots__ = ("first", "labels", "parts", "zxid", "zxids")
 
     def __init__(self, parts: Sequence[Request[Any]], first: int = 0) -> None:
         clue = next((part.clue for part in parts if part.clue is not None), None)
         request = wire.multi([wire.Part(part.opcode, part.body) for part in parts])
         super().__init__("transaction", "", request, _results, Kind.WRITE, clue)
         self.parts, self.first, self.zxid = tuple(parts), first, 0
+        self.zxids: list[int] = []
+        self.labels: dict[int, tuple[str, int | None]] = {}
         self.is_ephemeral = any(part.is_ephemeral for part in parts)
         self.answer_bytes = sum(part.answer_bytes for part in parts)
 
@@ -561,10 +575,34 @@ class Multi(Request[list[str | Stat | None]]):
         """Decode the reply. A part's error is in the results; the header may not show it."""
         for position, (opcode, error, _) in enumerate(_parts_of(frame, REPLY_HEADER.size)):
             if opcode == -1 and error not in (ErrorCode.OK, ErrorCode.RUNTIME_INCONSISTENCY):
-                part = self.parts[position]
-                return None, error_of(error, part.name, part.path, self.first + position)
+                return None, self.error_at(position, error)
+        if code == ErrorCode.MARSHALLING_ERROR and self.has_unchanged:
+            return None, lacks_unchanged(self)
         self.zxid = REPLY_HEADER.unpack_from(frame)[2]
         return super().read(code, frame)
+
+    @property
+    def has_unchanged(self) -> bool:
+        """Whether it has a part that only quorate knows, from feature level 2."""
+        return any(part.opcode == OpCode.UNCHANGED for part in self.parts)
+
+    def error_at(self, position: int, code: int) -> QuorateError:
+        """The error for a refused part, in the caller's terms."""
+        part = self.parts[position]
+        name, number = self.labels.get(position, (part.name, self.first + position))
+        if code == ErrorCode.BAD_VERSION and part.opcode == OpCode.UNCHANGED:
+            reason = "it was changed, or deleted and created again, since it was read"
+            return BadVersion(f"{where_of(name, part.path, number)}: {reason}", part.path, number)
+        return error_of(code, name, part.path, number)
+
+
+def lacks_unchanged(request: Request[Any]) -> Unsupported:
+    """The error for a request with an ``unchanged`` part that the service does not know."""
+    reason = (
+        "if_unchanged and reads in a transaction need quorate at feature level 2; "
+        "with ZooKeeper or older nodes, pass version"
+    )
+    return Unsupported(f"{where_of(request.name, request.path)}: {reason}", request.path)
 
 
 def _parts_of(frame: bytes, at: int) -> list[tuple[int, int, bytes | WireStat | None]]:
