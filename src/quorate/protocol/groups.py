@@ -59,6 +59,9 @@ SPREAD: Final = 0
 WITHDRAW: Final = -1
 """In a supervisor's ``reshard``, in place of a group: drop the request for this path."""
 
+STAT_CURSOR: Final = b"stat"
+"""In ``list``: asks for a last page without names, for the sake of its Stat and map version."""
+
 _ID: Final = Struct(">iqq")
 
 

@@ -76,6 +76,18 @@ class Context(Protocol):
         """How many groups there are."""
 
     @property
+    def entry_group(self) -> int:
+        """The group that the client connected to first."""
+
+    @property
+    def request_bytes_max(self) -> int:
+        """The largest request that a node accepts."""
+
+    @property
+    def expiries(self) -> int:
+        """How often a main session has expired, or a lease has run out under a hold."""
+
+    @property
     def is_closing(self) -> bool:
         """Whether the client is being closed: finish what is begun, and begin nothing."""
 

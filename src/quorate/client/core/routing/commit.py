@@ -1,0 +1,346 @@
+"""Two-phase commit, run by the client (docs/groups-protocol.md).
+
+    prepare at the other groups  ->  decide at the home  ->  finish at the others;  later: forget
+
+The home's log alone says whether a transaction has committed. Each attempt has a new id.
+
+Invariants:
+    * decide is sent only when every other group has prepared
+    * finish is sent only for a known outcome; an unknown one is left to the supervisors
+    * a commit is forgotten only when every other group has acknowledged its finish
+    * a part's error is raised only when every part that outranks it has passed
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from itertools import count
+from typing import Any, Final, NamedTuple
+
+from quorate.client.core import requests
+from quorate.client.core.requests import Kind, Multi, Request
+from quorate.client.core.routing import messages
+from quorate.client.core.routing.messages import Applied, Rejected
+from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send, SessionIn
+from quorate.client.errors import (
+    ClientClosed,
+    Conflict,
+    ConnectionLost,
+    ExpiredBefore,
+    Moved,
+    SessionExpired,
+    TimedOut,
+    TimedOutBefore,
+    Unreachable,
+    error_of,
+)
+from quorate.client.values import Stat
+from quorate.errors import OutcomeUnknown, QuorateError
+from quorate.protocol.groups import ANY_ZXID, TRANSACTION_AGE_MS_MAX, TransactionId
+from quorate.protocol.zookeeper import OpCode
+
+FORGET_AFTER_MS: Final = 200
+RIDERS_MAX: Final = 32
+"""Forgotten commits on one decide."""
+
+FINISH_WAIT_MS: Final = 2 * TRANSACTION_AGE_MS_MAX
+"""After this long, a supervisor is likely to have finished first."""
+
+_FINISH_WAIT_MS_MIN: Final = 100
+_BACKOFF_MS_MAX: Final = 250
+_NO_SUCH_ZXID: Final = 2**63 - 1
+
+
+class Part(NamedTuple):
+    """A part of a transaction, and the group that applies it.
+
+    Attributes:
+        position: in the caller's multi; one of its parts may become several.
+        is_guard: it fails once the caller's hold is lost.
+    """
+
+    group: int
+    request: Request[Any]
+    position: int = 0
+    is_guard: bool = False
+
+
+Results = list[tuple[Part, str | Stat | None, int]]
+"""Each part with its value, and the zxid that applied it; 0 if that is not known."""
+
+
+def rank(part: Part) -> tuple[bool, bool, int]:
+    """The lowest is reported, since a lost hold or a stale read may be the cause of the others."""
+    return not part.is_guard, part.request.opcode != OpCode.UNCHANGED, part.position
+
+
+def are_all_finished(answers: Sequence[object]) -> bool:
+    """Whether no group can still need the home's record, given their answers to ``finish``."""
+    return not any(isinstance(answer, QuorateError) for answer in answers)
+
+
+def is_in_doubt(answer: object) -> bool:
+    """Whether the request with this answer may have been applied, or may yet be."""
+    return isinstance(answer, OutcomeUnknown)
+
+
+def end_ms_of(request: Request[Any]) -> int:
+    """When a caller's request may no longer be tried again."""
+    due_ms = request.due_ms
+    return request.deadline_ms if due_ms is None else min(due_ms, request.deadline_ms)
+
+
+class Committer:
+    """Commits the transactions of one client, any number at a time."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._numbers = count(1)
+        self._forgettable: dict[tuple[int, int], list[int]] = {}  # by home and session
+
+    def commit(
+        self, caller: Request[Any], split: Callable[[], Procedure[list[Part]]], home: int = 0
+    ) -> Procedure[Results]:
+        """Commit the parts that ``split`` returns, which is called anew for each attempt.
+
+        Args:
+            caller: its timeouts, cancellation and ``is_bound`` apply.
+            split: gives the parts, by the current map.
+            home: the group that decides; 0: that of the guard, else any.
+        """
+        context = self._context
+        expiries, conflict, doublings = context.expiries, None, 0
+        while True:
+            began_ms = context.now_ms
+            try:
+                parts = yield from split()
+                return (
+                    yield from self._attempt(caller, parts, home or self._home(parts), expiries)
+                )
+            except (Conflict, Moved) as error:
+                conflict = Conflict(f"{error}; it was tried until its time was over")
+            except TimedOutBefore as error:
+                raise conflict or error from None
+            except OutcomeUnknown as error:
+                raise _harmless(error, caller.name) if caller.kind is Kind.READ else error from None
+            took_ms, doublings = context.now_ms - began_ms, min(doublings + 1, 8)
+            pause_ms = 1 + context.rng.randrange(min((took_ms + 1) << doublings, _BACKOFF_MS_MAX))
+            # An attempt that the timeout cuts short could end with an unknown outcome.
+            if context.now_ms + pause_ms + 2 * took_ms >= end_ms_of(caller):
+                raise conflict
+            yield Pause(pause_ms)
+            if context.is_closing:
+                raise ClientClosed(f"{caller.name}: the client was closed")
+
+    def _home(self, parts: list[Part]) -> int:
+        if parts[0].is_guard:  # a hold must be valid at the instant of the decision
+            return parts[0].group
+        groups = sorted({part.group for part in parts})
+        return groups[self._context.rng.randrange(len(groups))]
+
+    def _attempt(
+        self, caller: Request[Any], parts: list[Part], home: int, expiries: int
+    ) -> Procedure[Results]:
+        """Try once. ``Conflict`` and ``Moved`` ask for another attempt."""
+        shares = _Shares(parts, home)
+        others, due_ms = shares.others, caller.due_ms
+        if len(others) > 1:  # so that a group that is down keeps nothing locked in the rest
+            for group in others:
+                yield from _session_in(group, due_ms)
+        txn = TransactionId(home, (yield from _session_in(home, due_ms)), next(self._numbers))
+        self._check_is_wanted(caller, expiries)
+        began_ms = self._context.now_ms
+        answers = yield from _to_each(
+            others, lambda group: messages.prepare(txn, shares.of(group), due_ms)
+        )
+        shares.answers.update(zip(others, answers, strict=True))
+        try:
+            if (yield from _session_in(home, due_ms)) != txn.session:
+                raise Conflict(f"transaction: its session in group {home} has expired")
+            self._check_is_wanted(caller, expiries)
+            yield from self._decide(txn, shares, due_ms)
+            shares.raise_error(caller, self._context.now_ms - began_ms)
+        except QuorateError as error:
+            if not is_in_doubt(error):
+                self._context.spawn(self._abort(txn, shares.maybe_prepared()))
+            raise
+        if others:
+            yield from self._finish(txn, shares, due_ms)
+        return shares.results()
+
+    def _check_is_wanted(self, caller: Request[Any], expiries: int) -> None:
+        if caller.is_settled:
+            raise ClientClosed(f"{caller.name}: its caller has gone")
+        if caller.is_bound and self._context.expiries != expiries:
+            raise ExpiredBefore(f"{caller.name}: the session has expired")
+
+    def _decide(self, txn: TransactionId, shares: _Shares, due_ms: int | None) -> Procedure[None]:
+        """Commit if all have prepared; else find out whether the home has a better error."""
+        parts, riders, role = shares.of(txn.home), [], Role.COMMIT
+        if not shares.others:  # the map has changed; a multi may wait, so it needs the main session
+            request, role = messages.multi(parts, due_ms), Role.MAIN
+        elif shares.are_all_prepared():
+            waiting = self._forgettable.get(txn[:2], [])
+            riders, waiting[:RIDERS_MAX] = waiting[:RIDERS_MAX], []
+            request = messages.decide(txn, shares.others, riders, parts, due_ms)
+        elif shares.needs_trial():
+            failing = requests.unchanged(b"/zookeeper", "", _NO_SUCH_ZXID, ANY_ZXID)
+            request = messages.decide(txn, shares.others, [], [*parts, failing], due_ms)
+        else:
+            return
+        (answer,) = yield [Send(txn.home, role, request)]
+        if not isinstance(answer, Applied):
+            self._forget_later(txn, riders)
+        if is_in_doubt(answer) and shares.are_all_prepared():
+            if isinstance(answer, SessionExpired):  # not a session that the caller knows of
+                raise ConnectionLost(f"{answer} in group {txn.home}; it may have happened")
+            raise answer
+        shares.answers[txn.home] = answer
+
+    def _finish(self, txn: TransactionId, shares: _Shares, due_ms: int | None) -> Procedure[None]:
+        now_ms = self._context.now_ms
+        wait_ms = FINISH_WAIT_MS if due_ms is None else min(FINISH_WAIT_MS, due_ms - now_ms)
+        until_ms = now_ms + max(wait_ms, _FINISH_WAIT_MS_MIN)
+        answers = yield from _to_each(
+            shares.others,
+            lambda group: messages.finish(txn, shares.of(group), until_ms, commit=True),
+        )
+        for group, answer in zip(shares.others, answers, strict=True):
+            shares.finished(group, answer)
+        if are_all_finished(answers):
+            self._forget_later(txn, [txn.number])
+
+    def _abort(self, txn: TransactionId, groups: list[int]) -> Procedure[None]:
+        until_ms = self._context.now_ms + FINISH_WAIT_MS
+        yield from _to_each(groups, lambda _: messages.finish(txn, (), until_ms, commit=False))
+
+    def _forget_later(self, txn: TransactionId, numbers: list[int]) -> None:
+        key = (txn.home, txn.session)
+        if key in self._forgettable:
+            self._forgettable[key] += numbers
+        elif numbers:
+            self._forgettable[key] = numbers
+            self._context.spawn(self._forget(*key))
+
+    def _forget(self, home: int, session: int) -> Procedure[None]:
+        """Send what no decide has carried. If that fails, the home's supervisor forgets it."""
+        yield Pause(FORGET_AFTER_MS)
+        if numbers := self._forgettable.pop((home, session)):
+            until_ms = self._context.now_ms + FINISH_WAIT_MS
+            yield [Send(home, Role.COMMIT, messages.forget(session, numbers, until_ms))]
+
+
+class _Shares:
+    """The parts of one attempt by group, and what each group has answered."""
+
+    def __init__(self, parts: list[Part], home: int) -> None:
+        self.answers: dict[int, Applied | Rejected | QuorateError] = {}
+        self._parts, self._home = parts, home
+        self._shares: dict[int, list[Part]] = {}
+        for part in parts:
+            self._shares.setdefault(part.group, []).append(part)
+        self.others = sorted(group for group in self._shares if group != home)
+
+    def of(self, group: int) -> list[Request[Any]]:
+        """A group's parts, in the caller's order."""
+        return [part.request for part in self._shares[group]]
+
+    def are_all_prepared(self) -> bool:
+        """Whether the home may decide."""
+        return all(isinstance(self.answers[group], Applied) for group in self.others)
+
+    def maybe_prepared(self) -> list[int]:
+        """The groups that may hold locks."""
+        holding = (Applied, OutcomeUnknown)
+        return [group for group in self.others if isinstance(self.answers[group], holding)]
+
+    def needs_trial(self) -> bool:
+        """Whether a part was refused, and one of the home's would be reported before it."""
+        refusal = self._refusal()
+        return refusal is not None and self._outranks(self._home, refusal[0])
+
+    def raise_error(self, caller: Request[Any], age_ms: int) -> None:
+        """Raise why the attempt has failed, if it has."""
+        refusal = self._refusal()
+        failures = [
+            self._as_not_happened(group, answer, age_ms)
+            for group, answer in self.answers.items()
+            if isinstance(answer, QuorateError)
+            and (refusal is None or self._outranks(group, refusal[0]))
+        ]
+        if failures:  # one that another attempt would meet again comes first
+            raise min(failures, key=lambda error: isinstance(error, (Conflict, Moved)))
+        if refusal is not None:
+            part, code = refusal
+            if isinstance(caller, Multi):
+                raise caller.error_at(part.position, code)
+            raise error_of(code, caller.name, caller.path)
+
+    def finished(self, group: int, answer: object) -> None:
+        """Replace the results of a group's trial with the real ones, if they have come."""
+        trial = self.answers[group]
+        assert isinstance(trial, Applied)
+        if not isinstance(answer, Applied):
+            answer = Applied(list(map(_undated, self.of(group), trial.values)), 0)
+        self.answers[group] = answer
+
+    def results(self) -> Results:
+        """Merge the results of a commit, in the caller's order."""
+        rows = {}
+        for group, answer in self.answers.items():
+            assert isinstance(answer, Applied)
+            rows[group] = iter([(value, answer.zxid) for value in answer.values])
+        return [(part, *next(rows[part.group])) for part in self._parts]
+
+    def _refusal(self) -> tuple[Part, int] | None:
+        """The refused part of the lowest rank, and its error code."""
+        refusals = [
+            (self._shares[group][answer.position], answer.code)
+            for group, answer in self.answers.items()
+            if isinstance(answer, Rejected) and answer.position < len(self._shares[group])
+        ]
+        return min(refusals, key=lambda each: rank(each[0]), default=None)
+
+    def _outranks(self, group: int, refused: Part) -> bool:
+        return any(rank(part) < rank(refused) for part in self._shares[group])
+
+    def _as_not_happened(self, group: int, error: QuorateError, age_ms: int) -> QuorateError:
+        """The error of a prepare or a trial, or of a decide that is known not to be applied."""
+        if isinstance(error, SessionExpired):
+            return Conflict(f"transaction: its session in group {group} has expired")
+        if isinstance(error, OutcomeUnknown):
+            return _harmless(error, f"transaction, group {group}")
+        if isinstance(error, Conflict) and group == self._home and age_ms >= TRANSACTION_AGE_MS_MAX:
+            return Conflict(
+                f"transaction: its commit took {age_ms:,} ms, and one that is open for over "
+                f"{TRANSACTION_AGE_MS_MAX:,} ms is aborted; make it smaller, or find the slow group"
+            )
+        return error
+
+
+def _harmless(error: OutcomeUnknown, where: str) -> QuorateError:
+    """The error of an unanswered request that changes nothing for the caller."""
+    kind = TimedOutBefore if isinstance(error, TimedOut) else Unreachable
+    return kind(f"{where}: there was no answer in time; nothing happened")
+
+
+def _undated(part: Request[Any], value: str | Stat | None) -> str | Stat | None:
+    """A trial's result, without the zxid and the date that the trial made up."""
+    if not isinstance(value, Stat) or part.opcode != OpCode.SET_DATA:
+        return value
+    if value.czxid == value.mzxid:
+        value = value._replace(czxid=0, ctime=0)
+    return value._replace(mzxid=0, mtime=0, pzxid=0 if value.pzxid == value.mzxid else value.pzxid)
+
+
+def _session_in(group: int, due_ms: int | None) -> Procedure[int]:
+    session = yield SessionIn(group, due_ms)
+    if isinstance(session, QuorateError):
+        raise session
+    return int(session)
+
+
+def _to_each(groups: list[int], build: Callable[[int], Request[Any]]) -> Procedure[list[Any]]:
+    if not groups:
+        return []
+    return list((yield [Send(group, Role.COMMIT, build(group)) for group in groups]))

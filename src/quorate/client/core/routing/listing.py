@@ -1,0 +1,162 @@
+"""Reads of a path whose children or descendants are in several groups.
+
+Each group keeps a copy of a spread path, and lists the children in its own ranges. The Stat that
+callers see is the owner's, with the sums of all copies for ``num_children``, ``cversion`` and
+``pzxid``. Each pzxid only rises, so the sum is unchanged only if all of them are.
+
+Invariant: a listing is made of answers that cover each range exactly once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from quorate.client.core import requests
+from quorate.client.core.requests import Listing, Pinned, Request
+from quorate.client.core.routing import messages
+from quorate.client.core.routing.commit import end_ms_of
+from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send
+from quorate.client.errors import ClientClosed, Moved, TimedOutBefore, Unreachable, shown_path
+from quorate.client.values import Acl, Stat, Znode
+from quorate.errors import QuorateError
+from quorate.protocol.groups import ANY_ZXID, STAT_CURSOR
+from quorate.protocol.shards import RANGES
+from quorate.protocol.zookeeper import OpCode
+
+RETRY_MS: Final = 20
+
+
+def covers_each_range_once(ranges: Iterable[bytes]) -> bool:
+    """Whether groups that own these ranges list every child, and none twice."""
+    return sorted(b"".join(ranges)) == list(range(RANGES))
+
+
+def sharers(context: Context, wire_path: bytes) -> list[int]:
+    """The groups with a copy of a spread path; its owner first."""
+    owner = context.shards.owner_of(wire_path)
+    return [owner, *sorted(set(context.shards.spread[wire_path]) - {owner})]
+
+
+def children(context: Context, caller: Request[Any]) -> Procedure[list[str] | Listing]:
+    """``children`` or ``listing`` of a spread path."""
+    wire_path = messages.path_of(caller)
+    while True:
+        groups = sharers(context, wire_path)
+        listed = yield from _list(caller, wire_path, groups)
+        if listed is not None:
+            break
+        yield from await_map(context, caller)
+    names, pzxids = listed
+    if caller.opcode == OpCode.GET_CHILDREN:
+        return names
+    checks: list[Request[None]] = [
+        Pinned(requests.unchanged(wire_path, caller.path, ANY_ZXID, pzxid), group)
+        for group, pzxid in pzxids.items()
+    ]
+    return Listing(names, checks)
+
+
+def _list(
+    caller: Request[Any], wire_path: bytes, groups: list[int]
+) -> Procedure[tuple[list[str], dict[int, int]] | None]:
+    """The names, and each group's pzxid at its first page; None if the groups' maps disagree."""
+    cursors = dict.fromkeys(groups, b"")
+    names: set[bytes] = set()
+    ranges: dict[int, bytes] = {}
+    pzxids: dict[int, int] = {}
+    while cursors and not caller.is_settled:
+        asked = {group: messages.page(caller, wire_path, at) for group, at in cursors.items()}
+        answers = yield from _read(asked)
+        if answers is None:
+            return None
+        for group, (page, stat) in zip(asked, answers, strict=True):
+            if ranges.setdefault(group, page.ranges) != page.ranges:
+                return None
+            pzxids.setdefault(group, stat.pzxid)
+            names.update(page.names)
+            cursors[group] = page.cursor
+        if not covers_each_range_once(ranges.values()):
+            return None
+        cursors = {group: cursor for group, cursor in cursors.items() if cursor}
+    return sorted([name.decode() for name in names]), pzxids
+
+
+def with_stat(context: Context, caller: Request[Any]) -> Procedure[Any]:
+    """``get``, ``exists`` or ``get_acl`` of a spread path."""
+    wire_path = messages.path_of(caller)
+    while True:
+        owner, *others = sharers(context, wire_path)
+        asked = {group: messages.page(caller, wire_path, STAT_CURSOR) for group in others}
+        answers = yield from _read({owner: messages.copy_of(caller, caller.due_ms), **asked})
+        if answers is not None:
+            break
+        yield from await_map(context, caller)
+    value, copies = answers[0], [stat for _, stat in answers[1:]]
+    if isinstance(value, (Znode, Acl)):
+        return value._replace(stat=summed(value.stat, copies))
+    return summed(value, copies) if isinstance(value, Stat) else value
+
+
+def summed(stat: Stat, copies: list[Stat]) -> Stat:
+    """The Stat of a spread path, from its owner's and those of the other groups."""
+    cversion = stat.cversion + sum(copy.cversion for copy in copies)
+    return stat._replace(
+        num_children=stat.num_children + sum(copy.num_children for copy in copies),
+        cversion=(cversion + 2**31) % 2**32 - 2**31,
+        pzxid=stat.pzxid + sum(copy.pzxid for copy in copies),
+    )
+
+
+def pzxids_of(
+    context: Context, caller: Request[Any], wire_path: bytes, total: int
+) -> Procedure[dict[int, int]]:
+    """A pzxid for each copy of a spread path, such that all are current only if their sum is.
+
+    Raises:
+        Moved: a group does not have its copy yet.
+    """
+    owner, *others = sharers(context, wire_path)
+    asked = {group: messages.page(caller, wire_path, STAT_CURSOR) for group in others}
+    answers = yield from _read(asked)
+    if answers is None:
+        raise Moved(f"{caller.name}: the shard map is changing")
+    pzxids = {group: stat.pzxid for group, (_, stat) in zip(others, answers, strict=True)}
+    return {owner: max(total - sum(pzxids.values()), 0), **pzxids}
+
+
+def count(context: Context, caller: Request[Any]) -> Procedure[int]:
+    """``count`` of a path with shards below it."""
+    wire_path = messages.path_of(caller)
+    while True:
+        shards = context.shards
+        groups = shards.groups_within(wire_path)
+        answers = yield from _read({group: messages.count(caller, wire_path) for group in groups})
+        if answers is not None and all(version == shards.version for version, _ in answers):
+            return sum(number for _, number in answers)
+        yield from await_map(context, caller)
+
+
+def await_map(context: Context, caller: Request[Any], pause_ms: int = RETRY_MS) -> Procedure[None]:
+    """Pause while the groups' maps disagree; raise if the caller cannot wait any longer."""
+    where = f"{caller.name} {shown_path(caller.path)}"
+    if context.is_closing or caller.is_settled:
+        raise ClientClosed(f"{where}: the client was closed")
+    left_ms = end_ms_of(caller) - context.now_ms
+    if left_ms <= 0:
+        kind = TimedOutBefore if end_ms_of(caller) == caller.due_ms else Unreachable
+        raise kind(f"{where}: not all groups have the new shard map; see `quorate groups show`")
+    yield Pause(min(pause_ms, left_ms))
+
+
+def _read(asked: dict[int, Request[Any]]) -> Procedure[list[Any] | None]:
+    """The answers of these groups; None if one has another map. The first error is raised."""
+    if not asked:
+        return []
+    answers = yield [Send(group, Role.MAIN, request) for group, request in asked.items()]
+    for answer in answers:
+        if isinstance(answer, Moved):
+            return None
+        if isinstance(answer, QuorateError):
+            raise answer
+    return list(answers)

@@ -1,0 +1,230 @@
+"""Builders and decoders of the requests in ``protocol/groups.py``, and the group of a request."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar
+
+from quorate.client.core.alarms import parent_of
+from quorate.client.core.requests import Kind, Multi, Pinned, Request
+from quorate.client.values import Stat
+from quorate.errors import RemoteProtocolError
+from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.groups import (
+    SPREAD,
+    Page,
+    Pending,
+    TransactionId,
+    encode_id,
+    encode_longs,
+    read_page,
+    read_pending,
+)
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.shards import ShardMap
+from quorate.protocol.zookeeper import REPLY_HEADER, STAT, ErrorCode, OpCode
+
+T = TypeVar("T")
+Parts = Sequence[Request[Any]]
+
+_SEQUENTIAL_MODES: Final = (2, 3, 6)
+_NO_ERRORS: Final = (ErrorCode.OK, ErrorCode.RUNTIME_INCONSISTENCY)
+
+# ---- looking into requests -----------------------------------------------------------------------
+
+
+def path_of(request: Request[Any]) -> bytes:
+    """The wire path of a request whose body begins with one."""
+    return Reader(request.body).string()
+
+
+def is_sequential(request: Request[Any]) -> bool:
+    """Whether it creates a znode whose name ends in a number that the service chooses."""
+    if request.opcode == OpCode.CREATE_TTL:
+        return INT.unpack(request.body[-12:-8])[0] in _SEQUENTIAL_MODES
+    is_create = request.opcode in (OpCode.CREATE, OpCode.CREATE2)
+    return is_create and INT.unpack(request.body[-4:])[0] in _SEQUENTIAL_MODES
+
+
+def owner_of(shards: ShardMap, request: Request[Any]) -> int:
+    """The group for a request with a path, or for the first part of a multi; or ``OWN_GROUP``."""
+    if isinstance(request, Multi):
+        request = request.parts[0]
+    if isinstance(request, Pinned):
+        return request.group
+    path = path_of(request)
+    return shards.owner_of(parent_of(path) if is_sequential(request) else path)
+
+
+def copy_of(request: Request[T], due_ms: int | None) -> Request[T]:
+    """The same request, not yet sent."""
+    part = (request.opcode, request.body)
+    copy = Request(request.name, request.path, part, request.decode, request.kind)
+    copy.due_ms = due_ms
+    return copy
+
+
+# ---- transactions --------------------------------------------------------------------------------
+
+
+class Applied(NamedTuple):
+    """All parts were applied, or passed their trial: a path, a Stat or None for each."""
+
+    values: list[str | Stat | None]
+    zxid: int
+
+
+class Rejected(NamedTuple):
+    """The part at this position was refused with this error code."""
+
+    position: int
+    code: int
+
+
+Answer = Applied | Rejected | None
+"""To a request with parts; None: it had nothing to apply."""
+
+
+def prepare(txn: TransactionId, parts: Parts, due_ms: int | None) -> Request[Answer]:
+    """Try the parts, and lock what they touch."""
+    return _about(parts, OpCode.PREPARE, encode_id(txn) + _encode(parts), due_ms)
+
+
+def decide(
+    txn: TransactionId, others: Sequence[int], forget: list[int], parts: Parts, due_ms: int | None
+) -> Request[Answer]:
+    """Apply the home's parts and record the commit; forget earlier ones of this session."""
+    head = encode_id(txn) + encode_buffer(bytes(others)) + encode_longs(forget)
+    request = _about(parts, OpCode.DECIDE, head + _encode(parts), due_ms)
+    request.is_bound = True  # the id names this session
+    return request
+
+
+def finish(txn: TransactionId, parts: Parts, due_ms: int, *, commit: bool) -> Request[Answer]:
+    """Apply or drop the prepared parts; a supervisor, which does not know them, names none."""
+    return _about(parts, OpCode.FINISH, encode_id(txn) + bytes([commit]), due_ms)
+
+
+def multi(parts: Parts, due_ms: int | None) -> Request[Answer]:
+    """An ordinary multi, with the answer of a ``decide``."""
+    request = _about(parts, OpCode.MULTI, _encode(parts), due_ms)
+    request.is_bound = True
+    return request
+
+
+def outcome(txn: TransactionId, due_ms: int) -> Request[bool]:
+    """Ask the home whether it has committed; if not, it never will."""
+    return _request("outcome", "", (OpCode.OUTCOME, encode_id(txn)), _boolean, Kind.WRITE, due_ms)
+
+
+def forget(session: int, numbers: list[int], due_ms: int) -> Request[None]:
+    """Drop the records of commits that all groups have finished."""
+    part = (OpCode.FORGET, LONG.pack(session) + encode_longs(numbers))
+    return _request("forget", "", part, _nothing, Kind.WRITE, due_ms)
+
+
+def _encode(parts: Parts) -> bytes:
+    return wire.multi([wire.Part(part.opcode, part.body) for part in parts]).body
+
+
+def _about(parts: Parts, opcode: int, body: bytes, due_ms: int | None) -> Request[Answer]:
+    decode = partial(_answer, len(parts), opcode == OpCode.FINISH)
+    request = _request("transaction", "", (opcode, body), decode, Kind.WRITE, due_ms)
+    request.answer_bytes += sum(part.answer_bytes for part in parts)
+    return request
+
+
+def _answer(count: int, is_finish: bool, frame: bytes, at: int) -> Answer:
+    if is_finish and (len(frame) == at or not count):
+        return None
+    results = wire.Reply(0, 0, 0, frame[at:]).results()
+    if len(results) != count:
+        raise RemoteProtocolError(f"{len(results)} results for {count} parts")
+    values: list[str | Stat | None] = []
+    for position, (opcode, code, value) in enumerate(results):
+        if opcode == -1 and code not in _NO_ERRORS:
+            return Rejected(position, code)
+        values.append(value.decode() if isinstance(value, bytes) else value and Stat._make(value))
+    return Applied(values, REPLY_HEADER.unpack_from(frame)[2])
+
+
+# ---- shards --------------------------------------------------------------------------------------
+
+
+def reshard(wire_path: bytes, path: str, group: int) -> Request[None]:
+    """Ask for a path to be placed with a group, or ``SPREAD``; or ``WITHDRAW`` that request."""
+    part = (OpCode.RESHARD, encode_buffer(wire_path) + INT.pack(group))
+    return Request("spread" if group == SPREAD else "place", path, part, _nothing, Kind.WRITE)
+
+
+def export(wire_path: bytes, path: str, due_ms: int | None) -> Request[tuple[int, bytes]]:
+    """The version of the owner's map, and all that a hand-over carries of a childless znode."""
+    part = (OpCode.EXPORT, encode_buffer(wire_path))
+    return _request("export", path, part, _exported, Kind.READ, due_ms)
+
+
+def hand_over(
+    wire_path: bytes, path: str, group: int, exported: tuple[int, bytes]
+) -> Request[None]:
+    """The part that changes a group's map."""
+    tail = LONG.pack(exported[0]) + encode_buffer(exported[1])
+    body = encode_buffer(wire_path) + INT.pack(group) + tail
+    return Request("hand over", path, (OpCode.HAND_OVER, body), _nothing)
+
+
+def page(caller: Request[Any], wire_path: bytes, cursor: bytes) -> Request[tuple[Page, Stat]]:
+    """A page of the children that one group lists, and the path's Stat there."""
+    part = (OpCode.LIST, encode_buffer(wire_path) + encode_buffer(cursor))
+    return _request(caller.name, caller.path, part, _page, Kind.READ, caller.due_ms)
+
+
+def count(caller: Request[Any], wire_path: bytes) -> Request[tuple[int, int]]:
+    """The version of a group's map, and how many znodes it owns below a path."""
+    part = (OpCode.COUNT, encode_buffer(wire_path))
+    return _request(caller.name, caller.path, part, _counted, Kind.READ, caller.due_ms)
+
+
+def pending() -> Request[Pending]:
+    """The work that a group has for supervisors."""
+    return Request("pending", "", (OpCode.PENDING, b""), _pending)
+
+
+def _request(
+    name: str,
+    path: str,
+    part: tuple[int, bytes],
+    decode: Callable[[bytes, int], T],
+    kind: Kind,
+    due_ms: int | None,
+) -> Request[T]:
+    request = Request(name, path, part, decode, kind)
+    request.due_ms = due_ms
+    return request
+
+
+def _nothing(_frame: bytes, _at: int) -> None:
+    return None
+
+
+def _boolean(frame: bytes, at: int) -> bool:
+    return Reader(frame, at).boolean()
+
+
+def _exported(frame: bytes, at: int) -> tuple[int, bytes]:
+    reader = Reader(frame, at)
+    return reader.int64(), reader.string()
+
+
+def _page(frame: bytes, at: int) -> tuple[Page, Stat]:
+    reader = Reader(frame, at)
+    return read_page(reader), Stat._make(STAT.unpack_from(frame, reader.at))
+
+
+def _counted(frame: bytes, at: int) -> tuple[int, int]:
+    reader = Reader(frame, at)
+    return reader.int64(), reader.int64()
+
+
+def _pending(frame: bytes, at: int) -> Pending:
+    return read_pending(Reader(frame, at))

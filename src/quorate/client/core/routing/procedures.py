@@ -1,0 +1,164 @@
+"""Which requests take more than one group, how they are split, and which the map refuses."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final
+
+from quorate.client.core import requests
+from quorate.client.core.alarms import parent_of
+from quorate.client.core.requests import Multi, Pinned, Request
+from quorate.client.core.routing import listing, messages
+from quorate.client.core.routing.commit import RIDERS_MAX, Committer, Part
+from quorate.client.core.routing.procedure import Context, Procedure
+from quorate.client.core.routing.reshard import reshard
+from quorate.client.errors import shown_path
+from quorate.client.values import Stat
+from quorate.errors import UsageError
+from quorate.protocol.groups import ANY_ZXID, TRANSACTION_GROUPS_MAX
+from quorate.protocol.jute import INT, Reader
+from quorate.protocol.shards import ShardMap
+from quorate.protocol.zookeeper import ANY_VERSION, OpCode
+
+_CHILDREN: Final = frozenset(map(int, (OpCode.GET_CHILDREN, OpCode.GET_CHILDREN2)))
+_WITH_STAT: Final = frozenset(map(int, (OpCode.GET_DATA, OpCode.EXISTS, OpCode.GET_ACL)))
+_OF_SPREAD: Final = _CHILDREN | _WITH_STAT | {int(OpCode.SET_ACL)}
+_REFUSABLE: Final = frozenset(
+    map(int, (OpCode.DELETE, OpCode.CREATE, OpCode.CREATE2, OpCode.CREATE_TTL))
+)
+_RESHARD: Final = int(OpCode.RESHARD)
+_COUNT: Final = int(OpCode.GET_ALL_CHILDREN_NUMBER)
+_HEADS_BYTES: Final = 128 + 8 * RIDERS_MAX
+"""What a decide has besides its parts."""
+
+
+def refusal(shards: ShardMap, request: Request[Any]) -> str:
+    """Why the map does not allow a plain request or a part; "" if it does."""
+    if request.opcode not in _REFUSABLE:
+        return ""
+    path, reason = messages.path_of(request), ""
+    if request.opcode != OpCode.DELETE:
+        if parent_of(path) in shards.spread and messages.is_sequential(request):
+            reason = (
+                "its parent is spread, and groups share no counter; "
+                "create sequential znodes, locks and queues one level further down"
+            )
+    elif path in shards.spread:
+        reason = "a spread path cannot be deleted; its children can"
+    elif path in shards.placed:
+        reason = f"it is placed; to delete it, first place it with group {shards.lister_of(path)}"
+    return reason and f"{request.name} {shown_path(request.path)}: {reason}"
+
+
+class Procedures:
+    """Gives a router the procedure for each request that no single group can answer."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._committer = Committer(context)
+
+    def of(self, request: Request[Any]) -> Procedure[Any] | None:
+        """None if the request is for the group that ``messages.owner_of`` names."""
+        context, opcode = self._context, request.opcode
+        shards = context.shards
+        if isinstance(request, Multi):
+            return self._of_multi(request)
+        if opcode in _OF_SPREAD:
+            if messages.path_of(request) not in shards.spread:
+                return None
+            if opcode in _CHILDREN:
+                return listing.children(context, request)
+            is_read = opcode in _WITH_STAT
+            return listing.with_stat(context, request) if is_read else self._set_acl(request)
+        if opcode == _COUNT and len(shards.groups_within(messages.path_of(request))) > 1:
+            return listing.count(context, request)
+        if opcode == _RESHARD:
+            return reshard(context, request)
+        reason = refusal(shards, request)
+        return _refuse(reason) if reason else None
+
+    def _of_multi(self, multi: Multi) -> Procedure[Any] | None:
+        for part in multi.parts:
+            if reason := refusal(self._context.shards, part):
+                return _refuse(reason)
+        groups = {self._group_of(part) for part in multi.parts}
+        is_plain = len(groups) <= 1 and not any(map(self._checks_all_copies, multi.parts))
+        return None if is_plain else self._commit(multi)
+
+    def _group_of(self, part: Request[Any]) -> int:
+        return messages.owner_of(self._context.shards, part) or self._context.entry_group
+
+    def _checks_all_copies(self, part: Request[Any]) -> bool:
+        """Whether it compares the pzxid of a spread path, which is a sum over groups."""
+        if part.opcode != OpCode.UNCHANGED or isinstance(part, Pinned):
+            return False
+        wire_path, _, pzxid = _read_unchanged(part)
+        return pzxid != ANY_ZXID and wire_path in self._context.shards.spread
+
+    def _commit(self, multi: Multi) -> Procedure[list[str | Stat | None]]:
+        results = yield from self._committer.commit(multi, partial(self._split, multi))
+        merged = {part.position: (value, zxid) for part, value, zxid in results}.values()
+        multi.zxids = [zxid for _, zxid in merged]
+        multi.zxid = multi.zxids[0]
+        return [value for value, _ in merged]
+
+    def _split(self, multi: Multi) -> Procedure[list[Part]]:
+        """Give each part its group; a check of a spread path's children goes to all."""
+        parts = []
+        for position, request in enumerate(multi.parts):
+            if not self._checks_all_copies(request):
+                is_guard = multi.first < 0 and not position and request.opcode == OpCode.CHECK
+                parts.append(Part(self._group_of(request), request, position, is_guard))
+                continue
+            wire_path, mzxid, total = _read_unchanged(request)
+            pzxids = yield from listing.pzxids_of(self._context, multi, wire_path, total)
+            for group, pzxid in pzxids.items():
+                expected = mzxid if group == self._group_of(request) else ANY_ZXID
+                check = requests.unchanged(wire_path, request.path, expected, pzxid)
+                parts.append(Part(group, check, position))
+        self._check_limits(multi, len({part.group for part in parts}))
+        return parts
+
+    def _check_limits(self, multi: Multi, groups: int) -> None:
+        bytes_max = self._context.request_bytes_max - _HEADS_BYTES
+        if groups > TRANSACTION_GROUPS_MAX:
+            raise UsageError(
+                f"transaction: its paths are in {groups} groups, and at most "
+                f"{TRANSACTION_GROUPS_MAX} can commit together; divide it, or place them together"
+            )
+        if len(multi.body) > bytes_max:
+            raise UsageError(
+                f"transaction: {len(multi.body):,} bytes is too large; in all groups together it "
+                f"may have {bytes_max:,} (request_max, less headers); divide it"
+            )
+        for part in multi.parts:
+            if part.is_ephemeral:
+                raise UsageError(
+                    f"create {shown_path(part.path)}: a transaction across groups "
+                    "cannot create an ephemeral znode; create it in a call of its own"
+                )
+
+    def _set_acl(self, request: Request[Any]) -> Procedure[Stat]:
+        """Change all copies of a spread path at once; the owner alone compares the version."""
+        owner, *others = listing.sharers(self._context, messages.path_of(request))
+        blind = messages.copy_of(request, None)
+        blind.body = request.body[:-4] + INT.pack(ANY_VERSION)
+        parts = [Part(owner, request), *[Part(group, blind) for group in others]]
+        results = yield from self._committer.commit(request, partial(_just, parts), owner)
+        stat, *copies = [value for _, value, _ in results if isinstance(value, Stat)]
+        return listing.summed(stat, copies)
+
+
+def _read_unchanged(part: Request[Any]) -> tuple[bytes, int, int]:
+    reader = Reader(part.body)
+    return reader.string(), reader.int64(), reader.int64()
+
+
+def _just(parts: list[Part]) -> Procedure[list[Part]]:
+    yield from ()
+    return parts
+
+
+def _refuse(reason: str) -> Procedure[None]:
+    yield from ()
+    raise UsageError(reason)

@@ -1,0 +1,156 @@
+"""The supervisor of one group: it settles what dead clients have left, and changes the shard map.
+
+It keeps nothing that matters: all its requests are idempotent, and the groups check them against
+their logs. So it may be killed at any time, and a deposed leader's may run beside the new one's.
+
+Invariants:
+    * a prepared transaction is finished only with the outcome that its home has recorded
+    * a commit is forgotten only when every other group has acknowledged its finish
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from quorate.client.core.requests import Request
+from quorate.client.core.routing import commit, messages
+from quorate.client.core.routing.commit import Committer, Part
+from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send
+from quorate.client.errors import BadVersion, Moved, NoAuth
+from quorate.errors import QuorateError, Refused, UsageError
+from quorate.protocol.groups import (
+    SPREAD,
+    TRANSACTION_AGE_MS_MAX,
+    WITHDRAW,
+    Pending,
+    TransactionId,
+)
+
+LANE_TASKS_MAX: Final = 256
+"""Transactions that are settled at a time with the same groups. A group that is down fills only
+its own lanes."""
+
+STEP_TIMEOUT_MS: Final = 5_000
+RETRY_MS: Final = 200
+
+Report = Callable[[str, str, QuorateError | None], None]
+"""Takes the subject of some work, and what became of it or the error that stopped it."""
+
+_RESHARDS: Final = b""
+
+
+class Supervisor:
+    """Does the overdue work of a group.
+
+    Args:
+        context: a router whose sessions have the identity ``supervisor``.
+        group: the one that it works for.
+        report: called when some work ends.
+    """
+
+    def __init__(self, context: Context, group: int, report: Report | None = None) -> None:
+        self._context, self._group, self._report = context, group, report
+        self._committer = Committer(context)
+        self._begun: set[str] = set()
+        self._lanes: Counter[bytes] = Counter()
+        self._turn = 0
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no work is in progress."""
+        return not self._begun
+
+    def attend(self, pending: Pending) -> None:
+        """Begin the work that is overdue and not yet begun, as far as the bounds allow."""
+        for txn, age_ms, others, _ in pending.transactions:
+            lane = others or bytes([txn.home])
+            if age_ms >= TRANSACTION_AGE_MS_MAX and self._lanes[lane] < LANE_TASKS_MAX:
+                work = self._complete(txn, others) if others else self._resolve(txn)
+                self._begin(f"transaction {txn.home}-{txn.session:x}-{txn.number}", lane, work)
+        if pending.reshards and not self._lanes[_RESHARDS]:  # hand-overs conflict with each other
+            self._turn += 1  # so that one that keeps failing does not starve the rest
+            wire_path, group = list(pending.reshards.items())[self._turn % len(pending.reshards)]
+            path = wire_path.decode(errors="replace")
+            self._begin(path, _RESHARDS, self._reshard(wire_path, path, group))
+
+    def _begin(self, subject: str, lane: bytes, work: Procedure[str]) -> None:
+        if subject not in self._begun and not self._context.is_closing:
+            self._begun.add(subject)
+            self._lanes[lane] += 1
+            self._context.spawn(self._run(subject, lane, work))
+
+    def _run(self, subject: str, lane: bytes, work: Procedure[str]) -> Procedure[None]:
+        result, failure = "", None
+        try:
+            result = yield from work
+        except QuorateError as error:
+            failure = error
+        if self._report is not None:
+            self._report(subject, result, failure)
+        if failure is not None:
+            yield Pause(RETRY_MS)
+        self._begun.remove(subject)
+        self._lanes -= Counter([lane])
+
+    @property
+    def _due_ms(self) -> int:
+        return self._context.now_ms + STEP_TIMEOUT_MS
+
+    def _resolve(self, txn: TransactionId) -> Procedure[str]:
+        """Finish a transaction that is prepared here."""
+        is_committed = yield from self._outcome(txn)
+        yield from _ask(self._group, messages.finish(txn, (), self._due_ms, commit=is_committed))
+        return "committed" if is_committed else "aborted"
+
+    def _outcome(self, txn: TransactionId) -> Procedure[bool]:
+        """Only the home knows, however long it takes to answer."""
+        return bool((yield from _ask(txn.home, messages.outcome(txn, self._due_ms))))
+
+    def _complete(self, txn: TransactionId, others: bytes) -> Procedure[str]:
+        """Finish a transaction that was committed here in all other groups, then forget it."""
+        answers = yield [
+            Send(group, Role.COMMIT, messages.finish(txn, (), self._due_ms, commit=True))
+            for group in others
+        ]
+        if not commit.are_all_finished(answers):
+            for group, answer in zip(others, answers, strict=True):
+                _raise_if_failed(group, answer)
+        yield from _ask(self._group, messages.forget(txn.session, [txn.number], self._due_ms))
+        return "completed"
+
+    def _reshard(self, wire_path: bytes, path: str, group: int) -> Procedure[str]:
+        request = messages.reshard(wire_path, path, WITHDRAW)
+        request.due_ms = request.deadline_ms = self._due_ms
+        split = partial(self._hand_over, wire_path, path, group)
+        try:
+            yield from self._committer.commit(request, split, self._group)
+        except (BadVersion, NoAuth):  # the next export will be newer; or the secret is wrong
+            raise
+        except (Refused, UsageError) as error:
+            request.due_ms = self._due_ms
+            yield from _ask(self._group, request, Role.MAIN)
+            return f"withdrawn: {error}"
+        return "spread" if group == SPREAD else f"placed with group {group}"
+
+    def _hand_over(self, wire_path: bytes, path: str, group: int) -> Procedure[list[Part]]:
+        (exported,) = yield [
+            Send(self._group, Role.MAIN, messages.export(wire_path, path, self._due_ms))
+        ]
+        if isinstance(exported, QuorateError):
+            raise Refused(str(exported)) if isinstance(exported, Moved) else exported
+        request = messages.hand_over(wire_path, path, group, exported)
+        return [Part(each, request) for each in range(1, self._context.groups + 1)]
+
+
+def _ask(group: int, request: Request[Any], role: Role = Role.COMMIT) -> Procedure[Any]:
+    (answer,) = yield [Send(group, role, request)]
+    _raise_if_failed(group, answer)
+    return answer
+
+
+def _raise_if_failed(group: int, answer: object) -> None:
+    if isinstance(answer, QuorateError):
+        raise type(answer)(f"group {group}: {answer}")
