@@ -38,6 +38,8 @@ class LeaseKeeper:
         """End all holds if the lease has run out."""
         if self.holders and self._core.now_ms >= self._core.lease.until_ms:
             self.end_holds("the service did not confirm the session in time")
+            if self._core.sibling is not None:
+                self._core.sibling.lose()
 
     def end_holds(self, reason: str) -> None:
         """Tell every holder that it has lost its hold."""

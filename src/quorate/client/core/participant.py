@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast
 from quorate.client.address import encode_path
 from quorate.client.core import requests
 from quorate.client.core.requests import Request
-from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable
+from quorate.client.errors import Moved, NoAuth, NodeExists, NoNode, SessionExpired, Unreachable
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, UsageError
 from quorate.protocol.recipe_layout import Place, prefix_of
@@ -76,6 +76,7 @@ class Participant(ABC):
     """
 
     core: SessionCore
+    _was_moved = False
 
     def __init__(
         self,
@@ -115,6 +116,9 @@ class Participant(ABC):
             try:
                 yield from self._create()
                 yield from self._persist()
+            except Moved as error:
+                if (yield from self._follow(error)):
+                    return
             except QuorateError as error:
                 yield from self._handle(error)
             yield from self._clean_up()
@@ -123,6 +127,19 @@ class Participant(ABC):
         if self._made_czxid:
             self.core.made_paths.add(self._root, self.parent, self._made_czxid, self._acl)
         self._set_stage(Stage.OUT)
+
+    def _follow(self, _error: Moved) -> Steps[bool]:
+        """Ask to be entered in the group that owns its path; return whether it stops here."""
+        if self._was_moved:  # the client's map may be no better than before
+            yield self.core.now_ms + RETRY_MS
+        self._was_moved = True
+        self.core.participants.moved.append(self)
+        return True
+
+    @property
+    def is_creating(self) -> bool:
+        """Whether it waits for the answer to the create of its znode."""
+        return bool(self._creation)
 
     def leave(self) -> None:
         """Release, or stop waiting."""
@@ -226,12 +243,14 @@ class Participant(ABC):
             answers = yield self._creation
             self._creation = []
             answer, names = answers[0], answers[-1]
-            self._first_listing = names if isinstance(names, list) else None
+            is_listed = isinstance(names, list) and not isinstance(answer, Moved)
+            self._first_listing = names if is_listed else None
             if self._first_listing is None:
                 self._unwatch(keep=())
             if isinstance(answer, QuorateError):
                 if not isinstance(answer, OutcomeUnknown):
                     self._prefix = ""
+                self._refuse_spread_path()
                 if not isinstance(answer, NoNode):
                     raise answer
                 yield from self._create_parents()
@@ -240,6 +259,13 @@ class Participant(ABC):
                 self._name = created.rpartition("/")[2]
                 self.path, self.fence = self._above + self._name, stat.czxid
                 self._owner, self._created_date_ms = stat.ephemeral_owner, stat.ctime
+
+    def _refuse_spread_path(self) -> None:
+        if (layout := self.core.layout) is not None and self.wire_parent in layout.shards.spread:
+            raise UsageError(
+                f"{self.parent} is spread over the groups, and a recipe needs the children of its "
+                "path in one; use a path below it, or pass key= where the recipe takes one"
+            )
 
     def _create_parents(self) -> Steps[None]:
         """Create the recipe's path, which goes when it is unused unless a client writes to it."""

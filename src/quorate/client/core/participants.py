@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from quorate.client.core.participant import Participant, Steps
+from quorate.client.errors import Moved, NoNode
 from quorate.errors import QuorateError
 
 if TYPE_CHECKING:
@@ -36,12 +37,14 @@ class Participants:
         changed: those whose stage changed since the last ``SessionCore.take``.
         ready: those that can take a step.
         crowded: the path at which the latest contender had to wait, if it had to.
+        moved: those that have stopped here, for the router to enter in another group.
     """
 
     def __init__(self, core: SessionCore) -> None:
         self.changed: dict[Participant, None] = {}
         self.ready: dict[Participant, None] = {}
         self.crowded = b""
+        self.moved: list[Participant] = []
         self._core = core
         self._runs: dict[Participant, _Run] = {}
         self._timers: dict[Participant, int] = {}
@@ -100,6 +103,9 @@ class Participants:
 
     def _on_answer(self, participant: Participant, position: int, answer: object) -> None:
         if run := self._runs.get(participant):
+            # Only a path without children changes its group, so its znodes are gone.
+            if isinstance(answer, Moved) and not (position == 0 and participant.is_creating):
+                answer = NoNode(str(answer))
             run.answers[position] = answer
             run.unanswered -= 1
             if not run.unanswered:

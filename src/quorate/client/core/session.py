@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from functools import partial
 from itertools import chain, count
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from quorate.client.core.alarms import Alarms
 from quorate.client.core.effects import Effects, Phase, SessionSettings
@@ -29,7 +29,7 @@ from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.made_paths import MadePaths
 from quorate.client.core.participant import Participant
 from quorate.client.core.participants import Participants
-from quorate.client.core.requests import Request, close_session, negotiate
+from quorate.client.core.requests import Request, add_watch, close_session, negotiate
 from quorate.client.core.restoring import claims, watches
 from quorate.client.core.sasl import prove
 from quorate.client.core.traffic import MALFORMED, Reconnect, Traffic
@@ -39,7 +39,12 @@ from quorate.client.values import EventKind, Session, State
 from quorate.errors import QuorateError
 from quorate.protocol.extensions import OWN_CLIENT, Granted, SocketAddress, is_own_session
 from quorate.protocol.handshake import encode_connect, parse_connected
+from quorate.protocol.jute import Reader
+from quorate.protocol.shards import LAYOUT_EVENT, Layout, read_layout
 from quorate.protocol.zookeeper import decode_event
+
+if TYPE_CHECKING:
+    from quorate.client.core.routing.siblings import Sibling
 
 CLOSE_TIMEOUT_MS: Final = 2_000
 HANGUP_TIMEOUT_MS: Final = 500
@@ -76,6 +81,8 @@ class SessionCore:
         call_tokens: names the calls of replicated objects.
         is_closing: the client is closed or about to be.
         is_lingering: an abandoned connection must stay open (``Effects.linger``).
+        layout: what its node knows of all groups; None on a single cluster.
+        sibling: its tie to the client's other sessions; None without a router.
     """
 
     def __init__(self, settings: SessionSettings, rng: Rng, now_ms: int) -> None:
@@ -94,6 +101,10 @@ class SessionCore:
         self.made_paths = MadePaths(self)
         self.is_closing = self.is_lingering = False
         self.call_tokens = count(1)
+        self.layout: Layout | None = None
+        self.sibling: Sibling | None = None
+        self._is_kept = False  # it is closing, and its router says when
+        self._is_new_session = False  # made by the latest handshake
         self._hangup_timeout_ms = settings.hangup_timeout_ms
         self._ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS
         self._password = OWN_CLIENT
@@ -157,11 +168,33 @@ class SessionCore:
         self.lease_keeper.check_lease()
         self.participants.wake(participant)
 
+    def watch(self, inbox: WatchInbox, path: str) -> Request[None]:
+        """Register an inbox; return the request that the caller must submit for it."""
+        return add_watch(inbox.wire_path, path, recursive=self.watching.add(inbox))
+
     def unwatch(self, inbox: WatchInbox) -> None:
         """Unregister an inbox, and the service's watch if no other inbox needs it."""
         if self.watching.remove(inbox):
             self.alarms.ring(inbox.wire_path, EventKind.MISSED)
             self.alarms.unwatch(inbox.wire_path)
+
+    def add_credentials(self, body: bytes) -> None:
+        """Use an identity that another group has accepted, from the next request on."""
+        if body not in self.traffic.credentials:
+            self.traffic.credentials.append(body)
+            if self._phase is _READY:
+                self._pending_replies += 1
+                self.traffic.send(next(claims([body], self._on_auth_reply)))
+
+    def use_nodes(self, endpoints: tuple[Endpoint, ...]) -> None:
+        """Choose the next connections among these."""
+        self.settings = self.settings._replace(endpoints=endpoints)
+        self._hosts = HostSelector(endpoints, self.rng)
+
+    @property
+    def group(self) -> int:
+        """The group that it is for; 0 without a router."""
+        return 0 if self.sibling is None else self.sibling.group
 
     @property
     def is_foreign(self) -> bool:
@@ -172,7 +205,7 @@ class SessionCore:
     def is_quiet(self) -> bool:
         """Whether it is connected and expects no reply, so that requests may take a shortcut."""
         is_ready = self._phase is _READY and self._knows_limits and not self.is_closing
-        return is_ready and self.traffic.is_quiet and self._frames.is_empty
+        return is_ready and self.traffic.is_quiet and self._frames.is_empty and not self.layout
 
     @property
     def has_negotiated_recipes(self) -> bool:
@@ -194,11 +227,18 @@ class SessionCore:
         """Cancel a request. If it was already sent, it may still take effect."""
         request.is_settled = True
 
+    def time_out(self, request: Request[Any]) -> None:
+        """Fail a request because its caller's own timeout has passed."""
+        is_group_down = self.sibling is not None and self.state is not State.CONNECTED
+        self.traffic.time_out(request, f"; {self.last_failure}" if is_group_down else "")
+
     def opened(self, now_ms: int, ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS) -> None:
         """Start the handshake on a new connection, whose socket has this local and remote end."""
         assert self._phase is Phase.DIALLING
         self.now_ms = self._handshake_ms = now_ms
         self._phase, self._ends = Phase.HANDSHAKING, ends
+        if self.sibling is not None:
+            self.sibling.touch()
         # Resume with the granted timeout, so that a handshake whose reply is lost keeps it.
         traffic, timeout_ms = self.traffic, self.session.timeout_ms
         if self._is_unknown_everywhere:
@@ -214,6 +254,8 @@ class SessionCore:
         Only a plain EOF counts as ``by_node``: a firewall may have sent its reset to both ends.
         """
         self.now_ms = now_ms
+        if self.sibling is not None:
+            self.sibling.touch()
         if self._phase is _READY and not by_node:
             self.lease.hung_up(now_ms)
         if self._phase not in (Phase.BACKOFF, Phase.OVER):
@@ -227,7 +269,11 @@ class SessionCore:
             self._heard_ms = now_ms
         self.lease_keeper.check_lease()
         try:
-            for frame in self._frames.receive(chunk):
+            for frame in (
+                self._frames.receive(chunk)
+                if self.sibling is None
+                else self.sibling.hear(self._frames, chunk)
+            ):
                 if self._phase is _READY or self._phase is Phase.AUTHENTICATING:
                     self._take_frame(frame)
                 elif self._phase is Phase.HANDSHAKING:
@@ -266,6 +312,8 @@ class SessionCore:
     def close(self, now_ms: int) -> None:
         """Refuse further calls; end the session after all submitted requests and all work."""
         self.now_ms = now_ms
+        if self._is_kept:
+            self._close_session()
         if self.is_closing:
             return
         wait_ms = self.lease.span_ms if self.participants.are_at_work else CLOSE_TIMEOUT_MS
@@ -273,18 +321,27 @@ class SessionCore:
             self.made_paths.sweep(everything=True)
         self.is_closing = True
         if self.failure is None and self.participants.are_at_work:
-            self._work_due_ms = now_ms + wait_ms
-            self.participants.wind_down(ClientClosed("the client was closed"))
-            self.watching.end()
+            self._wind_down(now_ms + wait_ms)
         else:
             self._close_session()
+
+    def wind_down(self, due_ms: int) -> None:
+        """Refuse further calls and end all holds; keep the session until ``close``, or then."""
+        if not self.is_closing:
+            self.is_closing = self._is_kept = True
+            self._wind_down(due_ms)
+
+    def _wind_down(self, due_ms: int) -> None:
+        self._work_due_ms = due_ms
+        self.participants.wind_down(ClientClosed("the client was closed"))
+        self.watching.end()
 
     @property
     def _sweeps(self) -> bool:
         return bool(self.made_paths) and self._phase is _READY and not self.is_closing
 
     def _close_session(self) -> None:
-        self._work_due_ms = None
+        self._work_due_ms, self._is_kept = None, False
         if self._phase is not _READY:
             self.end()
             return
@@ -326,7 +383,7 @@ class SessionCore:
         while True:
             if participants.ready:
                 participants.advance()
-            if self._work_due_ms is not None and not participants.are_at_work:
+            if self._work_due_ms is not None and not (participants.are_at_work or self._is_kept):
                 self._close_session()
             if self._phase is _READY and self._knows_limits:
                 traffic.pump(self.now_ms)
@@ -380,7 +437,8 @@ class SessionCore:
             self.traffic.met_cap or self.now_ms - self._ready_ms >= STEADY_MS
         ):
             self._hosts.succeeded()
-        self.last_failure = f"{self.endpoint}: {reason}"
+        group = f"group {self.group}, " if self.sibling is not None else ""
+        self.last_failure = f"{group}{self.endpoint}: {reason}"
         self._phase = Phase.BACKOFF
         self._phase_due_ms = self.now_ms + self._hosts.wait_ms()
         self._limit_backoff()
@@ -422,10 +480,27 @@ class SessionCore:
     def _take_frame(self, frame: bytes) -> None:
         if frame[4:8] == _EVENT_XID:
             event_type, path, zxid = decode_event(frame)
+            if event_type == LAYOUT_EVENT:
+                self._take_layout(read_layout(Reader(path, 0)))
+                return
             self.watching.on_event(event_type, path, zxid)
             self.alarms.on_event(event_type, path)
         else:
             self.traffic.receive(frame, self.now_ms)
+
+    def _take_layout(self, layout: Layout | None) -> None:
+        """Note what the node knows of the groups, or leave a node that is not of this one."""
+        if self.sibling is None:
+            self.layout = layout
+        elif objection := self.sibling.objection_to(layout):
+            if self._is_new_session:  # nothing was done in it, and it is unknown elsewhere
+                self.session, self._password = Session(0, self.settings.timeout_ms), OWN_CLIENT
+                self.traffic.last_zxid = 0
+                self.lease.end()
+            raise Reconnect(objection, retry_same_node=False)
+        elif layout is not None:
+            self.layout = layout
+            self.sibling.learn(layout)
 
     # ---- sessions ------------------------------------------------------------------------------
 
@@ -456,16 +531,19 @@ class SessionCore:
             self.participants.end_session()
             self.lease.end()
             self.traffic.end_session()
+            if self.sibling is not None:
+                self.sibling.lose()
         if not session_id:
             reason = "the session has expired" if known else "it refused a new session"
             self._drop(reason, retry_same_node=known != 0)
             return
         self.session, self._password = Session(session_id, timeout_ms), password
+        self._is_new_session = session_id != known
         self.lease.attached(
             self._handshake_ms,
             self.now_ms,
             timeout_ms,
-            is_new=session_id != known,
+            is_new=self._is_new_session,
             is_quorate=is_own_session(password),
         )
         if self.settings.sasl is None:
@@ -480,7 +558,7 @@ class SessionCore:
         if error is None:
             self._restore()
         else:
-            self.failure = error
+            self.failure = type(error)(f"group {self.group}: {error}") if self.sibling else error
             self.end()
 
     def _restore(self) -> None:
@@ -489,6 +567,8 @@ class SessionCore:
         self._ready_ms = self.now_ms
         traffic = self.traffic
         self._knows_limits = not is_own_session(self._password)
+        if self._knows_limits:
+            self._take_layout(None)
         self._pending_replies = len(traffic.credentials)
         self.alarms.reconnected()
         for request in chain(
@@ -514,6 +594,7 @@ class SessionCore:
     ) -> None:
         if granted is None:  # a node of an older release
             granted = Granted(0, self.settings.request_bytes_max, 0)
+        self._take_layout(granted.layout)
         if asked_ms:
             self.lease.hangup_timeout_ms = granted.hangup_timeout_ms
         self.traffic.request_bytes_max = granted.request_bytes_max

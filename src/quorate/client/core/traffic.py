@@ -22,7 +22,7 @@ import struct
 from collections import deque
 from collections.abc import Iterator
 from itertools import chain
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.in_doubt_writes import InDoubtWrites
@@ -42,6 +42,9 @@ from quorate.client.errors import (
 from quorate.errors import OutcomeUnknown, QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode, Xid, encode_request
+
+if TYPE_CHECKING:
+    from quorate.client.core.routing.siblings import Sibling
 
 MALFORMED: Final = (RemoteProtocolError, struct.error, ValueError, LookupError)
 """Exceptions raised by decoding a malformed reply."""
@@ -88,6 +91,7 @@ class Traffic:
         lease: renewed by every successful write.
         out: frames to send.
         finished: (request, value, error), until the session collects them.
+        sibling: with a router, it sends a sync ahead of a read that needs one.
     """
 
     def __init__(self, settings: SessionSettings) -> None:
@@ -100,6 +104,7 @@ class Traffic:
         self.request_bytes_max = settings.request_bytes_max
         self.lease = Lease()
         self.has_ephemerals = False
+        self.sibling: Sibling | None = None
         self._timeout_ms = settings.request_timeout_ms
         self._outstanding_max = settings.outstanding_max
         self.xid = 0
@@ -161,6 +166,19 @@ class Traffic:
             if request.deadline_ms and not request.is_settled
         )
 
+    def recall(self) -> list[Request[Any]]:
+        """Take back the queued requests of callers, but for writes that were sent before."""
+        recalled, kept = [], []
+        for request in self._queue:
+            is_own = request.then is not None or request.reply_to is not None
+            if is_own or (request.kind is _WRITE and request.sendings):
+                kept.append(request)
+            elif not request.is_settled:
+                recalled.append(request)
+        self._queue.clear()
+        self._queue.extend(kept)
+        return recalled
+
     def first_deadline_ms(self) -> int:
         """The deadline of the first of ``pending``, without its generator; 0 if there is none."""
         for requests in (self._sent, self._auths, self._queue):
@@ -180,11 +198,11 @@ class Traffic:
             is_unknown = request.kind is _WRITE and request.sendings
             self.finish(request, None, (ConnectionLost if is_unknown else Unreachable)(reason))
 
-    def time_out(self, request: Request[Any]) -> None:
+    def time_out(self, request: Request[Any], note: str = "") -> None:
         """Fail a request because its caller's own timeout has passed."""
         if request.is_settled:
             return
-        reason = f"{request.name} {shown_path(request.path)}: no answer within timeout_ms"
+        reason = f"{request.name} {shown_path(request.path)}: no answer within timeout_ms{note}"
         if request.kind is _WRITE and request.sendings:
             self.finish(request, None, TimedOutMeanwhile(f"{reason}; it may still happen"))
         else:
@@ -213,6 +231,8 @@ class Traffic:
                         return
                     if request.is_ephemeral and request.reply_to is None:
                         self.has_ephemerals = True
+                elif self.sibling is not None:
+                    self.sibling.precede(request)
                 self.send(request)
                 capacity -= 1
             queue.popleft()
@@ -323,6 +343,8 @@ class Traffic:
         """Requeue the unanswered requests of a lost connection, ahead of the queued ones."""
         self.out.clear()
         self._pings = 0
+        if self.sibling is not None:
+            self.sibling.forget_sync()
         self.is_congested = self.met_cap = False
         self.numbering.interrupted(self._sent, self._queue)
         # Internal requests are dropped; the next connection creates its own.

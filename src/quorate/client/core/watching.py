@@ -113,8 +113,10 @@ class Watching:
         return wire_path in self._by_path
 
     def add(self, inbox: WatchInbox) -> bool:
-        """Register an inbox; return whether the service's watch must be recursive."""
-        self._by_path.setdefault(inbox.wire_path, []).append(inbox)
+        """Register an inbox, once; return whether the service's watch must be recursive."""
+        inboxes = self._by_path.setdefault(inbox.wire_path, [])
+        if inbox not in inboxes:
+            inboxes.append(inbox)
         if inbox.recursive:
             self._recursive[inbox.wire_path] = None
         return inbox.wire_path in self._recursive

@@ -1,0 +1,288 @@
+"""Sends each request of a caller to the group that owns its path, or to a procedure.
+
+A session resends an unanswered write to its own group, which has the stored reply. Only ``Moved``
+proves that a request has not happened, and lets it go elsewhere as a new command.
+
+Invariants:
+    * a request does not overtake an earlier one that may still be sent on to the same group
+    * a write that was submitted under a hold is not sent once that hold's lease or session is lost
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, TypeAlias
+
+from quorate.client.core import requests
+from quorate.client.core.requests import Kind, Request
+from quorate.client.core.routing.messages import owner_of
+from quorate.client.core.routing.procedure import Context, Procedure, Role, Send
+from quorate.client.core.routing.procedures import Procedures
+from quorate.client.core.routing.running import Running
+from quorate.client.core.routing.sessions import Sessions
+from quorate.client.core.routing.siblings import SYNC_PATH
+from quorate.client.core.routing.watches import Watches
+from quorate.client.core.session import SessionCore
+from quorate.client.errors import ExpiredBefore, ExpiredMeanwhile, Moved, Unreachable, shown_path
+from quorate.client.values import State
+from quorate.errors import QuorateError
+from quorate.protocol.jute import Reader, encode_buffer
+from quorate.protocol.zookeeper import OpCode
+
+Finished: TypeAlias = list[tuple[Request[Any], Any, QuorateError | None]]
+
+BACKOFF_MS_MIN: Final = 10
+BACKOFF_MS_MAX: Final = 1_000
+
+_SYNC: Final = int(OpCode.SYNC)
+_ADD_WATCH: Final = int(OpCode.ADD_WATCH)
+_EPHEMERALS: Final = int(OpCode.GET_EPHEMERALS)
+_PATHLESS: Final = frozenset(map(int, (OpCode.AUTH, OpCode.WHO_AM_I, OpCode.PENDING)))
+_SPECIAL: Final = _PATHLESS | {_SYNC, _ADD_WATCH, _EPHEMERALS}
+_WRITE: Final = Kind.WRITE
+_READ: Final = Kind.READ
+
+
+class _Call:
+    """Where a request stands.
+
+    Attributes:
+        anchors: the sessions whose holds or ephemeral znodes a write may rely on.
+        core: the session that has it; None if it waits here, or a procedure has it.
+        version: of the map by which it was sent.
+        backoff_ms, retry_ms: after ``Moved`` without a newer map: how long it waits, until when.
+    """
+
+    __slots__ = ("anchors", "backoff_ms", "core", "retry_ms", "version")
+
+    def __init__(self, anchors: tuple[SessionCore, ...]) -> None:
+        self.anchors = anchors
+        self.core: SessionCore | None = None
+        self.version = self.backoff_ms = self.retry_ms = 0
+
+
+class Dispatch:
+    """The unanswered requests of one client's callers.
+
+    Attributes:
+        anchors: the main sessions that have holds or ephemeral znodes.
+        is_disturbed: ``release`` is due.
+    """
+
+    def __init__(
+        self, context: Context, sessions: Sessions, running: Running, watches: Watches
+    ) -> None:
+        self.anchors: tuple[SessionCore, ...] = ()
+        self.is_disturbed = False
+        self._procedures = Procedures(context)
+        self._sessions, self._running, self._watches = sessions, running, watches
+        self._timeout_ms = sessions.entry.settings.request_timeout_ms
+        self._calls: dict[Request[Any], _Call] = {}  # in the order of submission
+        self._held: dict[Request[Any], _Call] = {}
+        self._blocked: set[int] = set()  # groups for which an earlier request is on its way
+
+    def __len__(self) -> int:
+        return len(self._calls)
+
+    def submit(self, request: Request[Any]) -> None:
+        """Send a request, unless it has to wait for earlier ones."""
+        request.deadline_ms = self._sessions.now_ms + self._timeout_ms
+        if request.opcode in _SPECIAL:
+            self._submit_special(request)
+            return
+        anchors = self.anchors if request.kind is _WRITE else ()
+        if anchors:
+            request.is_bound = True
+        call = self._calls[request] = _Call(anchors)
+        if self._blocked and self.must_wait(self._target_of(request)):
+            self._held[request] = call
+        else:
+            self._send(request, call)
+
+    def adopt(self, request: Request[Any], core: SessionCore) -> None:
+        """Take over a request that a session has sent already."""
+        if request.opcode not in _SPECIAL:
+            call = self._calls[request] = _Call(())
+            call.core, call.version = core, -1
+
+    def forget(self, request: Request[Any]) -> None:
+        """Drop a request that is settled."""
+        self._calls.pop(request, None)
+        self._held.pop(request, None)
+        if self._blocked:
+            self.is_disturbed = True
+
+    def time_out(self, request: Request[Any]) -> None:
+        """Fail a request at its caller's timeout. A procedure does that itself, knowing more."""
+        if not self._running.serves(request):
+            call = self._calls.get(request)
+            core = call.core if call and call.core is not None else self._sessions.entry
+            self._sessions.main(core.group).time_out(request)
+
+    def _target_of(self, request: Request[Any]) -> int:
+        return owner_of(self._sessions.shards, request) or self._sessions.entry_group
+
+    def _send(self, request: Request[Any], call: _Call) -> None:
+        sessions, deadline_ms = self._sessions, request.deadline_ms
+        call.version = sessions.shards.version
+        if (procedure := self._procedures.of(request)) is not None:
+            self._running.start(procedure, request)
+        else:
+            core = call.core = sessions.main(self._target_of(request))
+            core.submit(request, sessions.now_ms)
+            request.deadline_ms = deadline_ms
+
+    # ---- requests that no single path decides --------------------------------------------------
+
+    def _submit_special(self, request: Request[Any]) -> None:
+        sessions = self._sessions
+        if request.opcode in _PATHLESS:
+            group = self._connected_group() if request.kind is Kind.AUTH else sessions.entry_group
+            sessions.main(group).submit(request, sessions.now_ms)
+            return
+        wire_path = Reader(request.body, 0).string()
+        if request.opcode == _ADD_WATCH:
+            self._running.start(self._watches.register(wire_path, request), request)
+        elif request.opcode == _EPHEMERALS:
+            self._running.start(self._ephemerals(wire_path, request), request)
+        else:
+            self._sync(wire_path, request)
+
+    def _connected_group(self) -> int:
+        mains = self._sessions.mains.items()
+        connected = (group for group, core in mains if core.state is State.CONNECTED)
+        return next(connected, self._sessions.entry_group)
+
+    def _sync(self, wire_path: bytes, request: Request[Any]) -> None:
+        """Sync one group now, and each of the others before its next read."""
+        sessions = self._sessions
+        sessions.news += 1
+        request.body = encode_buffer(SYNC_PATH)  # a refused sync would not cover later reads
+        core = sessions.main(sessions.shards.owner_of(wire_path))
+        call = self._calls[request] = _Call(())
+        call.core = core
+        core.submit(request, sessions.now_ms)
+
+    def _ephemerals(self, wire_path: bytes, request: Request[Any]) -> Procedure[list[str]]:
+        sends = []
+        for group, core in self._sessions.mains.items():
+            if not core.is_closing and (core.session.id or len(core.traffic)):
+                sends.append(Send(group, Role.MAIN, requests.ephemerals(wire_path, request.path)))
+                sends[-1].request.due_ms = request.due_ms
+        found: list[str] = []
+        for answer in (yield sends):
+            if isinstance(answer, QuorateError):
+                raise answer
+            found += answer
+        return sorted(found)
+
+    # ---- answers -------------------------------------------------------------------------------
+
+    def sift(self, finished: Finished) -> Finished:
+        """The results that callers are to see; the other requests are sent again."""
+        results, version = [], self._sessions.shards.version
+        for result in finished:
+            request, _, error = result
+            call = self._calls.get(request)
+            if call is None:
+                if request.kind is Kind.AUTH and error is None:
+                    self._sessions.share_credentials(request.body)
+            elif self.may_reroute(error) or (
+                call.version != version and error is None and self._is_partial(request, call)
+            ):
+                self._hold(request, call)
+                continue
+            else:
+                self.forget(request)
+            results.append(result)
+        return results
+
+    def may_reroute(self, error: QuorateError | None) -> bool:
+        """Whether a request with this error has not happened, and may go to another group."""
+        return type(error) is Moved
+
+    def _is_partial(self, request: Request[Any], call: _Call) -> bool:
+        """Whether one group has answered a read that, by the new map, needs several."""
+        is_plain = request.kind is _READ and call.core is not None and request.opcode != _SYNC
+        return is_plain and self._procedures.of(request) is not None
+
+    def _hold(self, request: Request[Any], call: _Call) -> None:
+        request.is_settled = request.in_doubt = False
+        request.serial = request.sendings = 0
+        call.core = None
+        if call.version == self._sessions.shards.version:
+            call.backoff_ms = min(max(2 * call.backoff_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX)
+            call.retry_ms = self._sessions.now_ms + call.backoff_ms
+        self._held[request] = call
+        self.is_disturbed = True
+
+    def must_wait(self, group: int) -> bool:
+        """Whether a request for this group could overtake one that another group will refuse."""
+        return group in self._blocked
+
+    def release(self, *, is_new_map: bool) -> None:
+        """Send the requests that need wait no longer, in their order."""
+        self.is_disturbed = False
+        self._blocked.clear()
+        for request, call in list(self._calls.items()):
+            if request.is_settled or request.opcode == _SYNC:
+                continue
+            group = self._target_of(request)
+            if is_new_map or call.retry_ms <= self._sessions.now_ms:
+                call.retry_ms = 0
+            if call.core is not None:
+                if call.core.group != group:
+                    self._blocked.add(group)
+            elif request in self._held:
+                if call.retry_ms or self.must_wait(group):
+                    self._blocked.add(group)
+                else:
+                    del self._held[request]
+                    self._send(request, call)
+
+    def fail_bound(self, lost: SessionCore) -> None:
+        """Fail the writes for other groups that relied on this session, and are not on the wire."""
+        for request, call in list(self._calls.items()):
+            core = call.core
+            if lost not in call.anchors or core is lost or self._running.serves(request):
+                continue
+            if not request.sendings or (core is not None and core.state is not State.CONNECTED):
+                expired = ExpiredMeanwhile if request.sendings else ExpiredBefore
+                reason = f"the session in group {lost.group} has expired, or its holds were lost"
+                self._fail(request, expired, reason)
+
+    def _fail(self, request: Request[Any], kind: type[QuorateError], reason: str) -> None:
+        if not request.is_settled:
+            error = kind(f"{request.name} {shown_path(request.path)}: {reason}")
+            self._sessions.main(self._sessions.entry_group).traffic.finish(request, None, error)
+
+    def fail_held(self, kind: type[QuorateError], reason: str) -> None:
+        """Fail the requests that no session has."""
+        for request in self._held:
+            self._fail(request, kind, reason)
+
+    # ---- time ----------------------------------------------------------------------------------
+
+    @property
+    def deadline_ms(self) -> int | None:
+        """When ``tick`` is due; None: never."""
+        if not self._held:
+            return None
+        held = self._held.items()
+        return min(
+            [min(call.retry_ms or each.deadline_ms, each.deadline_ms) for each, call in held]
+        )
+
+    def tick(self) -> None:
+        """Fail the waiting requests whose time is over; the others may be sent again."""
+        for request, call in self._held.items():
+            self.is_disturbed = True
+            if request.deadline_ms <= self._sessions.now_ms:
+                group = f"group {self._target_of(request)}"
+                reason = (
+                    f"{group} denies that it owns this path, and no node has sent a newer map"
+                    if call.backoff_ms
+                    else f"earlier requests for {group} still wait at the path's former group"
+                )
+                self._fail(
+                    request, Unreachable, f"no answer within {self._timeout_ms} ms; {reason}"
+                )

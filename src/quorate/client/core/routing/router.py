@@ -1,0 +1,352 @@
+"""One client of several groups, as a pure state machine over its sessions (docs/groups.md).
+
+Whoever drives a ``SessionCore`` makes a router once that has a layout, and calls the router in its
+place from then on. The events of a connection still go to its own session.
+
+    submit, enter, watch, tick  ->  Router  ->  take: the effects of each session that has some
+
+``sessions.py`` opens the sessions, ``dispatch.py`` routes requests, ``watches.py`` watches, and
+``running.py`` runs procedures. The work of a turn does not grow with the number of idle sessions.
+
+Invariant: no session closes before the work under all holds has ended, or a lease has passed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from quorate.client.core.effects import Effects
+from quorate.client.core.host_selector import Rng
+from quorate.client.core.participant import Participant
+from quorate.client.core.requests import Request, add_watch
+from quorate.client.core.routing.dispatch import Dispatch
+from quorate.client.core.routing.procedure import Procedure
+from quorate.client.core.routing.running import Running
+from quorate.client.core.routing.sessions import Sessions
+from quorate.client.core.routing.watches import Watches
+from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore
+from quorate.client.core.watching import WatchInbox
+from quorate.client.errors import ClientClosed
+from quorate.client.values import State
+from quorate.errors import QuorateError
+from quorate.protocol.shards import ShardMap
+
+_CLOSED: Final = State.CLOSED
+_NO_EFFECTS: Final = Effects(False, None, b"", [], [], [], [], False)
+
+
+class Router:
+    """All sessions of one client. It is the ``Context`` of its procedures.
+
+    Args:
+        entry: the first session. It has a layout, and ``take`` has not been called since.
+        now_ms: the time on a monotonic clock.
+
+    Attributes:
+        cores: all sessions, the entry first. None is ever removed.
+        failure: the fatal error that closed the client.
+        is_closing: the client is closed or about to be.
+    """
+
+    def __init__(self, entry: SessionCore, now_ms: int) -> None:
+        assert entry.layout is not None
+        self.entry, self.entry_group = entry, entry.layout.group
+        self.groups = len(entry.layout.servers)
+        self.rng: Rng = entry.rng
+        self.failure: QuorateError | None = None
+        self.is_closing = False
+        sessions = self._sessions = Sessions(entry, entry.layout, now_ms)
+        self.cores = sessions.cores
+        self._running = Running(sessions)
+        self._watches = Watches(sessions, self._running)
+        self._dispatch = Dispatch(self, sessions, self._running, self._watches)
+        self._shards = sessions.shards  # the map that requests and watches have followed
+        self._deadlines: dict[SessionCore, int] = {}
+        self._calls_due_ms = self._work_due_ms = 0  # of a closing client
+        self._take_over()
+
+    def _take_over(self) -> None:
+        """Route what callers have asked of the entry. Its participants move when refused."""
+        entry = self.entry
+        self._note_anchor(entry)
+        for inbox in list(entry.watching):
+            entry.watching.remove(inbox)
+            inbox.is_over = False
+            self._watches.add(inbox)
+            if inbox.is_armed:
+                self._watches.follow(inbox)
+        recalled = entry.traffic.recall()
+        for request in entry.traffic.pending():
+            if request.reply_to is None and request.then is None:
+                self._dispatch.adopt(request, entry)
+        self._dispatch.release(is_new_map=True)
+        for request in recalled:
+            self._dispatch.submit(request)
+        if entry.is_closing:
+            self.close(self.now_ms)
+
+    # ---- what it knows -------------------------------------------------------------------------
+
+    @property
+    def now_ms(self) -> int:
+        """The latest time that it was told."""
+        return self._sessions.now_ms
+
+    @now_ms.setter
+    def now_ms(self, now_ms: int) -> None:
+        self._sessions.now_ms = now_ms
+
+    @property
+    def shards(self) -> ShardMap:
+        """The newest map that any node has sent."""
+        return self._sessions.shards
+
+    @property
+    def expiries(self) -> int:
+        """How often a main session has expired, or its lease has run out under a hold."""
+        return self._sessions.expiries
+
+    @property
+    def request_bytes_max(self) -> int:
+        """The limit of the entry's node."""
+        return self.entry.traffic.request_bytes_max
+
+    @property
+    def state(self) -> State:
+        """CONNECTED if every main session is that has ever been."""
+        return self._sessions.state
+
+    def state_at(self, now_ms: int) -> State:
+        """The state, even if the process was paused and ``tick`` is overdue."""
+        return _CLOSED if self.is_closing else self._sessions.state_at(now_ms)
+
+    @property
+    def last_failure(self) -> str:
+        """Why a main session is not connected, for error messages."""
+        down = (core for core in self._sessions.mains.values() if core.state is not State.CONNECTED)
+        return next(down, self.entry).last_failure
+
+    @property
+    def has_holders(self) -> bool:
+        """Whether it holds a lock in any group, as of the last ``take``."""
+        return any(core.lease_keeper.holders for core in self._dispatch.anchors)
+
+    @property
+    def participants(self) -> Iterator[Participant]:
+        """The recipes in progress, in all groups."""
+        return (each for core in self._sessions.mains.values() for each in core.participants)
+
+    def group_of(self, wire_path: bytes) -> int:
+        """The group that a request for this path goes to."""
+        return self._sessions.shards.owner_of(wire_path) or self.entry_group
+
+    # ---- for callers; ``SessionCore`` describes most of these ----------------------------------
+
+    def submit(self, request: Request[Any], now_ms: int) -> None:
+        """Queue a request in the group that owns its path."""
+        self._sessions.now_ms = now_ms
+        if self.is_closing:
+            self._refuse(request)
+            return
+        if self._shards is not self._sessions.shards:
+            self._follow_map()
+        self._dispatch.submit(request)
+
+    def run(self, procedure: Procedure[Any], request: Request[Any], now_ms: int) -> None:
+        """Run a procedure, whose result finishes the request."""
+        self._sessions.now_ms = now_ms
+        request.deadline_ms = now_ms + self.entry.settings.request_timeout_ms
+        if self.is_closing:
+            self._refuse(request)
+        else:
+            self._running.start(procedure, request)
+
+    def spawn(self, procedure: Procedure[None]) -> None:
+        """Run a procedure that no caller waits for. Closing waits for it, briefly."""
+        self._running.start(procedure)
+
+    def _refuse(self, request: Request[Any]) -> None:
+        error = self.failure or ClientClosed("this client is closed")
+        self._sessions.main(self.entry_group).traffic.finish(request, None, error)
+
+    def give_up(self, request: Request[Any]) -> None:
+        """Cancel a request. If it was already sent, it may still take effect."""
+        request.is_settled = True
+        self._dispatch.forget(request)
+
+    def time_out(self, request: Request[Any]) -> None:
+        """Fail a request because its ``due_ms`` has passed; a procedure ends by then itself."""
+        self._dispatch.time_out(request)
+
+    def enter(self, participant: Participant, now_ms: int) -> None:
+        """Start a participant in the group that owns its path."""
+        self._sessions.now_ms = now_ms
+        group = self.entry_group if self.is_closing else self.group_of(participant.wire_parent)
+        self._sessions.main(group).enter(participant, now_ms)
+
+    def leave(self, participant: Participant, now_ms: int) -> None:
+        """Release a participant or cancel its wait."""
+        self._core_of(participant, now_ms).leave(participant, now_ms)
+
+    def wake(self, participant: Participant, now_ms: int) -> None:
+        """Let a participant see what its caller has changed."""
+        self._core_of(participant, now_ms).wake(participant, now_ms)
+
+    def _core_of(self, participant: Participant, now_ms: int) -> SessionCore:
+        self._sessions.now_ms = now_ms
+        core: SessionCore = getattr(participant, "core", self.entry)  # it may not have entered
+        self.touch(core)
+        return core
+
+    def watch(self, inbox: WatchInbox, path: str) -> Request[None]:
+        """Register an inbox; return the request that the caller must submit for it."""
+        self._watches.add(inbox)
+        return add_watch(inbox.wire_path, path, recursive=inbox.recursive)
+
+    def unwatch(self, inbox: WatchInbox) -> None:
+        """Unregister an inbox in all groups."""
+        self._watches.remove(inbox)
+
+    # ---- for the engine ------------------------------------------------------------------------
+
+    def touch(self, core: SessionCore) -> None:
+        """Say that a session was changed by other means than its methods for connections."""
+        self._sessions.touched[core] = None
+
+    def tick(self, now_ms: int) -> None:
+        """Handle timeouts and pings. Due at ``deadline_ms``; an earlier call is harmless."""
+        self._sessions.now_ms = now_ms
+        for core in self.cores:
+            core.tick(now_ms)
+            self.touch(core)
+        self._running.tick()
+        self._dispatch.tick()
+
+    @property
+    def deadline_ms(self) -> int | None:
+        """When ``tick`` is due, as of the last ``take``; None: never."""
+        due_ms = min(self._deadlines.values(), default=None)
+        for other_ms in (self._running.deadline_ms, self._dispatch.deadline_ms):
+            if other_ms is not None and (due_ms is None or other_ms < due_ms):
+                due_ms = other_ms
+        if due_ms is not None and self.now_ms < self._calls_due_ms:
+            return min(due_ms, self._calls_due_ms)
+        return due_ms
+
+    def take(self) -> list[tuple[SessionCore, Effects]]:
+        """Return the pending effects and clear them. A session may occur more than once."""
+        sessions, dispatch, running = self._sessions, self._dispatch, self._running
+        touched, taken = sessions.touched, []
+        while True:
+            if dispatch.anchors or sessions.lost:
+                self._fail_what_has_lost_its_hold()
+            if self._shards is not sessions.shards:
+                self._follow_map()
+            elif dispatch.is_disturbed:
+                dispatch.release(is_new_map=False)
+            if running.ready:
+                running.advance()
+            if touched:
+                core = next(iter(touched))
+                del touched[core]
+                if (effects := self._take_from(core)) != _NO_EFFECTS:
+                    taken.append((core, effects))
+            elif self.is_closing and not sessions.is_over and self._may_close():
+                self._close_sessions()
+            else:
+                break
+        if sessions.is_over and sessions.state is not _CLOSED and not self._deadlines:
+            sessions.state = _CLOSED
+            taken.append((self.entry, _NO_EFFECTS._replace(states=[_CLOSED])))
+        return taken
+
+    def _take_from(self, core: SessionCore) -> Effects:
+        core.now_ms = self._sessions.now_ms
+        hang_up, dial, out, states, woken, finished, changed, linger = core.take()
+        if (due_ms := core.deadline_ms) is None:
+            self._deadlines.pop(core, None)
+        else:
+            self._deadlines[core] = due_ms
+        self._note_anchor(core)
+        while core.participants.moved:
+            self.enter(core.participants.moved.pop(0), core.now_ms)
+        if states:
+            states = self._on_states(core, states)
+        if woken:
+            woken = self._watches.wake(woken)
+        if finished:
+            finished = self._dispatch.sift(finished)
+        effects = (hang_up, dial, out, states, woken, finished, changed, linger)
+        return tuple.__new__(Effects, effects)
+
+    def _on_states(self, core: SessionCore, states: list[State]) -> list[State]:
+        self._running.on_state()
+        if all(main.state is _CLOSED for main in self._sessions.mains.values()):
+            if not self.is_closing:
+                self.failure = core.failure
+                self.end()
+            return []
+        return self._sessions.report(core, states)
+
+    def _follow_map(self) -> None:
+        self._shards = self._sessions.shards
+        self._watches.remap()
+        self._dispatch.release(is_new_map=True)
+
+    def _note_anchor(self, core: SessionCore) -> None:
+        anchors = self._dispatch.anchors
+        if core.lease_keeper.holders or core.traffic.has_ephemerals:
+            if core not in anchors:
+                self._dispatch.anchors = (*anchors, core)
+        elif core in anchors:
+            self._dispatch.anchors = tuple([each for each in anchors if each is not core])
+
+    def _fail_what_has_lost_its_hold(self) -> None:
+        """Look at the leases before any session sends: after a pause, ``tick`` may come later."""
+        sessions = self._sessions
+        for core in self._dispatch.anchors:
+            core.now_ms = sessions.now_ms
+            core.lease_keeper.check_lease()
+        while sessions.lost:
+            self._dispatch.fail_bound(sessions.lost.pop())
+
+    # ---- closing -------------------------------------------------------------------------------
+
+    def close(self, now_ms: int) -> None:
+        """Refuse further calls; end the sessions after all work and, briefly, all requests."""
+        self._sessions.now_ms = now_ms
+        if self.is_closing:
+            return
+        self.is_closing = True
+        mains = self._sessions.mains.values()
+        spans_ms = [core.lease.span_ms for core in mains if core.participants.are_at_work]
+        self._calls_due_ms = now_ms + CLOSE_TIMEOUT_MS
+        self._work_due_ms = now_ms + max([CLOSE_TIMEOUT_MS, *spans_ms])
+        self._running.close()
+        for core in mains:
+            core.now_ms = now_ms
+            core.wind_down(self._work_due_ms)
+            self.touch(core)
+
+    def _may_close(self) -> bool:
+        """Work under a hold in one group may rely on the client's znodes in another."""
+        if any(core.participants.are_at_work for core in self._sessions.mains.values()):
+            return self.now_ms >= self._work_due_ms
+        return self.now_ms >= self._calls_due_ms or not (self._dispatch or self._running)
+
+    def _close_sessions(self) -> None:
+        self._sessions.is_over = True
+        self._dispatch.fail_held(ClientClosed, "the client was closed")
+        for core in self.cores:
+            core.close(self.now_ms)
+            self.touch(core)
+
+    def end(self) -> None:
+        """Close the client permanently, without a word to the nodes."""
+        self.is_closing = self._sessions.is_over = True
+        self._running.close()
+        self._dispatch.fail_held(ClientClosed, "the client was closed")
+        for core in self.cores:
+            core.end()
+            self.touch(core)

@@ -1,0 +1,151 @@
+"""What the sessions of one client know of each other: the groups, and who has heard news.
+
+A session reports here while it processes bytes. The router acts on that in its next ``take``.
+
+Invariants:
+    * a session sends no request of a caller to a node of another group than its own
+    * a read follows a sync that was sent after everything that the other sessions have heard, so
+      it sees whatever happened before that, in any group
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from quorate.client.address import parse_hosts
+from quorate.client.core.frames import Frames
+from quorate.client.core.host_selector import Endpoint
+from quorate.client.core.requests import Kind, Request, sync
+from quorate.client.core.routing.procedure import Role
+from quorate.client.core.traffic import Reconnect
+from quorate.errors import QuorateError, UsageError
+from quorate.protocol.jute import INT
+from quorate.protocol.shards import Layout
+from quorate.protocol.zookeeper import OpCode, Xid
+
+if TYPE_CHECKING:
+    from quorate.client.core.session import SessionCore
+
+SYNC_PATH: Final = b"/zookeeper"
+"""Every group has it."""
+
+_PING_XID: Final = INT.pack(Xid.PING)
+_SYNC: Final = int(OpCode.SYNC)
+_READ: Final = Kind.READ
+
+
+class Siblings:
+    """What all sessions of a client share.
+
+    Attributes:
+        shards: the newest map that any node has sent.
+        nodes: of each group in order.
+        news: how often any session has heard something.
+        touched: the sessions that may have effects.
+        lost: main sessions that have just expired, or whose lease has run out under a hold.
+        expiries: how often that has happened.
+    """
+
+    def __init__(self, layout: Layout, now_ms: int) -> None:
+        self.now_ms = now_ms
+        self.namespace, self.shards = layout.namespace, layout.shards
+        self.nodes = [_nodes_in(servers) for servers in layout.servers]
+        self.news = self.expiries = 0
+        self.touched: dict[SessionCore, None] = {}
+        self.lost: list[SessionCore] = []
+
+
+class Sibling:
+    """One session among the others."""
+
+    def __init__(self, siblings: Siblings, core: SessionCore, group: int, role: Role) -> None:
+        self.group, self.role = group, role
+        self._siblings, self._core = siblings, core
+        self._own_news = 0
+        self._synced_news = 0  # of the others, when it sent its last sync
+        self._servers: list[str] = []
+        core.sibling = core.traffic.sibling = self
+
+    def touch(self) -> None:
+        """Have the router collect the session's effects."""
+        siblings = self._siblings
+        siblings.touched[self._core] = None
+        siblings.now_ms = max(siblings.now_ms, self._core.now_ms)
+
+    def lose(self) -> None:
+        """Report that writes can no longer rely on this session's holds."""
+        if self.role is Role.MAIN:
+            self._siblings.lost.append(self._core)
+            self._siblings.expiries += 1
+            self.touch()
+
+    # ---- the layout ----------------------------------------------------------------------------
+
+    def objection_to(self, layout: Layout | None) -> str:
+        """Why a node with this layout must not be used; empty if it may."""
+        count = len(self._siblings.nodes)
+        if layout is None:
+            return "it belongs to a single cluster, not to a group; check --groups"
+        if layout.namespace != self._siblings.namespace:
+            return "it belongs to groups that were founded with another secret; check --groups"
+        if len(layout.servers) != count:
+            return f"it knows {len(layout.servers)} groups, not {count}; check --groups"
+        if layout.group != self.group:
+            return f"it belongs to group {layout.group}; check --groups"
+        return ""
+
+    def learn(self, layout: Layout) -> None:
+        """Keep the newer map, and the addresses that a group gives for itself."""
+        siblings, core = self._siblings, self._core
+        if layout.shards.version > siblings.shards.version:
+            siblings.shards = layout.shards
+        if layout.servers != self._servers and core.endpoint is not None:
+            self._servers = layout.servers
+            nodes = _nodes_in(layout.servers[self.group - 1])
+            # Other addresses that the program gave may be of other groups, which would report
+            # the session as expired.
+            nodes = siblings.nodes[self.group - 1] = tuple(dict.fromkeys((*nodes, core.endpoint)))
+            if set(nodes) != set(core.settings.endpoints):
+                core.use_nodes(nodes)
+
+    # ---- reads that see what the client has seen -----------------------------------------------
+
+    def hear(self, frames: Frames, chunk: bytes) -> list[bytes]:
+        """Return the frames that a chunk completes; all but the replies to pings are news."""
+        self.touch()
+        received = frames.receive(chunk)
+        for frame in received:
+            if frame[4:8] != _PING_XID:
+                self._own_news += 1
+                self._siblings.news += 1
+                break
+        return received
+
+    def needs_sync(self) -> bool:
+        """Whether another session has heard news since the last sync here."""
+        return self._siblings.news - self._own_news != self._synced_news
+
+    def precede(self, request: Request[Any]) -> None:
+        """Send a sync, if the request that is sent next needs one."""
+        if request.kind is _READ and self.needs_sync():
+            self._synced_news = self._siblings.news - self._own_news
+            if request.opcode != _SYNC:
+                barrier = sync(SYNC_PATH, "")
+                barrier.then = _insist
+                self._core.traffic.send(barrier)
+
+    def forget_sync(self) -> None:
+        """The connection is gone, perhaps before the node has seen the last sync."""
+        self._synced_news = -1
+
+
+def _insist(_zxid: int, _value: None, error: QuorateError | None) -> None:
+    if error is not None:  # the read behind it may be stale
+        raise Reconnect(str(error), retry_same_node=False)
+
+
+def _nodes_in(servers: str) -> tuple[Endpoint, ...]:
+    try:
+        return parse_hosts(servers)[0]
+    except UsageError:
+        return ()

@@ -1,0 +1,150 @@
+"""Watches over several groups: an inbox has a part in each group that can have events for it.
+
+A part is an inbox of its group's main session, which restores and probes it like any other.
+
+Invariants:
+    * only the group that owns a znode reports it, although others may keep a copy or a stub
+    * an inbox that needs a further group gets ``MISSED`` after it has been registered there
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from quorate.client.core.participant import RETRY_MS, TRANSIENT
+from quorate.client.core.requests import Request, add_watch
+from quorate.client.core.routing.procedure import Pause, Procedure, Role, Send
+from quorate.client.core.routing.running import Running
+from quorate.client.core.routing.sessions import Sessions
+from quorate.client.core.session import SessionCore
+from quorate.client.core.watching import Inbox, WatchInbox
+from quorate.client.values import EventKind
+from quorate.errors import QuorateError
+from quorate.protocol.shards import OWN_GROUP
+
+
+class Part(WatchInbox):
+    """Passes the events of one group on to a caller's inbox."""
+
+    __slots__ = ("_is_entry", "core", "whole")
+
+    def __init__(self, whole: WatchInbox, core: SessionCore, *, is_entry: bool) -> None:
+        super().__init__(whole.wire_path, whole.prefix_size, recursive=whole.recursive)
+        self.whole, self.core, self._is_entry = whole, core, is_entry
+
+    def deliver(self, kind: EventKind, wire_path: bytes, zxid: int = 0) -> None:
+        """Pass an event on, unless it is another group's to report."""
+        if kind is EventKind.MISSED or self.reports(kind, wire_path):
+            self.whole.deliver(kind, wire_path, zxid)
+
+    def reports(self, kind: EventKind, wire_path: bytes) -> bool:
+        """Go by the node's own map, which changes in order with its events."""
+        layout = self.core.layout
+        if layout is None:  # the node may yet be refused, and a probe follows
+            return False
+        if kind is EventKind.CHILDREN and wire_path in layout.shards.spread:
+            return True
+        owner = layout.shards.owner_of(wire_path)
+        return self._is_entry if owner == OWN_GROUP else owner == layout.group
+
+
+class Watches:
+    """The watches of one client's callers."""
+
+    def __init__(self, sessions: Sessions, running: Running) -> None:
+        self._sessions, self._running = sessions, running
+        self._by_path: dict[bytes, dict[WatchInbox, dict[int, Part]]] = {}  # parts by group
+
+    def add(self, inbox: WatchInbox) -> None:
+        """Register an inbox; ``register`` then tells the groups."""
+        self._by_path.setdefault(inbox.wire_path, {})[inbox] = {}
+
+    def register(self, wire_path: bytes, request: Request[Any]) -> Procedure[None]:
+        """Serve a caller's ``add_watch``."""
+        parts = []
+        for inbox in self._by_path.get(wire_path, ()):
+            self._extend(inbox)
+            parts += [part for part in self._parts_of(inbox).values() if not part.is_armed]
+        answers = yield [self._send(part, request.path, request.due_ms) for part in parts]
+        for part, answer in zip(parts, answers, strict=True):
+            if isinstance(answer, QuorateError):
+                raise answer
+            part.is_armed = True
+
+    def remove(self, inbox: WatchInbox) -> None:
+        """Unregister an inbox everywhere."""
+        inboxes = self._by_path.get(inbox.wire_path, {})
+        if inbox in inboxes:
+            inbox.is_over = True
+            self._drop(inboxes.pop(inbox).values())
+            if not inboxes:
+                del self._by_path[inbox.wire_path]
+
+    def remap(self) -> None:
+        """Follow a new map."""
+        for inboxes in self._by_path.values():
+            for inbox, parts in inboxes.items():
+                if parts and not self._running.is_closing:
+                    self.follow(inbox)
+
+    def follow(self, inbox: WatchInbox) -> None:
+        """Register an inbox in the groups that it now needs, and leave the others."""
+        parts, groups = self._parts_of(inbox), self._groups_for(inbox)
+        self._drop([parts.pop(group) for group in list(parts) if group not in groups])
+        for part in self._extend(inbox):
+            self._running.start(self._catch_up(part))
+
+    def wake(self, woken: list[Inbox[Any]]) -> list[Inbox[Any]]:
+        """The callers' inboxes behind these. One ends when any of its sessions does."""
+        wholes = []
+        for inbox in woken:
+            if isinstance(inbox, Part):
+                if inbox.core.is_closing:
+                    self.remove(inbox.whole)
+                inbox = inbox.whole
+            wholes.append(inbox)
+        return wholes
+
+    def _parts_of(self, inbox: WatchInbox) -> dict[int, Part]:
+        return self._by_path[inbox.wire_path][inbox]
+
+    def _groups_for(self, inbox: WatchInbox) -> list[int]:
+        shards, path = self._sessions.shards, inbox.wire_path
+        if inbox.recursive:
+            groups = shards.groups_within(path) + [OWN_GROUP] * (path == b"/")
+        else:
+            groups = [shards.owner_of(path), *shards.spread.get(path, b"")]
+        return sorted({group or self._sessions.entry_group for group in groups})
+
+    def _extend(self, inbox: WatchInbox) -> list[Part]:
+        """Make the parts that are missing."""
+        parts, made = self._parts_of(inbox), []
+        for group in self._groups_for(inbox):
+            if group not in parts:
+                core = self._sessions.main(group)
+                parts[group] = Part(inbox, core, is_entry=core is self._sessions.entry)
+                made.append(parts[group])
+        return made
+
+    def _send(self, part: Part, path: str, due_ms: int | None = None) -> Send:
+        watching = part.core.watching
+        request = add_watch(part.wire_path, path, recursive=watching.add(part))
+        request.due_ms = due_ms
+        return Send(part.core.group, Role.MAIN, request)
+
+    def _drop(self, parts: Iterable[Part]) -> None:
+        for part in parts:
+            core = self._sessions.main(part.core.group)
+            core.now_ms = self._sessions.now_ms
+            core.unwatch(part)
+
+    def _catch_up(self, part: Part) -> Procedure[None]:
+        while not part.is_over and not self._running.is_closing:
+            (answer,) = yield [self._send(part, "")]
+            if not isinstance(answer, TRANSIENT):
+                part.is_armed = True
+                if not part.is_over:
+                    self._sessions.main(part.core.group).watching.miss(part)
+                return
+            yield Pause(RETRY_MS)
