@@ -174,7 +174,7 @@ def test_an_identity_reaches_present_and_future_sessions():
     story.submit(write("/two"))
     story.submit(write("/three"))
     assert story[2].opcodes == ["AUTH", "SET_DATA"]
-    assert story[3].accept().opcodes == ["AUTH", "SET_DATA"]
+    assert story[3].accept().opcodes == ["AUTH"]
 
 
 def test_a_group_that_refuses_the_credentials_fails_alone():

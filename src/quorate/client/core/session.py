@@ -604,13 +604,14 @@ class SessionCore:
         self._frames.size_bytes_max = max(
             self._frames.size_bytes_max, granted.reply_bytes_max, 4 * granted.request_bytes_max
         )
-        self._knows_limits = True
         self._pending_replies -= 1
         self._connect_if_restored()
 
     def _connect_if_restored(self) -> None:
-        if not self._pending_replies and self.state is not State.CONNECTED:
-            self._set_state(State.CONNECTED)
+        if not self._pending_replies:
+            self._knows_limits = True  # and no write goes out ahead of a refusal of credentials
+            if self.state is not State.CONNECTED:
+                self._set_state(State.CONNECTED)
 
     def _on_auth_reply(self, _zxid: int, _value: None, error: QuorateError | None) -> None:
         """Handle an auth reply; the client is CONNECTED once all credentials are accepted."""
