@@ -25,7 +25,7 @@ from quorate.client.core.session import SessionCore
 from quorate.client.errors import ExpiredBefore, ExpiredMeanwhile, Moved, Unreachable, shown_path
 from quorate.client.values import State
 from quorate.errors import QuorateError
-from quorate.protocol.jute import Reader, encode_buffer
+from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.zookeeper import OpCode
 
 Finished: TypeAlias = list[tuple[Request[Any], Any, QuorateError | None]]
@@ -38,6 +38,12 @@ _ADD_WATCH: Final = int(OpCode.ADD_WATCH)
 _EPHEMERALS: Final = int(OpCode.GET_EPHEMERALS)
 _PATHLESS: Final = frozenset(map(int, (OpCode.AUTH, OpCode.WHO_AM_I, OpCode.PENDING)))
 _SPECIAL: Final = _PATHLESS | {_SYNC, _ADD_WATCH, _EPHEMERALS}
+_FREQUENT: Final = frozenset(
+    map(int, (OpCode.GET_DATA, OpCode.SET_DATA, OpCode.EXISTS, OpCode.CALL, OpCode.ASK))
+)
+"""These go to their path's owner, unless the path is spread."""
+
+_unpack_size: Final = INT.unpack_from
 _WRITE: Final = Kind.WRITE
 _READ: Final = Kind.READ
 
@@ -65,6 +71,7 @@ class Dispatch:
 
     Attributes:
         anchors: the main sessions that have holds or ephemeral znodes.
+        held: the requests that wait here, for their turn or for a newer map.
         is_disturbed: ``release`` is due.
     """
 
@@ -77,7 +84,7 @@ class Dispatch:
         self._sessions, self._running, self._watches = sessions, running, watches
         self._timeout_ms = sessions.entry.settings.request_timeout_ms
         self._calls: dict[Request[Any], _Call] = {}  # in the order of submission
-        self._held: dict[Request[Any], _Call] = {}
+        self.held: dict[Request[Any], _Call] = {}
         self._blocked: set[int] = set()  # groups for which an earlier request is on its way
 
     def __len__(self) -> int:
@@ -94,7 +101,7 @@ class Dispatch:
             request.is_bound = True
         call = self._calls[request] = _Call(anchors)
         if self._blocked and self.must_wait(self._target_of(request)):
-            self._held[request] = call
+            self.held[request] = call
         else:
             self._send(request, call)
 
@@ -107,8 +114,8 @@ class Dispatch:
     def forget(self, request: Request[Any]) -> None:
         """Drop a request that is settled."""
         self._calls.pop(request, None)
-        self._held.pop(request, None)
-        if self._blocked:
+        if self._blocked or self.held:
+            self.held.pop(request, None)
             self.is_disturbed = True
 
     def time_out(self, request: Request[Any]) -> None:
@@ -123,13 +130,21 @@ class Dispatch:
 
     def _send(self, request: Request[Any], call: _Call) -> None:
         sessions, deadline_ms = self._sessions, request.deadline_ms
-        call.version = sessions.shards.version
-        if (procedure := self._procedures.of(request)) is not None:
-            self._running.start(procedure, request)
+        shards, body = sessions.shards, request.body
+        call.version = shards.version
+        if (
+            request.opcode in _FREQUENT
+            and (path := body[4 : 4 + _unpack_size(body)[0]]) not in shards.spread
+        ):
+            group = shards.owner_of(path)
+        elif (procedure := self._procedures.of(request)) is None:
+            group = owner_of(shards, request)
         else:
-            core = call.core = sessions.main(self._target_of(request))
-            core.submit(request, sessions.now_ms)
-            request.deadline_ms = deadline_ms
+            self._running.start(procedure, request)
+            return
+        core = call.core = sessions.main(group)
+        core.submit(request, sessions.now_ms)
+        request.deadline_ms = deadline_ms
 
     # ---- requests that no single path decides --------------------------------------------------
 
@@ -186,8 +201,10 @@ class Dispatch:
             if call is None:
                 if request.kind is Kind.AUTH and error is None:
                     self._sessions.share_credentials(request.body)
-            elif self.may_reroute(error) or (
-                call.version != version and error is None and self._is_partial(request, call)
+            elif (
+                self.may_reroute(error)
+                if error is not None
+                else call.version != version and self._is_partial(request, call)
             ):
                 self._hold(request, call)
                 continue
@@ -196,7 +213,7 @@ class Dispatch:
             results.append(result)
         return results
 
-    def may_reroute(self, error: QuorateError | None) -> bool:
+    def may_reroute(self, error: QuorateError) -> bool:
         """Whether a request with this error has not happened, and may go to another group."""
         return type(error) is Moved
 
@@ -212,12 +229,16 @@ class Dispatch:
         if call.version == self._sessions.shards.version:
             call.backoff_ms = min(max(2 * call.backoff_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX)
             call.retry_ms = self._sessions.now_ms + call.backoff_ms
-        self._held[request] = call
+        self.held[request] = call
         self.is_disturbed = True
 
     def must_wait(self, group: int) -> bool:
         """Whether a request for this group could overtake one that another group will refuse."""
         return group in self._blocked
+
+    def await_answer(self, _request: Request[Any], _call: _Call, group: int) -> None:
+        """Leave a request with its path's former group, which alone knows if it has happened."""
+        self._blocked.add(group)
 
     def release(self, *, is_new_map: bool) -> None:
         """Send the requests that need wait no longer, in their order."""
@@ -231,12 +252,12 @@ class Dispatch:
                 call.retry_ms = 0
             if call.core is not None:
                 if call.core.group != group:
-                    self._blocked.add(group)
-            elif request in self._held:
+                    self.await_answer(request, call, group)
+            elif request in self.held:
                 if call.retry_ms or self.must_wait(group):
                     self._blocked.add(group)
                 else:
-                    del self._held[request]
+                    del self.held[request]
                     self._send(request, call)
 
     def fail_bound(self, lost: SessionCore) -> None:
@@ -257,24 +278,19 @@ class Dispatch:
 
     def fail_held(self, kind: type[QuorateError], reason: str) -> None:
         """Fail the requests that no session has."""
-        for request in self._held:
+        for request in self.held:
             self._fail(request, kind, reason)
 
     # ---- time ----------------------------------------------------------------------------------
 
-    @property
-    def deadline_ms(self) -> int | None:
-        """When ``tick`` is due; None: never."""
-        if not self._held:
-            return None
-        held = self._held.items()
-        return min(
-            [min(call.retry_ms or each.deadline_ms, each.deadline_ms) for each, call in held]
-        )
+    def deadlines_ms(self) -> list[int]:
+        """When ``tick`` is due."""
+        retries_ms = [call.retry_ms for call in self.held.values() if call.retry_ms]
+        return retries_ms + [request.deadline_ms for request in self.held]
 
     def tick(self) -> None:
         """Fail the waiting requests whose time is over; the others may be sent again."""
-        for request, call in self._held.items():
+        for request, call in self.held.items():
             self.is_disturbed = True
             if request.deadline_ms <= self._sessions.now_ms:
                 group = f"group {self._target_of(request)}"

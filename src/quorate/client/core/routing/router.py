@@ -226,13 +226,14 @@ class Router:
     @property
     def deadline_ms(self) -> int | None:
         """When ``tick`` is due, as of the last ``take``; None: never."""
-        due_ms = min(self._deadlines.values(), default=None)
-        for other_ms in (self._running.deadline_ms, self._dispatch.deadline_ms):
-            if other_ms is not None and (due_ms is None or other_ms < due_ms):
-                due_ms = other_ms
-        if due_ms is not None and self.now_ms < self._calls_due_ms:
-            return min(due_ms, self._calls_due_ms)
-        return due_ms
+        dues_ms = [*self._deadlines.values()]
+        if self._running.timers:
+            dues_ms += [due_ms for due_ms, _ in self._running.timers.values()]
+        if self._dispatch.held:
+            dues_ms += self._dispatch.deadlines_ms()
+        if self.is_closing and dues_ms and self.now_ms < self._calls_due_ms:
+            dues_ms.append(self._calls_due_ms)
+        return min(dues_ms) if dues_ms else None
 
     def take(self) -> list[tuple[SessionCore, Effects]]:
         """Return the pending effects and clear them. A session may occur more than once."""
@@ -268,7 +269,8 @@ class Router:
             self._deadlines.pop(core, None)
         else:
             self._deadlines[core] = due_ms
-        self._note_anchor(core)
+        if core.lease_keeper.holders or core.traffic.has_ephemerals or self._dispatch.anchors:
+            self._note_anchor(core)
         while core.participants.moved:
             self.enter(core.participants.moved.pop(0), core.now_ms)
         if states:

@@ -32,6 +32,7 @@ class Running:
 
     Attributes:
         ready: those that can take a step.
+        timers: when each step ends at the latest, and how.
         is_closing: pauses end at once.
     """
 
@@ -40,7 +41,7 @@ class Running:
         self.is_closing = False
         self._sessions = sessions
         self._runs: dict[_Run | Request[Any], None] = {}  # by its caller's request, if it has one
-        self._timers: dict[_Run | Request[Any], tuple[int, Callable[[], None]]] = {}
+        self.timers: dict[_Run | Request[Any], tuple[int, Callable[[], None]]] = {}
         self._connecting: dict[_Run, SessionCore] = {}
         self._paused: dict[_Run, None] = {}
 
@@ -86,7 +87,7 @@ class Running:
             self._sessions.main(self._sessions.entry_group).traffic.finish(request, value, error)
 
     def _resume(self, run: _Run, result: object) -> None:
-        self._timers.pop(run, None)
+        self.timers.pop(run, None)
         self._paused.pop(run, None)
         self._connecting.pop(run, None)
         run.result = result
@@ -108,11 +109,11 @@ class Running:
             if request.due_ms <= sessions.now_ms:
                 core.time_out(request)
             else:
-                self._timers[request] = (request.due_ms, partial(core.time_out, request))
+                self.timers[request] = (request.due_ms, partial(core.time_out, request))
 
     def _on_answer(self, run: _Run, position: int, request: Request[Any], answer: object) -> None:
         request.reply_to = None  # no cycle is left for the collector
-        self._timers.pop(request, None)
+        self.timers.pop(request, None)
         run.result[position] = answer
         run.unanswered -= 1
         if not run.unanswered:
@@ -124,7 +125,7 @@ class Running:
         else:
             self._paused[run] = None
             due_ms = self._sessions.now_ms + duration_ms
-            self._timers[run] = (due_ms, partial(self._resume, run, None))
+            self.timers[run] = (due_ms, partial(self._resume, run, None))
 
     def _connect(self, run: _Run, step: SessionIn) -> None:
         core = self._connecting[run] = self._sessions.session_for(step.group, Role.COMMIT)
@@ -136,7 +137,7 @@ class Running:
         def time_out() -> None:
             self._resume(run, kind(f"no node granted a session in time; {core.last_failure}"))
 
-        self._timers[run] = (due_ms, time_out)
+        self.timers[run] = (due_ms, time_out)
         self._look_at(run, core)
 
     def _look_at(self, run: _Run, core: SessionCore) -> None:
@@ -152,14 +153,9 @@ class Running:
 
     # ---- time ----------------------------------------------------------------------------------
 
-    @property
-    def deadline_ms(self) -> int | None:
-        """When ``tick`` is due; None: never."""
-        return min([due_ms for due_ms, _ in self._timers.values()]) if self._timers else None
-
     def tick(self) -> None:
         """End the steps whose time is over."""
-        for due_ms, end in list(self._timers.values()):
+        for due_ms, end in list(self.timers.values()):
             if due_ms <= self._sessions.now_ms:
                 end()
 
