@@ -231,7 +231,7 @@ def test_a_join_whose_create_was_sent_may_have_happened(server):
 
     async def scenario(ann, bob):
         async with bob.members("/web").join(b"bob"):
-            transport = ann._engine._link._transport
+            transport = ann._engine._links[ann._engine.core]._transport
             transport.pause_reading()
             with pytest.raises(quorate.TimedOutMeanwhile, match="others may see"):
                 await ann.members("/web").join(b"ann", timeout_ms=10).open()

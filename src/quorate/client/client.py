@@ -120,7 +120,7 @@ class Client:
     @property
     def state(self) -> State:
         """Whether the client is connected."""
-        return State.CLOSED if self._engine.is_forked else self._engine.core.state_at(now_ms())
+        return State.CLOSED if self._engine.is_forked else self._engine.front.state_at(now_ms())
 
     @property
     def session(self) -> Session:

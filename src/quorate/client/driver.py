@@ -3,6 +3,9 @@
 A driver passes events to the core and performs the core's effects. It runs on an event loop, of
 which it needs futures and timers only. ``engine.py`` gives it asyncio's loop and connections;
 ``sync/keeper.py`` gives it a loop in a thread of its own.
+
+If the first session finds itself in a group, a router takes the calls from then on. The driver then
+keeps a connection for each of the router's cores, on the same loop and with one timer.
 """
 
 from __future__ import annotations
@@ -14,21 +17,21 @@ import ssl
 import warnings
 import weakref
 from abc import ABC, abstractmethod
-from collections import deque
-from collections.abc import Callable, Iterable
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import Any, ClassVar, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, TypeVar
 
 from quorate.client.clock import now_ms
 from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
-from quorate.client.core.effects import SessionSettings
+from quorate.client.core.effects import Effects, SessionSettings
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Participant, Stage
 from quorate.client.core.parties import PartyCore
-from quorate.client.core.requests import Kind, Request, add_watch
+from quorate.client.core.requests import Kind, Request
 from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.dialling import error_text
@@ -43,6 +46,9 @@ from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 from quorate.objects.wire import RESULT
 from quorate.protocol.extensions import SocketAddress
+
+if TYPE_CHECKING:
+    from quorate.client.core.routing.router import Router
 
 T = TypeVar("T")
 
@@ -106,13 +112,16 @@ class Link(Protocol):
 
 
 class Driver(ABC):
-    """Runs one session on an event loop.
+    """Runs a client's sessions on an event loop.
 
     Args:
         settings: of the session.
         tls: the TLS context; None for plaintext.
 
     Attributes:
+        core: the only session, or that of the entry group.
+        router: of a client of groups, once a node has told of them.
+        front: takes the calls, and has the client's state: the router, or else the core.
         tls: that context.
         open_socket: makes connections in place of the network, if set.
         is_forked: this is a forked child, and the session is its parent's.
@@ -125,16 +134,20 @@ class Driver(ABC):
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
         self.settings = settings
         self.core = SessionCore(settings, random.SystemRandom(), 0)
+        self.router: Router | None = None
+        self.front: SessionCore | Router = self.core
         self.is_forked = False
         self.closer: ContenderCore | None = None
         self._pid = 0
-        self._log = SessionLog()
-        self._lingering: Link | None = None
+        self._logs: defaultdict[SessionCore, SessionLog] = defaultdict(SessionLog)
         self._timeouts: dict[Request[Any], Timer] = {}
         self.tls = tls
         self.open_socket: Callable[[], socket.socket] | None = None
         self._loop: Loop | None = None
-        self._link: Link | None = None
+        self._links: dict[SessionCore, Link] = {}  # in use
+        self._users: dict[Link, SessionCore] = {}  # the same, reversed
+        self._lingering: dict[SessionCore, Link] = {}
+        self._taken: deque[tuple[SessionCore, Effects]] = deque()  # not performed yet
         self._timer: Timer | None = None
         self._timer_ms = 0
         self._is_turn_due = False
@@ -156,7 +169,12 @@ class Driver(ABC):
     @property
     def survives_fork(self) -> bool:
         """A program that daemonises may take its event loop along, unless it uses recipes."""
-        return not (self.core.lease.hangup_timeout_ms or self.core.participants)
+        return not any(core.lease.hangup_timeout_ms or core.participants for core in self.cores)
+
+    @property
+    def cores(self) -> list[SessionCore]:
+        """All sessions of the client."""
+        return [self.core] if self.router is None else self.router.cores
 
     @property
     def loop(self) -> Loop:
@@ -192,7 +210,7 @@ class Driver(ABC):
             _DRIVERS.add(self)
             core = SessionCore(self.settings, random.SystemRandom(), now_ms())
             core.call_tokens = self.core.call_tokens  # a first call may have drawn one
-            self.core = core
+            self.core = self.front = core
             self._tick()
 
     async def connected(self) -> None:
@@ -201,16 +219,16 @@ class Driver(ABC):
         timeout_ms = self.settings.request_timeout_ms
         due_ms = now_ms() + timeout_ms
         try:
-            while self.core.state is not State.CONNECTED:
+            while self.front.state is not State.CONNECTED:
                 if await self.next(states, due_ms) is None:
                     break
         except TimedOutBefore:
-            reason = f"no node granted a session within {timeout_ms} ms; {self.core.last_failure}"
+            reason = f"no node granted a session within {timeout_ms} ms; {self.front.last_failure}"
             raise Unreachable(reason) from None
         finally:
             self._listeners.remove(states)
-        if self.core.failure is not None:
-            raise self.core.failure
+        if self.front.failure is not None:
+            raise self.front.failure
 
     async def stop(self, caller: object = None, term: ContenderCore | None = None) -> bool:
         """End the session and close the connection, when the work under its holds has ended.
@@ -218,12 +236,12 @@ class Driver(ABC):
         A caller that is such work cannot wait for itself, and gets False at once. ``term`` is
         the hold of the job whose run the caller is.
         """
-        if self._loop is None or self.core.state is State.CLOSED or self.is_forked:
+        if self._loop is None or self.front.state is State.CLOSED or self.is_forked:
             return True
         self._callers_loop()
-        self.core.close(now_ms())
+        self.front.close(now_ms())
         self._turn()
-        for each in self.core.participants:
+        for each in self.front.participants:
             if not isinstance(each, ContenderCore) or not each.is_at_work:
                 continue
             if each.worker == caller or each is term:
@@ -237,7 +255,7 @@ class Driver(ABC):
     async def call(self, request: Request[T]) -> T:
         """Send a request and wait for its result."""
         future = request.future = self._callers_loop().create_future()
-        self.core.submit(request, now_ms())
+        self.front.submit(request, now_ms())
         if request.due_ms is not None:
             self._limit(request, request.due_ms)
         # A write waits, so that a burst shares one commit and its caller can still cancel it.
@@ -277,7 +295,7 @@ class Driver(ABC):
 
     def submit(self, request: Request[Any]) -> None:
         """Queue a request. The result goes to ``request.future``, which may be of any kind."""
-        self.core.submit(request, now_ms())
+        self.front.submit(request, now_ms())
         if request.due_ms is not None:
             self._limit(request, request.due_ms)
         self._turn_soon()
@@ -290,7 +308,7 @@ class Driver(ABC):
 
     def give_up(self, request: Request[Any]) -> None:
         """Cancel a request. If it was already sent, it may still take effect."""
-        self.core.give_up(request)
+        self.front.give_up(request)
         if request in self._timeouts:
             self._timeouts.pop(request).cancel()
 
@@ -334,7 +352,7 @@ class Driver(ABC):
             TimedOutUnreachable: the same, and the client is not connected.
         """
         self._callers_loop()
-        self.core.enter(participant, now_ms())
+        self.front.enter(participant, now_ms())
         self._turn_soon()
         return await self.admitted(participant, due_ms)
 
@@ -342,9 +360,10 @@ class Driver(ABC):
         """Wait as ``enter`` does, for a participant that has started."""
         try:
             if not await self.until(participant, partial(_is_decided, participant), due_ms):
-                if self.core.state_at(now_ms()) is State.CONNECTED:
+                core = participant.core
+                if core.state_at(now_ms()) is State.CONNECTED:
                     raise TimedOutBefore(f"{participant.parent}: still waiting after timeout_ms")
-                reason = f"no node could be reached within timeout_ms; {self.core.last_failure}"
+                reason = f"no node could be reached within timeout_ms; {core.last_failure}"
                 raise TimedOutUnreachable(f"{participant.parent}: {reason}")
         except BaseException:
             self.abandon(participant)
@@ -361,7 +380,7 @@ class Driver(ABC):
         if participant.stage is not Stage.OUT and not self.is_forked:
             self._callers_loop()
             self.abandon(participant)
-            if self.core.state is State.CONNECTED:
+            if participant.core.state is State.CONNECTED:
                 due_ms = now_ms() + CLOSE_TIMEOUT_MS
                 await self.until(participant, partial(_is_out, participant), due_ms)
             if participant.error is not None:
@@ -370,7 +389,7 @@ class Driver(ABC):
     def detach(self, participant: Participant) -> None:
         """Start a participant without waiting."""
         if not self.loop.is_closed() and not self.is_forked:
-            self.core.enter(participant, now_ms())
+            self.front.enter(participant, now_ms())
             self._turn_soon()
 
     async def finish(self, call: ParkedCall, due_ms: int | None) -> None:
@@ -418,7 +437,7 @@ class Driver(ABC):
         self.abandon(party)
         await self.until(party, party.is_decided, now_ms() + CLOSE_TIMEOUT_MS)
         error = party.conclude()
-        self._turn()  # a closing client waits for this party no longer
+        self._turn_for(party.core)  # a closing client waits for this party no longer
         return error
 
     async def _withdraw(self, call: ParkedCall) -> None:
@@ -428,12 +447,12 @@ class Driver(ABC):
     def abandon(self, participant: Participant) -> None:
         """Release a participant without waiting."""
         if not self.loop.is_closed() and not self.is_forked:
-            self.core.leave(participant, now_ms())
+            self.front.leave(participant, now_ms())
             self._turn()
 
     def wake(self, participant: Participant) -> None:
         """Let a participant see what its caller has changed."""
-        self.core.wake(participant, now_ms())
+        self.front.wake(participant, now_ms())
         self._turn()
 
     async def until(
@@ -469,14 +488,14 @@ class Driver(ABC):
     async def refute(self, contender: ContenderCore, error: QuorateError | None) -> None:
         """End a hold whose guard was refused with this error, or whose lease has run out."""
         self._callers_loop()
-        self.core.tick(now_ms())
+        self.front.tick(now_ms())
         if error is not None:
             contender.is_refuted_by(error)
-        self._turn()
+        self._turn_for(contender.core)
 
     def warn_if_open(self) -> None:
         """Report a client that its program can no longer close. Its session goes on."""
-        if not self.core.is_closing and self._pid == os.getpid():
+        if not self.front.is_closing and self._pid == os.getpid():
             message = (
                 f"unclosed quorate client: session {self.core.session.id:#x} keeps its locks and "
                 "ephemeral znodes; call close(), or use the client as a context manager"
@@ -486,15 +505,17 @@ class Driver(ABC):
     def disown(self) -> None:
         """In a forked child, let go of the parent's sockets, so that they close when it dies."""
         self.is_forked = True
-        for link in (self._link, self._lingering):
-            if link is not None:
-                link.disown()
+        for link in self._open_links():
+            link.disown()
+
+    def _open_links(self) -> list[Link]:
+        return [*self._links.values(), *self._lingering.values()]
 
     def listen(self) -> Inbox[State]:
         """Subscribe to the current state and all later changes."""
         inbox: Inbox[State] = Inbox(STATES_MAX)
-        inbox.items.append(self.core.state)
-        inbox.is_over = self.core.state is State.CLOSED
+        inbox.items.append(self.front.state)
+        inbox.is_over = self.front.state is State.CLOSED
         self._listeners.append(inbox)
         return inbox
 
@@ -502,8 +523,7 @@ class Driver(ABC):
         """Register a watch; return once the service has confirmed it."""
         self._callers_loop()
         inbox.is_over = False  # an earlier attempt may have failed
-        recursive = self.core.watching.add(inbox)
-        request = add_watch(inbox.wire_path, path, recursive=recursive)
+        request = self.front.watch(inbox, path)
         request.due_ms = due_ms
         try:
             await self.call(request)
@@ -525,8 +545,8 @@ class Driver(ABC):
             if inbox in self._listeners:
                 self._listeners.remove(inbox)
         else:
-            self.core.now_ms = now_ms()
-            self.core.unwatch(inbox)
+            self.front.now_ms = now_ms()
+            self.front.unwatch(inbox)
             self._turn_soon()
 
     def _begin(self, request: Request[T]) -> Any:
@@ -542,30 +562,68 @@ class Driver(ABC):
             self.loop.call_soon(self._turn)
 
     def _time_out(self, request: Request[Any]) -> None:
-        self.core.traffic.time_out(request)
+        self.front.time_out(request)
         self._turn_soon()
 
     def _tick(self) -> None:
         self._timer = None
-        self.core.tick(now_ms())
+        self.front.tick(now_ms())
+        self._turn()
+
+    def _turn_for(self, core: SessionCore) -> None:
+        """Perform the effects of a change to this core that no router has seen."""
+        if self.router is not None:
+            self.router.touch(core)
         self._turn()
 
     def _turn(self) -> None:
-        """Perform the core's pending effects."""
+        """Perform the pending effects."""
         self._is_turn_due = False
-        hang_up, endpoint, out, states, woken, finished, changed, linger = self.core.take()
-        if linger:
-            self._lingering, self._link = self._link, None
-        if hang_up and self._link is not None:
-            link, self._link = self._link, None
-            link.abort()
-        if self._lingering is not None and not self.core.is_lingering:
-            self._lingering.abort()
-            self._lingering = None
+        entry = self.core
+        for core, (hang_up, endpoint, out, states, woken, finished, changed, linger) in (
+            ((entry, entry.take()),) if entry.layout is None else self._take_routed()
+        ):
+            if hang_up or endpoint or self._lingering:
+                self._relink(core, endpoint, hang_up=hang_up, linger=linger)
+            if out and core in self._links:
+                self._links[core].write(out)
+            if states or woken or changed or endpoint:
+                self._announce(states, woken, changed)
+                if states or changed or endpoint:
+                    self._logs[core].report(core, states, changed)
+            if finished:
+                self._finish(finished)
+        self._set_timer()
+
+    def _take_routed(self) -> Iterator[tuple[SessionCore, Effects]]:
+        """The effects of all cores. A turn within this one performs the rest before its own."""
+        if self.router is None:
+            from quorate.client.core.routing.router import Router  # noqa: PLC0415 - only for groups
+
+            self.front = self.router = Router(self.core, now_ms())
+        self._taken.extend(self.router.take())
+        while self._taken:
+            yield self._taken.popleft()
+
+    def _relink(
+        self, core: SessionCore, endpoint: Endpoint | None, *, hang_up: bool, linger: bool
+    ) -> None:
+        if hang_up and core in self._links:
+            link = self._links.pop(core)
+            del self._users[link]
+            if linger:
+                self._lingering[core] = link
+            else:
+                link.abort()
+        for each in [each for each in self._lingering if not each.is_lingering]:
+            self._lingering.pop(each).abort()
         if endpoint is not None:
-            self._link = self._dial(endpoint)
-        if out and self._link is not None:
-            self._link.write(out)
+            link = self._links[core] = self._dial(endpoint)
+            self._users[link] = core
+
+    def _announce(
+        self, states: list[State], woken: list[Inbox[Any]], changed: list[Participant]
+    ) -> None:
         for state in states:
             for listener in self._listeners:
                 listener.items.append(state)
@@ -576,11 +634,6 @@ class Driver(ABC):
         for participant in changed:
             for observe in list(participant.observers):
                 observe()
-        if finished:
-            self._finish(finished)
-        self._set_timer()
-        if states or changed or endpoint is not None:
-            self._log.report(self.core, states, changed)
 
     def _finish(self, finished: list[tuple[Request[Any], Any, QuorateError | None]]) -> None:
         self._is_alone = len(finished) == 1
@@ -596,8 +649,9 @@ class Driver(ABC):
                 future.set_exception(error)
 
     def _set_timer(self) -> None:
-        due_ms = self.core.deadline_ms
-        if due_ms is not None and self.core.lease_keeper.holders:
+        due_ms, router = self.front.deadline_ms, self.router
+        has_holders = self.core.lease_keeper.holders if router is None else router.has_holders
+        if has_holders and due_ms is not None:
             due_ms = min(due_ms, now_ms() + LOOK_MS)
         if self._timer is not None:
             if due_ms is not None and due_ms >= self._timer_ms:
@@ -615,44 +669,46 @@ class Driver(ABC):
 
     def on_opened(self, link: Link) -> None:
         """Handle an established connection."""
-        if link is not self._link:
+        if link not in self._users:
             link.abort()
             return
-        self.core.opened(now_ms(), link.ends())
+        self._users[link].opened(now_ms(), link.ends())
         self._turn()
 
     def on_data(self, link: Link, data: bytes) -> None:
         """Pass received bytes to the core."""
-        if link is self._link:
-            self.core.received(data, now_ms())
+        if link in self._users:
+            self._users[link].received(data, now_ms())
             self._turn()
 
     def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:
         """Handle a closed connection or a failed attempt."""
-        if link is self._link:
-            self._link = None
-            self.core.closed(reason, now_ms(), by_node=by_node)
+        if link in self._users:
+            core = self._users.pop(link)
+            del self._links[core]
+            core.closed(reason, now_ms(), by_node=by_node)
             self._turn()
-        elif link is self._lingering:
-            self._lingering = None
+        for core in [core for core, each in self._lingering.items() if each is link]:
+            del self._lingering[core]
             if not by_node:
-                self.core.lease.hung_up(now_ms())
-                self._turn()
+                core.lease.hung_up(now_ms())
+                self._turn_for(core)
 
     def on_failed(self, link: Link, error: OSError | UnicodeError | QuorateError) -> None:
         """Handle an attempt that has found no address to try, or got no socket."""
         if isinstance(error, QuorateError):
             self.core.failure = error
-            self.core.close(now_ms())
+            self.front.close(now_ms())
             self._turn()
         what = "" if self.open_socket else "its name cannot be resolved: "
         self.on_closed(link, what + error_text(error))
 
     def on_congested(self, link: Link, *, congested: bool) -> None:
         """Pause or resume sending as the transport's buffer fills or drains."""
-        if link is self._link:
-            self.core.traffic.is_congested = congested
-            self._turn()
+        if link in self._users:
+            core = self._users[link]
+            core.traffic.is_congested = congested
+            self._turn_for(core)
 
 
 _DRIVERS: Final[weakref.WeakSet[Driver]] = weakref.WeakSet()

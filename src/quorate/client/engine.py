@@ -37,7 +37,7 @@ from quorate.protocol.extensions import SocketAddress
 
 
 class Engine(Driver):
-    """Runs one session on the running event loop.
+    """Runs a client's sessions on the running event loop.
 
     Args:
         settings: of the session.
@@ -71,9 +71,9 @@ class Engine(Driver):
 
     async def outlast(self, contender: ContenderCore, work: asyncio.Future[Any]) -> None:
         """End a hold, and release it when this work is done; wait for that, within the lease."""
-        self.core.tick(now_ms())
+        self.front.tick(now_ms())
         contender.retire()
-        self._turn()
+        self._turn_for(contender.core)
         work.add_done_callback(lambda _: self.abandon(contender))  # the wait may be cancelled
         while not work.done() and now_ms() < contender.work_due_ms:
             await asyncio.wait([work], timeout=(contender.work_due_ms - now_ms()) / 1000)
@@ -84,7 +84,7 @@ class Engine(Driver):
         if self.is_forked:
             raise UsageError(FORKED)
         if loop is not asyncio.get_running_loop():
-            if self.core.state is State.CLOSED:
+            if self.front.state is State.CLOSED:
                 raise ClientClosed("this client is closed")
             raise UsageError(
                 "this client belongs to the event loop that opened it; open one client per loop, "

@@ -365,7 +365,7 @@ def test_a_hangup_timeout_counts_before_it_is_confirmed():
 
 def overlooks_the_reset_of_an_abandoned_connection(patches):
     def on_closed(original, self, link, reason, *, by_node=True):
-        original(self, link, reason, by_node=by_node or link is self._lingering)
+        original(self, link, reason, by_node=by_node or link in self._lingering.values())
 
     wrap(patches, Engine, "on_closed", on_closed)
 
@@ -378,7 +378,7 @@ def test_the_reset_of_an_abandoned_connection_shortens_the_lease():
         contest.idle(100)
     assert contest.sure_for_ms > HANGUP_MS
     engine = Engine(contest.core.settings)
-    engine.core, engine._lingering, engine._turn = contest.core, abandoned, contest.turn
+    engine._lingering, engine._turn = {contest.core: abandoned}, contest.turn
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("quorate.client.driver.now_ms", lambda: contest.now_ms)
         engine.on_closed(abandoned, "reset", by_node=False)

@@ -37,7 +37,7 @@ class Hold:
     @property
     def sure_for_ms(self) -> int:
         """How long the hold would last if the service stopped answering now."""
-        is_inherited = self.engine.is_forked or self.contender.core is not self.engine.core
+        is_inherited = self.engine.is_forked or self.contender.core not in self.engine.cores
         return 0 if is_inherited else self.contender.sure_for_ms(now_ms())
 
     @property

@@ -21,7 +21,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
 from itertools import count
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
@@ -40,11 +40,14 @@ from quorate.client.sync.loop_thread import LoopThread, Outcome, Task
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 
+if TYPE_CHECKING:
+    from quorate.client.core.routing.router import Router
+
 T = TypeVar("T")
 
 
 class Engine:
-    """Runs one session for blocking callers. ``Driver`` documents the methods."""
+    """Runs a client's sessions for blocking callers. ``Driver`` documents the methods."""
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
         self._keeper = Keeper(settings, tls)
@@ -61,6 +64,18 @@ class Engine:
     def core(self) -> SessionCore:
         """The session's state; callers must only read it."""
         return self._keeper.core
+
+    @property
+    def cores(self) -> list[SessionCore]:
+        return self._keeper.cores
+
+    @property
+    def front(self) -> SessionCore | Router:
+        return self._keeper.front
+
+    @property
+    def router(self) -> Router | None:
+        return self._keeper.router
 
     @property
     def is_forked(self) -> bool:

@@ -2,7 +2,8 @@
 
 While the session is quiet, it lends the connection to callers (``lane.py``), and takes it back
 before it does anything else. It does not poll the socket while they use it, or every reply would
-wake it. It glances at the lane instead, and polls again when the calls have stopped.
+wake it. It glances at the lane instead, and polls again when the calls have stopped. A session in
+a group is never quiet, because a router must see every request.
 
 Invariant: the core and the link do not change while a lane is out.
 """
@@ -68,16 +69,16 @@ class Keeper(Driver):
         """Release all sockets, because the thread ends. After an error, tell the holders first."""
         if self._loop is None:
             return
-        if self.core.state is not State.CLOSED:
+        if self.front.state is not State.CLOSED:
             self._thread.call_soon(self._fail)
             self._thread.run_ready()
-        for link in (self._link, self._lingering):
-            if link is not None:
-                link.abort()
+        for link in self._open_links():
+            link.abort()
 
     def _fail(self) -> None:
-        self.core.lease_keeper.end_holds("the client's thread has ended")
-        self.core.end()
+        for core in self.cores:
+            core.lease_keeper.end_holds("the client's thread has ended")
+        self.front.end()
         self._turn()
 
     @property
@@ -96,14 +97,14 @@ class Keeper(Driver):
 
     def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:
         """Count a reset from the earliest moment at which it may have come."""
-        if link is self._link and not by_node and self._unseen_ms is not None:
+        if link in self._users and not by_node and self._unseen_ms is not None:
             self.core.lease.hung_up(self._unseen_ms)
         super().on_closed(link, reason, by_node=by_node)
 
     # ---- the lane ------------------------------------------------------------------------------
 
     def _idle(self) -> list[Call]:
-        link, thread = self._link, self._thread
+        link, thread = self._links.get(self.core), self._thread
         if not (isinstance(link, SocketLink) and link.is_plain_and_idle and self._may_lend()):
             return thread.wait()
         lane = self.lane = Lane(Shortcut(self.core), link.file, self._thread.callers_bell, thread)

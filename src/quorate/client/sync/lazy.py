@@ -93,7 +93,7 @@ class LazyEngine:
             return self._owners.setdefault(subject, self._own())
         if isinstance(subject, Participant):
             for engine in list(self._engines.values()):
-                if engine.core is getattr(subject, "core", None):
+                if getattr(subject, "core", None) in engine.cores:
                     return engine
         return self._own()
 
