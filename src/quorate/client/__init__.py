@@ -17,6 +17,7 @@ from quorate.client.client import Client
 from quorate.client.connecting import connect
 from quorate.client.errors import *
 from quorate.client.naming import escape
+from quorate.client.placement import Groups
 from quorate.client.recipes.barrier import Barrier
 from quorate.client.recipes.counter import Counter
 from quorate.client.recipes.election import Election
@@ -61,6 +62,7 @@ __all__ = [
     "Changes",
     "Client",
     "ClientClosed",
+    "Conflict",
     "ConnectionLost",
     "Contender",
     "Counter",
@@ -72,6 +74,7 @@ __all__ = [
     "EventKind",
     "ExpiredBefore",
     "ExpiredMeanwhile",
+    "Groups",
     "Handle",
     "Hold",
     "HoldLost",

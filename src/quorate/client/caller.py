@@ -23,11 +23,11 @@ def current() -> object:
     return asyncio.current_task()
 
 
-def checked_work(result: Awaitable[T]) -> Awaitable[T]:
-    """Check what an election's work has returned."""
+def checked_work(result: Awaitable[T], name: str = "work") -> Awaitable[T]:
+    """Check what a caller's function has returned."""
     found: object = result
     if not inspect.isawaitable(found):
-        raise UsageError("work must be an `async def`; for a plain function use connect_sync")
+        raise UsageError(f"{name} must be an `async def`; for a plain function use connect_sync")
     return result
 
 

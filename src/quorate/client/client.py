@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Generator, Sequence
 from functools import partial
-from typing import Any, Literal, Self, TypeVar, overload
+from typing import Any, Literal, Self, TypeVar, cast, overload
 from zoneinfo import ZoneInfo
 
 from quorate.client.address import (
@@ -16,6 +16,7 @@ from quorate.client.address import (
 from quorate.client.clock import due, left, now_ms
 from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
+from quorate.client.core.draft import condition_of, conditional
 from quorate.client.core.parties import PartyCore
 from quorate.client.core.watching import WatchInbox
 from quorate.client.decoding import Decoding
@@ -31,6 +32,7 @@ from quorate.client.errors import (
     shown_path,
 )
 from quorate.client.naming import keyed, noted
+from quorate.client.placement import Groups, groups_of
 from quorate.client.recipes.barrier import Barrier
 from quorate.client.recipes.counter import Counter
 from quorate.client.recipes.election import Election
@@ -41,10 +43,10 @@ from quorate.client.recipes.lock import Lock
 from quorate.client.recipes.members import Members
 from quorate.client.recipes.objects import Handle, ObjectLink
 from quorate.client.recipes.setting import Setting
-from quorate.client.recipes.update import update
+from quorate.client.recipes.update import Updater
 from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
-from quorate.client.transaction import Transaction
+from quorate.client.transaction import Transaction, call_multi, meet_service, transact
 from quorate.client.values import (
     OPEN_ACL,
     Acl,
@@ -56,8 +58,10 @@ from quorate.client.values import (
     Znode,
 )
 from quorate.client.watch import States, Watch
-from quorate.errors import DidNotHappen, QuorateError
+from quorate.errors import DidNotHappen, QuorateError, UsageError
 from quorate.objects import Shared
+from quorate.protocol.groups import SPREAD
+from quorate.protocol.shards import ROOT_GROUP
 
 T = TypeVar("T")
 S = TypeVar("S", bound=Shared)
@@ -80,6 +84,7 @@ class Client:
     def __init__(self, engine: Engine, root: str = "") -> None:
         self._engine = engine
         self._root = root
+        self._updater = Updater(engine)
 
     def __del__(self) -> None:
         if self._was_opened:
@@ -124,7 +129,7 @@ class Client:
 
     @property
     def session(self) -> Session:
-        """The current session; its id is 0 while there is none."""
+        """The current session, with groups that of the entry group; its id is 0 without one."""
         return self._engine.core.session
 
     @property
@@ -369,7 +374,13 @@ class Client:
         raise next(causes, last)
 
     async def set(
-        self, path: str, data: bytes, *, version: int | None = None, timeout_ms: float | None = None
+        self,
+        path: str,
+        data: bytes,
+        *,
+        version: int | None = None,
+        if_unchanged: Znode | Stat | None = None,
+        timeout_ms: float | None = None,
     ) -> Stat:
         """Replace a znode's data.
 
@@ -377,6 +388,8 @@ class Client:
             path: of the znode.
             data: about a megabyte at most, unless the nodes allow more.
             version: replace only this version; by default any version.
+            if_unchanged: replace only this znode, with the data that it had when it was read.
+                Unlike a version, that tells it from a later znode at the same path.
             timeout_ms: raise ``TimedOut`` after this long.
 
         Returns:
@@ -384,16 +397,21 @@ class Client:
 
         Raises:
             NoNode: there is no such znode.
-            BadVersion: it has another version.
+            BadVersion: it has another version, or has changed.
+            Unsupported: the service does not know ``if_unchanged``.
         """
         wire_path = encode_path(path, self._root)
-        return await self._call(requests.set_data(wire_path, path, data, version), timeout_ms)
+        request = requests.set_data(wire_path, path, data, version)
+        if if_unchanged is None:
+            return await self._call(request, timeout_ms)
+        return await self._call_if(condition_of(wire_path, path, if_unchanged), request, timeout_ms)
 
     async def delete(
         self,
         path: str,
         *,
         version: int | None = None,
+        if_unchanged: Znode | Stat | None = None,
         recursive: bool = False,
         missing_ok: bool = False,
         timeout_ms: float | None = None,
@@ -403,29 +421,37 @@ class Client:
         Args:
             path: of the znode.
             version: delete only this version.
+            if_unchanged: delete only while it is this znode, as for ``set``; also its descendants.
             recursive: delete its descendants first; not atomic.
             missing_ok: do not raise ``NoNode``.
             timeout_ms: raise ``TimedOut`` after this long.
 
         Raises:
             NoNode: there is no such znode.
-            BadVersion: it has another version.
+            BadVersion: it has another version, or has changed.
             NotEmpty: it has children.
+            Unsupported: the service does not know ``if_unchanged``.
         """
         due_ms = due(timeout_ms)
         wire_path = encode_path(path, self._root)
+        condition = None if if_unchanged is None else condition_of(wire_path, path, if_unchanged)
         has_started = False
         try:
             while True:
+                request = requests.delete(wire_path, path, version)
                 try:
-                    return await self._call(requests.delete(wire_path, path, version), left(due_ms))
+                    if condition is None:
+                        return await self._call(request, left(due_ms))
+                    return await self._call_if(condition, request, left(due_ms))
                 except NotEmpty:
                     if not recursive:
                         raise
-                answers = await self._delete_below(path, due_ms)
+                answers = await self._delete_below(path, condition, due_ms)
                 has_started |= not all(isinstance(each, DidNotHappen) for each in answers)
                 for answer in answers:
-                    if answer is not None and not isinstance(answer, (NoNode, NotEmpty)):
+                    if isinstance(answer, QuorateError) and not isinstance(
+                        answer, (NoNode, NotEmpty)
+                    ):
                         raise answer
         except NoNode:
             if not (missing_ok or has_started):
@@ -438,13 +464,18 @@ class Client:
                 error.add_note(reason)
             raise
 
-    async def _delete_below(self, path: str, due_ms: int | None) -> list[QuorateError | None]:
+    async def _delete_below(
+        self, path: str, condition: requests.Request[None] | None, due_ms: int | None
+    ) -> list[Any]:
         """Delete a znode's descendants, deepest first; return the outcome for each."""
         try:
             below = await self.descendants(path, timeout_ms=left(due_ms))
         except NoNode:
             return []
+        asked: list[requests.Request[Any]]
         asked = [requests.delete(encode_path(p, self._root), p, None) for p in reversed(below)]
+        if condition is not None:  # the listing may be that of a later znode
+            asked = [conditional(each, condition) for each in asked]
         return await self._call_all(asked, due_ms)
 
     def transaction(
@@ -454,9 +485,78 @@ class Client:
 
         Args:
             under: refuse the transaction, with ``HoldLostBefore``, once this hold is over.
-            timeout_ms: for the commit.
+            timeout_ms: for each read, and for the commit.
         """
         return Transaction(self._engine, self._root, under, timeout_ms)
+
+    async def transact(
+        self,
+        function: Callable[[Transaction], Awaitable[T]],
+        *,
+        under: Hold | None = None,
+        timeout_ms: float | None = None,
+    ) -> T:
+        """Run a function that reads and writes in a ``Transaction``; return what it returns.
+
+        If what it has read changes before the commit, it runs again, so it should have no other
+        effect. An exception of its own is raised only if its reads are still true.
+
+        Args:
+            function: called with a new transaction for each run.
+            under: refuse the transaction, with ``HoldLostBefore``, once this hold is over.
+            timeout_ms: for all runs; by default none begins after ``request_timeout_ms``.
+
+        Raises:
+            Conflict: no run could commit in time; nothing happened.
+            Unsupported: the service cannot check reads.
+        """
+        return await transact(self._engine, self._root, function, under, timeout_ms)
+
+    # ---- groups (docs/groups.md) ---------------------------------------------------------------
+
+    async def spread(self, path: str, *, timeout_ms: float | None = None) -> None:
+        """Let all groups share the children of a path, by a hash of their names; idempotent.
+
+        A missing path is created, with its parents. On a single cluster nothing else happens.
+
+        Raises:
+            NotEmpty: it has children, and is not spread yet.
+        """
+        await self._reshard(path, SPREAD, due(timeout_ms))
+
+    async def place(self, path: str, *, group: int, timeout_ms: float | None = None) -> None:
+        """Let this group own a path and all that will be below it; idempotent.
+
+        A missing path is created, with its parents. A single cluster is group 1.
+
+        Raises:
+            NotEmpty: it has children, and belongs to another group.
+        """
+        await self._reshard(path, positive("group", group), due(timeout_ms))
+
+    async def group_of(self, path: str, *, timeout_ms: float | None = None) -> int:
+        """The group that owns a path, whether or not it exists; 1 on a single cluster."""
+        wire_path = encode_path(path, self._root)
+        await meet_service(self._engine, due(timeout_ms))
+        router = self._engine.router
+        return ROOT_GROUP if router is None else router.group_of(wire_path)
+
+    async def groups(self, *, timeout_ms: float | None = None) -> Groups:
+        """The groups with their servers, and the placed and spread paths."""
+        await meet_service(self._engine, due(timeout_ms))
+        return groups_of(self._engine.core, self._engine.router, self._root)
+
+    async def _reshard(self, path: str, group: int, due_ms: int | None) -> None:
+        wire_path = encode_path(path, self._root)
+        groups = await self.groups(timeout_ms=left(due_ms))
+        if group > len(groups.servers):
+            known = f"{len(groups.servers)} groups" if groups.entry else "a single cluster, group 1"
+            raise UsageError(f"place {shown_path(path)}: there is no group {group}, only {known}")
+        await self.ensure(path, timeout_ms=left(due_ms))
+        if groups.entry:
+            from quorate.client.core.routing.messages import reshard  # noqa: PLC0415 - for groups
+
+            await self._call(reshard(wire_path, path, group), left(due_ms))
 
     # ---- recipes (docs/locks.md) ---------------------------------------------------------------
 
@@ -613,7 +713,7 @@ class Client:
         A missing znode is created, with its parents, from ``change(None)``. ``change`` is called
         again whenever another client wrote first.
         """
-        return await update(self, self._engine, path, change, acl, due(timeout_ms))
+        return await self._updater.update(self, path, change, acl, due(timeout_ms))
 
     def counter(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> Counter:
         """A shared integer that starts at 0: ``await client.counter("/orders").add(1)``."""
@@ -701,6 +801,16 @@ class Client:
         if timeout_ms is not None:
             request.due_ms = due(timeout_ms)
         return self._engine.call(request)
+
+    async def _call_if(
+        self,
+        condition: requests.Request[None],
+        write: requests.Request[T],
+        timeout_ms: float | None,
+    ) -> T:
+        multi = conditional(write, condition)
+        multi.due_ms = due(timeout_ms)
+        return cast("T", (await call_multi(self._engine, multi))[1])
 
     async def _call_all(
         self, asked: list[requests.Request[T]], due_ms: int | None

@@ -1,20 +1,42 @@
-"""Transactions: several writes applied atomically (ZooKeeper's ``multi``)."""
+"""Transactions: several writes applied atomically (ZooKeeper's ``multi``), and their reads.
+
+``core/draft.py`` decides what a transaction sees, what it sends, and when it runs again.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, Generic, Self, TypeVar
+import inspect
+import random
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Final, Generic, Self, TypeVar
 
 from quorate.client.address import encode_path
-from quorate.client.clock import due
+from quorate.client.caller import checked_work
+from quorate.client.clock import due, left, now_ms
 from quorate.client.core import requests
+from quorate.client.core.draft import Draft, Reruns, created_stat, is_doubtful
 from quorate.client.engine import Engine
-from quorate.client.errors import ExpiredBefore, HoldLostBefore, Refused
+from quorate.client.errors import (
+    Conflict,
+    ExpiredBefore,
+    HoldLostBefore,
+    NoNode,
+    Refused,
+    TimedOutBefore,
+    error_of,
+    shown_path,
+)
+from quorate.client.placement import core_of
 from quorate.client.recipes.hold import Hold
-from quorate.client.values import OPEN_ACL, AclEntry, Created, Stat
+from quorate.client.values import OPEN_ACL, AclEntry, Created, Stat, Znode
 from quorate.errors import QuorateError, UsageError
+from quorate.protocol.zookeeper import ErrorCode
 
+T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
+
+_JITTER: Final = random.SystemRandom()
+_OVER: Final = "this Transaction is over; await its reads in its function or block, and keep none"
 
 
 class Result(Generic[T_co]):
@@ -35,10 +57,16 @@ class Result(Generic[T_co]):
 
 
 class Transaction:
-    """Collects writes and commits them when its block exits. Made by ``Client.transaction``.
+    """Collects writes and commits them when its block exits, or when its function returns.
 
-    Parts see the effects of earlier parts. An exception in the block sends nothing. If the service
-    refuses a part, that part's error is raised, ``error.part`` tells which, and nothing happened.
+    Made by ``Client.transaction`` and ``Client.transact``. Parts see the effects of earlier parts.
+    An exception in the block sends nothing. If the service refuses a part, that part's error is
+    raised, ``error.part`` tells which, and nothing happened.
+
+    It commits only if all that it has read is still true, and otherwise raises ``Conflict``. A read
+    gives the same answer each time, but for the transaction's own writes. After those, a Stat has
+    the versions, size and number of children that they give it, and the zxids and dates as they
+    were read. In a znode that it creates they are 0, and an ephemeral one's owner is -1.
     """
 
     def __init__(
@@ -50,11 +78,65 @@ class Transaction:
                 "other clients can call check(hold.path) in their transaction"
             )
         self._under, self._timeout_ms = under, timeout_ms
-        self._sizes: dict[requests.Request[Any], int] = {}  # of the data of each create
         self._engine = engine
         self._root = root
-        self._parts: list[requests.Request[Any]] = []
+        self._begin()
+
+    def _begin(self) -> None:
+        self._draft = Draft(self._engine.core.traffic.request_bytes_max)
         self._results: list[Result[Any]] = []
+
+    def _due_ms(self) -> int | None:
+        return due(self._timeout_ms)
+
+    def _open_draft(self) -> Draft:
+        return self._draft
+
+    # ---- reading -------------------------------------------------------------------------------
+
+    async def get(self, path: str) -> Znode:
+        """Read a znode. The commit fails if its data or its list of children has changed.
+
+        Raises:
+            NoNode: there is no such znode; the commit fails if there is one by then.
+        """
+        wire_path = await self._read(path, is_listing=False)
+        if (znode := self._draft.znode(wire_path)) is None:
+            raise error_of(ErrorCode.NO_NODE, "get", path)
+        return znode
+
+    async def exists(self, path: str) -> Stat | None:
+        """The Stat of a znode; None when there is none. It is read and checked as by ``get``."""
+        wire_path = await self._read(path, is_listing=False)
+        znode = self._draft.znode(wire_path)
+        return None if znode is None else znode.stat
+
+    async def children(self, path: str) -> list[str]:
+        """The names of a znode's children, sorted. The commit fails if one has come or gone.
+
+        Raises:
+            NoNode: there is no such znode; the commit fails if there is one by then.
+        """
+        wire_path = await self._read(path, is_listing=True)
+        if (names := self._draft.children(wire_path)) is None:
+            raise error_of(ErrorCode.NO_NODE, "children", path)
+        return names
+
+    async def _read(self, path: str, *, is_listing: bool) -> bytes:
+        draft, wire_path = self._open_draft(), encode_path(path, self._root)
+        if (request := draft.needs(wire_path, path, is_listing)) is not None:
+            request.due_ms = self._due_ms()
+            try:
+                found = await self._engine.call(request)
+            except NoNode:
+                found = None
+            if self._open_draft() is not draft:
+                raise UsageError(_OVER)
+            draft.request_bytes_max = self._engine.core.traffic.request_bytes_max
+            draft.learn(request, wire_path, found)
+        return wire_path
+
+    # ---- writing -------------------------------------------------------------------------------
 
     def create(
         self,
@@ -82,63 +164,118 @@ class Transaction:
             ttl_ms=ttl_ms,
         )
         request = requests.create(part, wire_path, path)
-        self._sizes[request] = memoryview(data).nbytes
-        return self._add(request)
+        return self._add(request, wire_path, bytes(data), sequential=sequential)
 
-    def set(self, path: str, data: bytes, *, version: int | None = None) -> Result[Stat]:
-        """Replace data; the result is the new Stat."""
+    def set(
+        self,
+        path: str,
+        data: bytes,
+        *,
+        version: int | None = None,
+        if_unchanged: Znode | Stat | None = None,
+    ) -> Result[Stat]:
+        """Replace data; the result is the new Stat. See ``check`` for the conditions."""
         wire_path = encode_path(path, self._root)
-        return self._add(requests.set_data(wire_path, path, data, version))
+        request = requests.set_data(wire_path, path, data, version)
+        return self._add(request, wire_path, bytes(data), if_unchanged)
 
-    def delete(self, path: str, *, version: int | None = None) -> Result[None]:
-        """Delete a znode without children."""
-        return self._add(requests.delete(encode_path(path, self._root), path, version))
+    def delete(
+        self, path: str, *, version: int | None = None, if_unchanged: Znode | Stat | None = None
+    ) -> Result[None]:
+        """Delete a znode without children. See ``check`` for the conditions."""
+        wire_path = encode_path(path, self._root)
+        return self._add(requests.delete(wire_path, path, version), wire_path, b"", if_unchanged)
 
-    def check(self, path: str, *, version: int | None = None) -> Result[None]:
-        """Require that this znode exists and has this version."""
-        return self._add(requests.check(encode_path(path, self._root), path, version))
+    def check(
+        self, path: str, *, version: int | None = None, if_unchanged: Znode | Stat | None = None
+    ) -> Result[None]:
+        """Require that this znode exists.
+
+        Args:
+            path: of the znode.
+            version: that it has after the earlier parts.
+            if_unchanged: before the transaction it is still this znode, with this data.
+        """
+        wire_path = encode_path(path, self._root)
+        return self._add(requests.check(wire_path, path, version), wire_path, b"", if_unchanged)
+
+    def _add(
+        self,
+        part: requests.Request[Any],
+        wire_path: bytes,
+        data: bytes,
+        if_unchanged: object = None,
+        *,
+        sequential: bool = False,
+    ) -> Result[Any]:
+        self._open_draft().add(part, wire_path, data, if_unchanged, sequential=sequential)
+        self._results.append(Result())
+        return self._results[-1]
+
+    # ---- committing ----------------------------------------------------------------------------
 
     async def commit(self) -> None:
         """Commit the transaction; leaving the block does this.
 
         Raises:
             Refused: the error of the part that was refused; nothing happened.
+            Conflict: something that it read has changed; nothing happened.
             HoldLostBefore: the hold given as ``under`` is over; nothing happened.
         """
-        parts, self._parts = self._parts, []
-        results, self._results = self._results, []
-        sizes, self._sizes = self._sizes, {}
-        if not parts:
+        draft, results = self._draft, self._results
+        self._begin()
+        if not (draft.parts or draft.checks):
             return
         under = self._under
-        if under is None:
-            multi = requests.Multi(parts)
-        else:
-            # The guard comes first, or the next holder's changes would show as other errors.
-            multi = requests.Multi([under.contender.guard(), *parts], first=-1)
-            multi.is_bound = True
-        multi.due_ms = due(self._timeout_ms)
-        values = await (
-            self._engine.call(multi) if under is None else self._call_under(under, multi)
-        )
+        multi = draft.multi(under and under.contender.guard())
+        try:
+            values = await (
+                self._send(draft, multi) if under is None else self._send_under(under, draft, multi)
+            )
+        except Refused as error:
+            # One group may refuse a write before another has checked the reads that led to it.
+            if self._engine.router is not None:
+                await self._validate(draft, error)
+            raise
         # The reply has no Stat for a new znode, but everything except its date is known.
         date_ms = next((value.mtime for value in values if isinstance(value, Stat)), 0)
-        for part, result, value in zip(parts, results, values[-len(parts) :], strict=True):
+        for at, (part, result) in enumerate(zip(draft.parts, results, strict=True), -multi.first):
+            value = values[at]
             if isinstance(value, str):
-                zxid, owner = multi.zxid, self._engine.core.session.id * part.is_ephemeral
-                stat = Stat(zxid, zxid, date_ms, date_ms, 0, 0, 0, owner, sizes[part], 0, zxid)
+                zxid = multi.zxids[at] if multi.zxids else multi.zxid
+                session = core_of(self._engine.front, part.wire_path).session
+                stat = created_stat(part, zxid, date_ms, session.id)
                 value = Created(value[len(self._root) :], stat)
             result._value = value  # noqa: SLF001
 
-    async def _call_under(self, hold: Hold, multi: requests.Multi) -> list[str | Stat | None]:
+    async def _validate(self, draft: Draft, error: BaseException) -> None:
+        """Raise ``Conflict`` if this error may come from reads that are no longer true."""
+        if draft.checks and is_doubtful(error):
+            await self._send(draft, draft.validation())
+
+    async def _send(self, draft: Draft, multi: requests.Multi) -> list[str | Stat | None]:
+        multi.due_ms = self._due_ms()
+        try:
+            return await call_multi(self._engine, multi)
+        except Refused as error:
+            if not draft.is_stale(error):
+                raise
+            reason = f"{shown_path(error.path)} has changed since the transaction read it"
+        raise Conflict(f"{reason}; nothing happened")
+
+    async def _send_under(
+        self, hold: Hold, draft: Draft, multi: requests.Multi
+    ) -> list[str | Stat | None]:
         refusal: QuorateError | None = None
         if hold.is_sure:
             try:
-                return await self._engine.call(multi)
+                return await self._send(draft, multi)
             except ExpiredBefore as error:
+                if self._engine.router is not None and hold.is_sure:
+                    raise  # the session of another group
                 refusal = error
             except Refused as error:
-                if error.part != -1:
+                if not draft.is_of_guard(error):
                     raise
                 refusal = error
         await self._engine.refute(hold.contender, refusal)
@@ -154,8 +291,79 @@ class Transaction:
         if kind is None:
             await self.commit()
 
-    def _add(self, part: requests.Request[Any]) -> Result[Any]:
-        result: Result[Any] = Result()
-        self._parts.append(part)
-        self._results.append(result)
-        return result
+
+class _Run(Transaction):
+    """The transaction of one call of a function. All runs share one deadline."""
+
+    def __init__(self, engine: Engine, root: str, under: Hold | None, due_ms: int | None) -> None:
+        super().__init__(engine, root, under)
+        self._run_due_ms, self._is_over = due_ms, False
+
+    def _due_ms(self) -> int | None:
+        return self._run_due_ms
+
+    def _open_draft(self) -> Draft:
+        if self._is_over:
+            raise UsageError(_OVER)
+        return self._draft
+
+    async def commit(self) -> None:
+        raise UsageError("transact commits when its function returns; do not commit in it")
+
+    async def run(self, function: Callable[[Transaction], Awaitable[T]]) -> T:
+        try:
+            try:
+                value = await checked_work(function(self), "the function of transact")
+            finally:
+                self._is_over = True
+        except Exception as error:
+            await self._validate(self._draft, error)
+            raise
+        await super().commit()
+        return value
+
+
+async def transact(
+    engine: Engine,
+    root: str,
+    function: Callable[[Transaction], Awaitable[T]],
+    under: Hold | None,
+    timeout_ms: float | None,
+) -> T:
+    """Implement ``Client.transact``."""
+    given: object = function
+    if not callable(given) or inspect.isgeneratorfunction(given):
+        raise UsageError(f"transact takes a function without `yield`, not {function!r}")
+    due_ms = due(timeout_ms)
+    limit_ms = engine.core.settings.request_timeout_ms if due_ms is None else left(due_ms) or 0
+    reruns, conflict = Reruns(_JITTER, now_ms(), limit_ms), None
+    while True:
+        try:
+            return await _Run(engine, root, under, due_ms).run(function)
+        except Conflict as error:
+            conflict = error
+        except TimedOutBefore:
+            if conflict is None or left(due_ms) != 0:
+                raise
+        if (pause_ms := reruns.pause_ms(now_ms())) is None:
+            limit = "request_timeout_ms" if due_ms is None else "timeout_ms"
+            raise Conflict(
+                f"the transaction did not commit within {limit}, in {reruns.runs} runs: {conflict}"
+            )
+        await engine.sleep(pause_ms)
+
+
+async def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat | None]:
+    """Send a multi, but no ``unchanged`` part to ZooKeeper, which would close the connection."""
+    while multi.has_unchanged and not engine.core.is_own:
+        if engine.core.is_foreign:
+            raise requests.lacks_unchanged(multi)
+        await meet_service(engine, multi.due_ms)
+    return await engine.call(multi)
+
+
+async def meet_service(engine: Engine, due_ms: int | None) -> None:
+    """Wait until the client knows what kind of service it has, and the current map of groups."""
+    request = requests.sync(b"/zookeeper", "/")
+    request.due_ms = due_ms
+    await engine.call(request)

@@ -115,7 +115,12 @@ class Lock(Blocks):
     ) -> tuple[Hold | None, ContenderCore]:
         """Return the hold, if any, and the last contender."""
         term = WORKS_FOR.get()
-        if term and term.is_at_work and term.parent == self.path and term.core in self._engine.cores:
+        if (
+            term
+            and term.is_at_work
+            and term.parent == self.path
+            and term.core in self._engine.cores
+        ):
             raise UsageError(
                 f"the job {shown_path(self.path)} holds its path; give the lock another one"
             )

@@ -9,42 +9,62 @@ import secrets
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from quorate.client.clock import left
+from quorate.client.clock import left, now_ms
+from quorate.client.core.draft import BACKOFF_MS_MAX
 from quorate.client.engine import Engine
-from quorate.client.errors import BadVersion, NodeExists, NoNode
+from quorate.client.errors import BadVersion, NodeExists, NoNode, Unsupported
 from quorate.client.recipes.follow import get_or_none
-from quorate.client.values import AclEntry, Znode
+from quorate.client.values import AclEntry, Stat, Znode
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
 
-BACKOFF_MS_MAX: Final = 256
+VERSIONS_MS: Final = 60_000
+"""How long a client uses versions once ``if_unchanged`` was refused. The nodes may be upgraded."""
 
 
-async def update(
-    client: Client,
-    engine: Engine,
-    path: str,
-    change: Callable[[bytes | None], bytes],
-    acl: Sequence[AclEntry],
-    due_ms: int | None,
-) -> Znode:
-    """Implement ``Client.update``."""
-    backoff_ms = 1
-    while True:
-        old = await get_or_none(client, path, left(due_ms))
-        data = change(None if old is None else old.data)
-        timeout_ms = left(due_ms)
-        try:
-            if old is not None:
-                stat = await client.set(path, data, version=old.version, timeout_ms=timeout_ms)
-                return Znode(data, stat)
-            created = await client.create(
-                path, data, acl=acl, make_parents=True, timeout_ms=timeout_ms
-            )
-            return Znode(data, created.stat)
-        except (BadVersion, NodeExists, NoNode):
-            # Without a backoff, n writers would need n * n / 2 attempts.
-            wait_ms = secrets.randbelow(backoff_ms)
-            await engine.sleep(wait_ms if timeout_ms is None else min(wait_ms, timeout_ms))
-            backoff_ms = min(4 * backoff_ms, BACKOFF_MS_MAX)
+class Updater:
+    """Implements ``Client.update``, and remembers a service that knows only versions."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._versions_until_ms = 0
+
+    async def update(
+        self,
+        client: Client,
+        path: str,
+        change: Callable[[bytes | None], bytes],
+        acl: Sequence[AclEntry],
+        due_ms: int | None,
+    ) -> Znode:
+        """Read, change and write until no other client was faster."""
+        backoff_ms = 1
+        while True:
+            old = await get_or_none(client, path, left(due_ms))
+            data = change(None if old is None else old.data)
+            timeout_ms = left(due_ms)
+            try:
+                if old is not None:
+                    return Znode(data, await self._replace(client, path, old, data, due_ms))
+                created = await client.create(
+                    path, data, acl=acl, make_parents=True, timeout_ms=timeout_ms
+                )
+                return Znode(data, created.stat)
+            except (BadVersion, NodeExists, NoNode):
+                # Without a backoff, n writers would need n * n / 2 attempts.
+                wait_ms = secrets.randbelow(backoff_ms)
+                await self._engine.sleep(
+                    wait_ms if timeout_ms is None else min(wait_ms, timeout_ms)
+                )
+                backoff_ms = min(4 * backoff_ms, BACKOFF_MS_MAX)
+
+    async def _replace(
+        self, client: Client, path: str, old: Znode, data: bytes, due_ms: int | None
+    ) -> Stat:
+        if now_ms() >= self._versions_until_ms:
+            try:
+                return await client.set(path, data, if_unchanged=old, timeout_ms=left(due_ms))
+            except Unsupported:
+                self._versions_until_ms = now_ms() + VERSIONS_MS
+        return await client.set(path, data, version=old.version, timeout_ms=left(due_ms))

@@ -17,11 +17,11 @@ def current() -> object:
     return threading.get_ident()
 
 
-def checked_work(result: T) -> T:
-    """Check what an election's work has returned: a coroutine would run after its term."""
+def checked_work(result: T, name: str = "work") -> T:
+    """Check what a caller's function has returned: a coroutine would run too late, or never."""
     if inspect.iscoroutine(result):
         result.close()
-        raise UsageError("work must be a plain function; for an `async def` use quorate.connect")
+        raise UsageError(f"{name} must be a plain function; for an `async def` use quorate.connect")
     return result
 
 

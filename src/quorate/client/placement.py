@@ -1,0 +1,51 @@
+"""What a client knows of groups (docs/groups.md). A single cluster counts as the only group."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, NamedTuple
+
+from quorate.client.core.session import SessionCore
+from quorate.protocol.shards import ROOT_GROUP, is_within
+
+if TYPE_CHECKING:
+    from quorate.client.core.routing.router import Router
+
+
+class Groups(NamedTuple):
+    """The groups and their shards.
+
+    Attributes:
+        servers: of each group by its number, as ``host:port,host:port``.
+        placed: the group of each placed path.
+        spread: for each spread path, how many of its 256 ranges each group owns.
+        version: of the shard map; it rises with each change.
+        entry: the group that the client connected to first; 0 on a single cluster.
+    """
+
+    servers: dict[int, str]
+    placed: dict[str, int]
+    spread: dict[str, dict[int, int]]
+    version: int
+    entry: int
+
+
+def groups_of(entry: SessionCore, router: Router | None, root: str) -> Groups:
+    """The groups, with the shards within this chroot."""
+    if router is None or entry.layout is None:
+        return Groups({ROOT_GROUP: ",".join(map(str, entry.settings.endpoints))}, {}, {}, 0, 0)
+    shards, layout = router.shards, entry.layout
+    groups = Groups(dict(enumerate(layout.servers, 1)), {}, {}, shards.version, layout.group)
+    for top in sorted({*shards.placed, *shards.spread}):
+        if is_within(top, root.encode()):
+            path = top.decode()[len(root) :] or "/"
+            if top in shards.placed:
+                groups.placed[path] = shards.placed[top]
+            if top in shards.spread:
+                groups.spread[path] = dict(Counter(shards.spread[top]))
+    return groups
+
+
+def core_of(front: SessionCore | Router, wire_path: bytes) -> SessionCore:
+    """The session that serves a path; the entry's if the client has none in its group."""
+    return front if isinstance(front, SessionCore) else front.core_of(wire_path)
