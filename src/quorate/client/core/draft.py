@@ -113,7 +113,7 @@ class Draft:
 
     # ---- reads ---------------------------------------------------------------------------------
 
-    def needs(self, wire_path: bytes, path: str, is_listing: bool) -> Request[Any] | None:  # noqa: FBT001
+    def needs(self, wire_path: bytes, path: str, is_listing: bool) -> Request[Any] | None:
         """The request for a read, unless its answer is known. ``learn`` takes the answer."""
         if is_listing:
             return None if wire_path in self._names else requests.listing(wire_path, path)
