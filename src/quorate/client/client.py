@@ -698,7 +698,7 @@ class Client:
         """
         if kind is None and decode is None and default is None:
             return Changes(self.watch(path), partial(get_or_none, self, path), key=last_change)
-        return Setting(self, self._engine, Decoding(path, kind, decode, default))
+        return Setting(self, self._engine, Decoding(path, kind, decode, default), self._root)
 
     async def update(
         self,

@@ -135,7 +135,7 @@ def test_a_condition_is_a_znode_or_a_stat(seen):
 def test_reads_are_refused_once_their_checks_fill_a_request():
     """Those before can still be validated."""
     draft = Draft(1_000)
-    with pytest.raises(quorate.UsageError, match="reads too much"):  # noqa: PT012
+    with pytest.raises(quorate.UsageError, match="reads too much"):
         for number in range(100):
             read(draft, f"/{number}", None)
     assert 900 < len(draft.validation().body) < 1_000

@@ -197,6 +197,11 @@ class SessionCore:
         return 0 if self.sibling is None else self.sibling.group
 
     @property
+    def is_own(self) -> bool:
+        """Whether the service is known to have quorate's extensions."""
+        return is_own_session(self._password)
+
+    @property
     def is_foreign(self) -> bool:
         """Whether the service is known to lack quorate's extensions."""
         return self._password != OWN_CLIENT and not is_own_session(self._password)

@@ -9,11 +9,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
-from quorate.client.clock import due, left
+from quorate.client.address import encode_path
+from quorate.client.clock import due, left, now_ms
 from quorate.client.core.session import SessionCore
 from quorate.client.decoding import Decoding, Reading
 from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed, TimedOut, Unreachable, shown_path
+from quorate.client.placement import core_of
 from quorate.client.recipes.follow import Changes, get_or_none
 from quorate.client.values import Event, State
 from quorate.client.watch import Watch
@@ -54,10 +56,10 @@ class _Reader(Generic[T]):
 class Setting(Changes[T]):
     """Made by ``Client.follow`` with a type or ``decode``. It yields each good value."""
 
-    def __init__(self, client: Client, engine: Engine, decoding: Decoding[T]) -> None:
+    def __init__(self, client: Client, engine: Engine, decoding: Decoding[T], root: str) -> None:
         reader = _Reader(client, decoding)
         super().__init__(client.watch(decoding.path), reader.read, reader.key)
-        self.path = decoding.path
+        self.path, self._wire_path = decoding.path, encode_path(decoding.path, root)
         self._client, self._engine, self._decoding = client, engine, decoding
         self._copy: _Copy[T] | None = None
         self._is_closed = False
@@ -79,7 +81,7 @@ class Setting(Changes[T]):
         watch = None
         if copy and copy.core is self._engine.core and state is not State.CLOSED:
             watch = copy.watch
-            if watch.last_unread is copy.event or state is not State.CONNECTED:
+            if watch.last_unread is copy.event or not self._is_reachable():
                 return copy.reading.value
         try:
             if watch is None:
@@ -95,6 +97,11 @@ class Setting(Changes[T]):
         reading = self._decoding.after(copy.reading if copy else self._decoding.missing, znode)
         self._copy = _Copy(reading, self._engine.core, watch, event)
         return reading.value
+
+    def _is_reachable(self) -> bool:
+        """An outage of another group is no reason to return an old value."""
+        core = core_of(self._engine.front, self._wire_path)
+        return core.state_at(now_ms()) is State.CONNECTED
 
     async def close(self) -> None:
         """Stop following."""

@@ -228,16 +228,10 @@ class Transaction:
         if not (draft.parts or draft.checks):
             return
         under = self._under
-        multi = draft.multi(under and under.contender.guard())
-        try:
-            values = (
-                self._send(draft, multi) if under is None else self._send_under(under, draft, multi)
-            )
-        except Refused as error:
-            # One group may refuse a write before another has checked the reads that led to it.
-            if self._engine.router is not None:
-                self._validate(draft, error)
-            raise
+        multi = draft.multi(None if under is None else under.contender.guard())
+        values = (
+            self._send(draft, multi) if under is None else self._send_under(under, draft, multi)
+        )
         # The reply has no Stat for a new znode, but everything except its date is known.
         date_ms = next((value.mtime for value in values if isinstance(value, Stat)), 0)
         for at, (part, result) in enumerate(zip(draft.parts, results, strict=True), -multi.first):
@@ -248,11 +242,6 @@ class Transaction:
                 stat = created_stat(part, zxid, date_ms, session.id)
                 value = Created(value[len(self._root) :], stat)
             result._value = value  # noqa: SLF001
-
-    def _validate(self, draft: Draft, error: BaseException) -> None:
-        """Raise ``Conflict`` if this error may come from reads that are no longer true."""
-        if draft.checks and is_doubtful(error):
-            self._send(draft, draft.validation())
 
     def _send(self, draft: Draft, multi: requests.Multi) -> list[str | Stat | None]:
         multi.due_ms = self._due_ms()
@@ -318,7 +307,8 @@ class _Run(Transaction):
             finally:
                 self._is_over = True
         except Exception as error:
-            self._validate(self._draft, error)
+            if self._draft.checks and is_doubtful(error):
+                self._send(self._draft, self._draft.validation())
             raise
         super().commit()
         return value

@@ -141,6 +141,10 @@ class Router:
         """The group that a request for this path goes to."""
         return self._sessions.shards.owner_of(wire_path) or self.entry_group
 
+    def core_of(self, wire_path: bytes) -> SessionCore:
+        """The main session in that group; the entry while there is none."""
+        return self._sessions.mains.get(self.group_of(wire_path), self.entry)
+
     # ---- for callers; ``SessionCore`` describes most of these ----------------------------------
 
     def submit(self, request: Request[Any], now_ms: int) -> None:

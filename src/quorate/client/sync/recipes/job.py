@@ -16,6 +16,7 @@ from quorate.client.core.participant import Stage
 from quorate.client.errors import ClientClosed, QuotaExceeded, shown_path
 from quorate.client.job_work import Work, check_work
 from quorate.client.naming import own_note
+from quorate.client.placement import core_of
 from quorate.client.schedule import Schedule
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.job_worker import JobWorker, to_the_end
@@ -61,7 +62,7 @@ class Job:
         Raises:
             NoAuth: the client lacks a right on the job's path.
         """
-        if self._engine.core.is_closing:
+        if self._engine.front.is_closing:
             raise ClientClosed("this client is closed")
         former = _WORKERS.get((self._engine, self.path))
         if former is not None and not former.is_inherited and not former.job.wants_out:
@@ -74,7 +75,7 @@ class Job:
         _WORKERS[self._engine, self.path] = self._worker
         try:
             self._engine.detach(job)
-            self._engine.until(job, partial(_is_decided, job), self._answer_due_ms())
+            self._engine.until(job, partial(_is_decided, job), self._answer_due_ms(job))
             error = job.error or job.refusal
             if error is not None and not isinstance(error, QuotaExceeded):
                 raise error
@@ -95,10 +96,13 @@ class Job:
         job = worker.job
         self._engine.until(job, lambda: job.wants_out, None)
         worker.wait_idle()
-        self._engine.until(job, lambda: job.stage is Stage.OUT, self._answer_due_ms())
+        self._engine.until(job, lambda: job.stage is Stage.OUT, self._answer_due_ms(job))
 
-    def _answer_due_ms(self) -> int | None:
-        return due(ANSWER_MS if self._engine.core.state_at(now_ms()) is State.CONNECTED else 0)
+    def _answer_due_ms(self, job: JobCore) -> int | None:
+        """Wait unless the job's group is down; a session there may be opening just now."""
+        front = self._engine.front
+        states = [each.state_at(now_ms()) for each in (front, core_of(front, job.wire_parent))]
+        return due(ANSWER_MS if State.CONNECTED in states else 0)
 
     def __enter__(self) -> Self:
         return self.open()
