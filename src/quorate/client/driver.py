@@ -18,7 +18,7 @@ import warnings
 import weakref
 from abc import ABC, abstractmethod
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -579,35 +579,32 @@ class Driver(ABC):
     def _turn(self) -> None:
         """Perform the pending effects."""
         self._is_turn_due = False
-        entry = self.core
-        for core, (hang_up, endpoint, out, states, woken, finished, changed, linger) in (
-            ((entry, entry.take()),) if entry.layout is None else self._take_routed()
-        ):
-            if hang_up or endpoint or self._lingering:
-                self._relink(core, endpoint, hang_up=hang_up, linger=linger)
+        core = self.core
+        if core.layout is not None:
+            self._turn_routed()
+            return
+        hang_up, endpoint, out, states, woken, finished, changed, _ = effects = core.take()
+        if hang_up or endpoint or states or woken or changed or self._lingering:
+            self._perform(core, effects)
+        else:  # the turn of a plain request or reply, without the cost of a call
             if out and core in self._links:
                 self._links[core].write(out)
-            if states or woken or changed or endpoint:
-                self._announce(states, woken, changed)
-                if states or changed or endpoint:
-                    self._logs[core].report(core, states, changed)
             if finished:
                 self._finish(finished)
-        self._set_timer()
+        self._set_timer(core.lease_keeper.holders)
 
-    def _take_routed(self) -> Iterator[tuple[SessionCore, Effects]]:
-        """The effects of all cores. A turn within this one performs the rest before its own."""
+    def _turn_routed(self) -> None:
         if self.router is None:
             from quorate.client.core.routing.router import Router  # noqa: PLC0415 - only for groups
 
             self.front = self.router = Router(self.core, now_ms())
         self._taken.extend(self.router.take())
-        while self._taken:
-            yield self._taken.popleft()
+        while self._taken:  # a turn within this one performs the rest before its own
+            self._perform(*self._taken.popleft())
+        self._set_timer(self.router.has_holders)
 
-    def _relink(
-        self, core: SessionCore, endpoint: Endpoint | None, *, hang_up: bool, linger: bool
-    ) -> None:
+    def _perform(self, core: SessionCore, effects: Effects) -> None:
+        hang_up, endpoint, out, states, woken, finished, changed, linger = effects
         if hang_up and core in self._links:
             link = self._links.pop(core)
             del self._users[link]
@@ -615,15 +612,13 @@ class Driver(ABC):
                 self._lingering[core] = link
             else:
                 link.abort()
-        for each in [each for each in self._lingering if not each.is_lingering]:
-            self._lingering.pop(each).abort()
+        if core in self._lingering and not core.is_lingering:
+            self._lingering.pop(core).abort()
         if endpoint is not None:
             link = self._links[core] = self._dial(endpoint)
             self._users[link] = core
-
-    def _announce(
-        self, states: list[State], woken: list[Inbox[Any]], changed: list[Participant]
-    ) -> None:
+        if out and core in self._links:
+            self._links[core].write(out)
         for state in states:
             for listener in self._listeners:
                 listener.items.append(state)
@@ -634,6 +629,10 @@ class Driver(ABC):
         for participant in changed:
             for observe in list(participant.observers):
                 observe()
+        if finished:
+            self._finish(finished)
+        if states or changed or endpoint is not None:
+            self._logs[core].report(core, states, changed)
 
     def _finish(self, finished: list[tuple[Request[Any], Any, QuorateError | None]]) -> None:
         self._is_alone = len(finished) == 1
@@ -648,9 +647,8 @@ class Driver(ABC):
             else:
                 future.set_exception(error)
 
-    def _set_timer(self) -> None:
-        due_ms, router = self.front.deadline_ms, self.router
-        has_holders = self.core.lease_keeper.holders if router is None else router.has_holders
+    def _set_timer(self, has_holders: object) -> None:
+        due_ms = self.front.deadline_ms
         if has_holders and due_ms is not None:
             due_ms = min(due_ms, now_ms() + LOOK_MS)
         if self._timer is not None:

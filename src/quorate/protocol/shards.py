@@ -14,9 +14,9 @@ before any reply that depends on the change. So a client never has to ask for th
 from __future__ import annotations
 
 from typing import Final, NamedTuple
+from zlib import crc32
 
 from quorate.errors import RemoteProtocolError
-from quorate.fast_zlib import crc32
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
 
 ROOT_GROUP: Final = 1
