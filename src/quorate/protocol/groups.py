@@ -105,7 +105,8 @@ class Page(NamedTuple):
     Attributes:
         map_version: of the group's map.
         ranges: a byte for each range that the group owns; all of them unless the path is spread.
-        names: in no order. A child that exists during a whole listing is on exactly one page.
+        names: in no order. A child that exists during a whole listing is on at least one page;
+            a cursor that the node does not know starts the listing again.
         cursor: asks for the next page; empty on the last.
     """
 
@@ -144,10 +145,11 @@ class OpenTransaction(NamedTuple):
 
 
 class Pending(NamedTuple):
-    """The work that a group has for supervisors; the oldest first, and at most 1,000 of a kind.
+    """The work that a group has for supervisors; the oldest first.
 
     Attributes:
-        transactions: prepared here, or committed here and not forgotten.
+        transactions: prepared here, or committed here and not forgotten. At most 1,000 with the
+            same home or the same other groups.
         reshards: the group, or ``SPREAD``, that clients have asked for, by path.
     """
 

@@ -29,6 +29,7 @@ SHARDS_MAX: Final = 1_000
 """Placed and spread paths together. With ``TOP_BYTES_MAX``, a layout stays below 600 KB."""
 
 TOP_BYTES_MAX: Final = 256
+TOP_LEVELS_MAX: Final = 16
 
 LAYOUT_EVENT: Final = 0x7175
 
@@ -65,6 +66,8 @@ class ShardMap:
     def owner_of(self, path: bytes) -> int:
         """The group that owns a path, whether or not it exists; or ``OWN_GROUP``."""
         placed, spread = self.placed, self.spread
+        if len(path) > TOP_BYTES_MAX and (end := path.find(b"/", TOP_BYTES_MAX + 1)) > 0:
+            path = path[:end]  # each level costs a copy, and a path can have 500,000
         while True:
             if path in placed:
                 return placed[path]

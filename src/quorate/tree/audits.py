@@ -73,7 +73,8 @@ def apply(state: State, watches: EventSink, run: Audit, date_ms: int) -> None:
             state.frozen.setdefault(path, Frozen(state.zxid, state.time_ms))
     else:
         (path,) = run.paths
-        if path in state.frozen and state.frozen[path].zxid == run.zxid:
+        is_due = path in state.frozen and state.frozen[path].zxid == run.zxid
+        if is_due and not state.is_pinned(path):  # else it is proposed again
             settle(state, watches, path, run.data)
 
 
@@ -113,7 +114,7 @@ def mark(state: State, watches: EventSink, paths: tuple[bytes, ...], date_ms: in
         state.touch(path, znode)
         if not znode.instance.is_outdated:
             host.outdated.pop(path, None)
-        elif steps < MARK_STEPS:
+        elif steps < MARK_STEPS and not state.is_locked(path):
             steps += _convert(state, watches, path, znode, date_ms)
         if znode.instance.is_audited:
             objects.recount(state, path, znode, znode.instance.recount())

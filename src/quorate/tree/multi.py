@@ -19,7 +19,7 @@ from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCod
 from quorate.tree import writes
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
 from quorate.tree.paths import parent_of
-from quorate.tree.refused import Refused
+from quorate.tree.refused import Blocked, Misplaced, Refused
 from quorate.tree.state import State, Transaction
 from quorate.tree.watch_events import DeferredWatches
 from quorate.tree.znode import Stored, Znode, encode_stat, unpack
@@ -55,7 +55,33 @@ class Check(NamedTuple):
     version: int
 
 
-Part: TypeAlias = Create | Delete | SetData | Check
+class Unchanged(NamedTuple):
+    path: bytes
+    mzxid: int
+    pzxid: int
+
+
+class SetAcl(NamedTuple):
+    path: bytes
+    acl: tuple[Entry, ...] | None
+    version: int
+
+
+class HandOver(NamedTuple):
+    """Applied by ``group/hand_over.py``."""
+
+    path: bytes
+    group: int
+    map_version: int
+    top: bytes
+
+
+Part: TypeAlias = Create | Delete | SetData | Check | Unchanged | SetAcl | HandOver
+
+ZOOKEEPER_PARTS: Final[frozenset[int]] = frozenset()
+MULTI_PARTS: Final[frozenset[int]] = frozenset({OpCode.UNCHANGED})
+ALL_PARTS: Final[frozenset[int]] = MULTI_PARTS | {OpCode.SET_ACL, OpCode.HAND_OVER}
+"""What may be read besides ZooKeeper's parts: below level 2, from then on, and across groups."""
 
 CREATES: Final = frozenset(
     {OpCode.CREATE, OpCode.CREATE2, OpCode.CREATE_CONTAINER, OpCode.CREATE_TTL}
@@ -74,7 +100,7 @@ def read_create(reader: Reader, opcode: int) -> Create:
     return Create(opcode, path, data, OPEN_ACL if acl == OPEN_ACL.entries else acl, flags, ttl_ms)
 
 
-def read_multi(reader: Reader) -> list[Part]:
+def read_multi(reader: Reader, further: frozenset[int] = MULTI_PARTS) -> list[Part]:
     """Read the body of a multi up to its end mark.
 
     Raises:
@@ -85,10 +111,10 @@ def read_multi(reader: Reader) -> list[Part]:
         opcode, is_end, _ = reader.int32(), reader.boolean(), reader.int32()
         if is_end:
             return parts
-        parts.append(_read_part(reader, opcode))
+        parts.append(_read_part(reader, opcode, further))
 
 
-def _read_part(reader: Reader, opcode: int) -> Part:
+def _read_part(reader: Reader, opcode: int, further: frozenset[int]) -> Part:
     if opcode in CREATES:
         return read_create(reader, opcode)
     if opcode == OpCode.DELETE:
@@ -97,7 +123,13 @@ def _read_part(reader: Reader, opcode: int) -> Part:
         return SetData(reader.string(), reader.buffer(), reader.int32())
     if opcode == OpCode.CHECK:
         return Check(reader.string(), reader.int32())
-    raise RemoteProtocolError(f"opcode {opcode} cannot be part of a multi")
+    if opcode not in further:
+        raise RemoteProtocolError(f"opcode {opcode} cannot be part of a multi")
+    if opcode == OpCode.UNCHANGED:
+        return Unchanged(reader.string(), reader.int64(), reader.int64())
+    if opcode == OpCode.SET_ACL:
+        return SetAcl(reader.string(), read_acl(reader), reader.int32())
+    return HandOver(reader.string(), reader.int32(), reader.int64(), reader.string())
 
 
 # ---- undoing -------------------------------------------------------------------------------------
@@ -179,17 +211,39 @@ class _UndoSetData(NamedTuple):
             state.update_accounting()
 
 
-_Undo: TypeAlias = _UndoCreate | _UndoDelete | _UndoSetData
+class _UndoSetAcl(NamedTuple):
+    path: bytes
+    acl: Acl
+    aversion: int
+
+    def undo(self, state: State) -> None:
+        znode = state.find(self.path)
+        assert znode is not None
+        state.give_acl(znode, self.acl)
+        znode.aversion = self.aversion
+
+
+_Undo: TypeAlias = _UndoCreate | _UndoDelete | _UndoSetData | _UndoSetAcl
+
+
+def _undo_all(state: State, undo_log: list[_Undo]) -> None:
+    for undo in reversed(undo_log):
+        undo.undo(state)
 
 
 # ---- applying ------------------------------------------------------------------------------------
 
 
-def apply_multi(state: State, txn: Transaction, parts: list[Part]) -> tuple[bool, bytes]:
+def apply_multi(
+    state: State, txn: Transaction, parts: list[Part], tried: list[bytes] | None = None
+) -> tuple[bool, bytes]:
     """Apply all parts or none; return whether they were, and the reply's body.
 
-    ``txn.zxid`` is the number of all the parts. Never raises ``Refused``: a refused part is a
-    result, and then nothing happened.
+    ``txn.zxid`` is the number of all the parts. A refused part is a result, and then nothing
+    happened. With ``tried`` the parts are undone in any case, and it gets the paths they created.
+
+    Raises:
+        Misplaced, Blocked: only in a group; nothing happened.
     """
     results: list[bytes] = []
     undo_log: list[_Undo] = []
@@ -199,13 +253,19 @@ def apply_multi(state: State, txn: Transaction, parts: list[Part]) -> tuple[bool
         for part in parts:
             # Not extend: after an exception, the length must be the index of the failed part.
             results.append(_apply_part(state, txn, part, undo_log))  # noqa: PERF401
+    except (Misplaced, Blocked):
+        _undo_all(state, undo_log)
+        raise
     except Refused as refused:
-        for undo in reversed(undo_log):
-            undo.undo(state)
+        _undo_all(state, undo_log)
         return False, _encode_failure(len(results), refused.code, len(parts))
     finally:
         txn.watches = watches
-    deferred.deliver()
+    if tried is None:
+        deferred.deliver()
+    else:
+        tried.extend([undo.path for undo in undo_log if isinstance(undo, _UndoCreate)])
+        _undo_all(state, undo_log)
     results.append(MULTI_END)
     return True, b"".join(results)
 
@@ -228,7 +288,14 @@ def _apply_part(state: State, txn: Transaction, part: Part, undo_log: list[_Undo
         assert before is not None
         undo_log.append(_UndoDelete(part.path, before, parent))
         return MULTI_HEADER.pack(OpCode.DELETE, False, 0)
-    writes.check(state, txn, part.path, part.version)
+    if isinstance(part, SetAcl):
+        return _apply_set_acl(state, txn, part, undo_log)
+    assert not isinstance(part, HandOver)
+    if not state.is_finishing:  # a check of an object may depend on this node's copy
+        if isinstance(part, Check):
+            writes.check(state, txn, part.path, part.version)
+        else:
+            writes.check_unchanged(state, txn, part.path, part.mzxid, part.pzxid)
     return MULTI_HEADER.pack(OpCode.CHECK, False, 0)
 
 
@@ -243,6 +310,15 @@ def _apply_create(state: State, txn: Transaction, part: Create, undo_log: list[_
         return MULTI_HEADER.pack(OpCode.CREATE, False, 0) + encode_buffer(path)
     stat = encode_stat(state.znodes[path])
     return MULTI_HEADER.pack(OpCode.CREATE2, False, 0) + encode_buffer(path) + stat
+
+
+def _apply_set_acl(state: State, txn: Transaction, part: SetAcl, undo_log: list[_Undo]) -> bytes:
+    before = state.find(part.path)
+    undo = None if before is None else _UndoSetAcl(part.path, before.acl, before.aversion)
+    znode = writes.set_acl(state, txn, part.path, part.acl, part.version, is_part=True)
+    assert undo is not None
+    undo_log.append(undo)
+    return MULTI_HEADER.pack(OpCode.SET_ACL, False, 0) + encode_stat(znode)
 
 
 def _encode_failure(position: int, code: int, count: int) -> bytes:

@@ -87,6 +87,11 @@ def apply_call(
 ) -> bytes:
     """``path, token, class, ACL, asked -> answer``."""
     path, token, name, acl, asked = parse_call(frames, at + 12, stop)
+    if state.group is not None:
+        if path in state.znodes:
+            state.group.admit_change(txn.session, path)
+        else:
+            state.group.admit_create(txn.session, parent_of(path), path, False)
     if state.is_audited:  # so that sessions and fences never depend on users' code
         state.zxid = txn.zxid
     if asked in (WITHDRAW, FORGET):

@@ -10,6 +10,8 @@ Invariants:
 
 from __future__ import annotations
 
+from typing import Final
+
 from quorate.objects.running import Unusable
 from quorate.objects.wire import (
     OUT_OF_STEPS,
@@ -41,6 +43,9 @@ from quorate.tree.state import State, Transaction
 from quorate.tree.watch_events import EventSink
 from quorate.tree.writes import remove, require
 from quorate.tree.znode import ObjectZnode, Znode, czxid_of, data_of
+
+LOCKED_RETRY_MS: Final = 20
+"""After this time, the calls of an object that a transaction had locked are tried again."""
 
 
 def _child_path(path: bytes, session: Session, token: int) -> bytes:
@@ -108,6 +113,9 @@ def retry(state: State, watches: EventSink, path: bytes, date_ms: int) -> bool:
     state.host.timers.cancel(path)
     znode = state.objects.get(path)
     if znode is None or not znode.children or path in state.frozen:
+        return False
+    if state.is_locked(path):
+        set_timer(state, path, LOCKED_RETRY_MS)
         return False
     method = method_key(znode.instance.name, b"")
     if left_ms := state.rests.left_ms(method, state.time_ms):

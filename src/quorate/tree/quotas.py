@@ -34,6 +34,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple, Protocol
 
+from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.paths import SYSTEM, found_above
 from quorate.tree.refused import Refused
@@ -164,13 +165,17 @@ class Quotas:
 
     Args:
         excesses: collects exceeded limits; local, not replicated.
+
+    Attributes:
+        is_enforced: false while a transaction is finished, which was admitted when it was prepared.
     """
 
-    __slots__ = ("_by_path", "excesses")
+    __slots__ = ("_by_path", "excesses", "is_enforced")
 
     def __init__(self, excesses: dict[Excess, None]) -> None:
         self._by_path: dict[bytes, Quota] = {}
         self.excesses = excesses
+        self.is_enforced = True
 
     @classmethod
     def of(cls, state: ZnodeStore) -> Quotas | None:
@@ -207,6 +212,11 @@ class Quotas:
     def covers(self, path: bytes) -> bool:
         """Whether the data at ``path`` is counted."""
         return bool(found_above(path, self._by_path))
+
+    def overlaps(self, path: bytes) -> bool:
+        """Whether there is a quota above, at or below ``path``."""
+        tops = [top for top, quota in self._by_path.items() if not quota.changes_left]
+        return any(is_within(path, top) or is_within(top, path) for top in tops)
 
     def free_bytes(self, path: bytes, at_most: int) -> int:
         """By how much the data at ``path`` may grow under the hard limits."""
@@ -289,6 +299,8 @@ class Quotas:
                 del self._by_path[quota.path]
 
     def _admit(self, above: list[Quota], znodes: int, size: int) -> None:
+        if not self.is_enforced:
+            return
         for quota in above:
             limits = quota.limits
             if znodes > 0 and 0 <= limits.znodes_hard < quota.znodes + znodes:
@@ -353,6 +365,12 @@ class Quotas:
             and quota.limits == (read_limits(data_of(limits)) if limits is not None else NO_LIMITS)
             and (stats is None or data_of(stats) == quota.stats())
         )
+
+
+def subtree_of(path: bytes) -> bytes:
+    """The subtree that a znode at ``path`` gives a quota; empty if none."""
+    is_quota = path.startswith(BELOW_QUOTA) and path.endswith((b"/" + _LIMITS, b"/" + _STATS))
+    return _target(path) if is_quota else b""
 
 
 def _target(path: bytes) -> bytes:

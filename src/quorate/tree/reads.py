@@ -310,17 +310,24 @@ def _get_ephemerals(request: _Request, reader: Reader) -> bytes:
 
 
 def _get_all_children_number(request: _Request, reader: Reader) -> bytes:
+    return request.reply(INT.pack(count_below(request.state, request.find(_path(reader), READ))))
+
+
+def count_below(state: State, top: Stored) -> int:
     """How many descendants a znode has; walks them, not the whole tree."""
-    path = _path(reader)
-    pending: list[Stored] = [request.find(path, READ)]
-    loose, count = request.state.znodes.loose, 0
+    pending = [top]
+    loose, count = state.znodes.loose, 0
     while pending:
         znode = pending.pop()
         children = znode.children if isinstance(znode, Znode) else None
         if children:
             count += len(children)
             pending += [loose[child] for child in children if child in loose]  # others have none
-    return request.reply(INT.pack(count))
+    return count
+
+
+def _only_in_groups(_request: _Request, _: Reader) -> bytes:
+    raise Refused(ErrorCode.UNIMPLEMENTED)
 
 
 def _who_am_i(request: _Request, _: Reader) -> bytes:
@@ -377,4 +384,8 @@ _HANDLERS: Final[dict[int, _Handler]] = {
     OpCode.GET_ALL_CHILDREN_NUMBER: _get_all_children_number,
     OpCode.WHO_AM_I: _who_am_i,
     OpCode.ASK: _ask,
+    OpCode.LIST: _only_in_groups,
+    OpCode.COUNT: _only_in_groups,
+    OpCode.EXPORT: _only_in_groups,
+    OpCode.PENDING: _only_in_groups,
 }

@@ -1,7 +1,7 @@
-"""The exception for a request that is answered with an error code.
+"""The exceptions for a request that is answered with an error code, or has to wait.
 
-The code that parsed the request turns it into a reply. It is raised before any change, so the
-request had no effect (a multi undoes its earlier parts).
+The code that parsed the request turns an error into a reply. Each is raised before any change, so
+the request had no effect (a multi undoes its earlier parts).
 """
 
 from __future__ import annotations
@@ -16,3 +16,19 @@ class Refused(Exception):
         super().__init__(code)
         assert code < 0
         self.code = int(code)
+
+
+class Misplaced(Refused):
+    """The request does not fit the shards. Of a multi it refuses the whole, not a part."""
+
+    __slots__ = ()
+
+
+class Blocked(Exception):
+    """A prepared transaction has locked ``path``; nothing was changed, and there is no reply."""
+
+    __slots__ = ("path",)
+
+    def __init__(self, path: bytes) -> None:
+        super().__init__(path)
+        self.path = path

@@ -22,12 +22,14 @@ from quorate.protocol.extensions import COUNTER_MODE
 from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
+from quorate.replication.log_state import LEVEL_WITH_GROUPS
 from quorate.tree import object_calls, objects, parked_calls
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
-from quorate.tree.multi import apply_multi, read_create, read_multi
+from quorate.tree.group import commit
+from quorate.tree.multi import MULTI_PARTS, ZOOKEEPER_PARTS, apply_multi, read_create, read_multi
 from quorate.tree.once import Handler, once_handler
 from quorate.tree.reads import encode_stat_reply
-from quorate.tree.refused import Refused
+from quorate.tree.refused import Blocked, Refused
 from quorate.tree.state import State, Transaction
 from quorate.tree.writes import create, delete, end_session, raise_counter, set_acl, set_data
 from quorate.tree.znode import encode_stat
@@ -160,8 +162,9 @@ def apply_multi_request(
     A failed multi has no error in its reply header, so it cannot raise ``Refused``. It signals
     failure by resetting ``txn.zxid`` to the last applied zxid.
     """
+    further = MULTI_PARTS if state.level >= LEVEL_WITH_GROUPS else ZOOKEEPER_PARTS
     try:
-        parts = read_multi(Reader(frames, at + 12, stop))
+        parts = read_multi(Reader(frames, at + 12, stop), further)
     except RemoteProtocolError:
         raise _malformed() from None
     happened, body = apply_multi(state, txn, parts)
@@ -192,11 +195,12 @@ _ONCE: Final[dict[int, Handler]] = {
 }
 """Writes that ONCE may wrap; not closeSession, which discards the stored replies."""
 
-HANDLERS: Final[dict[int, Handler]] = {
-    **_ONCE,
-    OpCode.CLOSE_SESSION: apply_close_session,
-    OpCode.ONCE: once_handler(_ONCE),
-}
+
+def _table(once: dict[int, Handler]) -> dict[int, Handler]:
+    return {**once, OpCode.CLOSE_SESSION: apply_close_session, OpCode.ONCE: once_handler(once)}
+
+
+HANDLERS: Final = _table(_ONCE)
 """By opcode. Whatever is not here is UNIMPLEMENTED as a write (``check`` alone, for instance)."""
 
 
@@ -215,8 +219,9 @@ def _waking(handler: Handler) -> Handler:
         # With audits a refusal takes a zxid too, since it may depend on a copy that differs.
         try:
             reply = handler(state, txn, frames, at, stop, xid, with_reply)
-        except Refused:
-            state.zxid += int(state.is_audited)
+        except (Refused, Blocked) as error:
+            state.zxid += int(state.is_audited and isinstance(error, Refused))
+            objects.publish(state)  # a multi may have undone its parts
             raise
         is_done = txn.zxid != state.zxid  # else a multi has failed
         txn.zxid += int(state.is_audited and not is_done)
@@ -239,9 +244,9 @@ _OBJECT_ONCE: Final[dict[int, Handler]] = {
     OpCode.CALL: object_calls.apply_call,
 }
 
-OBJECT_HANDLERS: Final[dict[int, Handler]] = {
-    **HANDLERS,
-    **_OBJECT_ONCE,
-    OpCode.ONCE: once_handler(_OBJECT_ONCE),
-}
+OBJECT_HANDLERS: Final = _table(_OBJECT_ONCE)
 """While a class is active. Until then CALL is UNIMPLEMENTED, exactly as in releases without it."""
+
+GROUP_HANDLERS: Final = _table({**_ONCE, **commit.HANDLERS})
+GROUP_OBJECT_HANDLERS: Final = _table({**_OBJECT_ONCE, **commit.HANDLERS})
+"""The same two in a group."""

@@ -22,6 +22,7 @@ from quorate.protocol.jute import Reader
 from quorate.tree.acl import OPEN_ACL, Acl, InternedAcls, read_acl
 from quorate.tree.digest import decode_session, hash_session
 from quorate.tree.footprint import ZNODE_BYTES, footprint_bytes
+from quorate.tree.group.group import read_group
 from quorate.tree.object_tables import read_level_1, read_level_2
 from quorate.tree.paths import is_valid_name
 from quorate.tree.quotas import Quotas
@@ -34,6 +35,7 @@ from quorate.tree.snapshot import (
     KIND_AUDITED,
     KIND_CLASSES,
     KIND_END,
+    KIND_GROUP,
     KIND_HEAD,
     KIND_RESULTS,
     KIND_SESSIONS,
@@ -74,6 +76,7 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
     """
     state.reset()
     with_results = 0
+    group: list[bytes] = []
     has_head = False
     expected: tuple[int, int] | None = None
     total = 0  # sum of hashes, for the digest
@@ -97,7 +100,10 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
                 read_level_1(state, payload[1:])
             elif kind == KIND_AUDITED:
                 read_level_2(state, payload[1:])
+            elif kind == KIND_GROUP:
+                group.append(payload[1:])
             elif kind == KIND_END:
+                state.group = read_group(state.znodes, Reader(b"".join(group))) if group else None
                 expected = END.unpack_from(payload, 1)
             else:
                 raise _Damaged(f"a block of kind {kind} is unknown")

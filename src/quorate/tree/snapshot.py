@@ -20,10 +20,11 @@ Format, version 1, all big-endian. A snapshot is a sequence of blocks::
                  some of them (``results.encode_results``)
     kind 6     = classes of feature level 1 (``object_tables.py``)  one, if there are any
     kind 7     = classes of level 2, frozen objects and rests       one, if there are any
+    kind 8     = a piece of ``Group.encode``                        in a group, one or more
     kind 4     = u64 znodes, u64 sessions                           exactly one, last
 
-Blocks hold whole records. The counts at the end tell a truncated snapshot from a whole one; a
-snapshot contains no watches, which are local.
+Blocks of other kinds than 8 hold whole records. The counts at the end tell a truncated snapshot
+from a whole one; a snapshot contains no watches, which are local.
 """
 
 from __future__ import annotations
@@ -60,6 +61,7 @@ KIND_END: Final = 4
 KIND_RESULTS: Final = 5
 KIND_CLASSES: Final = 6
 KIND_AUDITED: Final = 7
+KIND_GROUP: Final = 8
 
 BLOCK: Final = Struct(">II")
 HEAD: Final = Struct(">12sHq")
@@ -244,7 +246,10 @@ class Capture:
     def _walk(self) -> Generator[bytes, None, None]:
         yield _block(KIND_HEAD, [HEAD.pack(MAGIC, VERSION, self._zxid)])
         for kind, table in self._tables.items():
-            if table:
+            if kind == KIND_GROUP:
+                for at in range(0, len(table), CHUNK_SIZE):
+                    yield _block(kind, [table[at : at + CHUNK_SIZE]])
+            elif table:
                 yield _block(kind, [table])
         yield from _blocks(KIND_SESSIONS, self._sessions.walk())
         yield from _blocks(KIND_RESULTS, self._results.walk(), self._results_head)

@@ -14,7 +14,8 @@ Invariants (``check_state`` verifies them in tests):
     5. a packed znode is plain: no children, open ACL, no owner, data that is not null;
     6. there are quotas while something is below ``QUOTA``, and their counts are correct;
     7. ``needs_accounting`` while there are quotas, containers or objects;
-    8. ``size_bytes`` is the sum of the znodes' footprints and the ``guesses``.
+    8. ``size_bytes`` is the sum of the znodes' footprints and the ``guesses``;
+    9. a group has only znodes that it owns, and its shells; its locks are those of its ledger.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
 from quorate.tree.digest import Digest
 from quorate.tree.footprint import acl_bytes, data_factor, footprint_bytes
+from quorate.tree.group.group import Group
 from quorate.tree.paths import SYSTEM, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
 from quorate.tree.refused import Refused
@@ -79,6 +81,8 @@ class State:
         frozen: the objects whose copies are being compared (``audits.py``), oldest first.
         rests: of the methods that have taken much time.
         replaced: paths of objects that this transaction created, deleted or set.
+        group: ``None`` on a single cluster.
+        is_trying, is_finishing: a transaction across groups is being prepared, or finished.
         host: this node's classes; not state.
         acls: one object for equal ACLs; a cache, not state.
         replies: encoded ``getData`` replies; a cache, not state.
@@ -106,6 +110,7 @@ class State:
         self.capture: Capture | None = None
         self.excesses: dict[Excess, None] = {}
         self.time_ms = self.level = 0
+        self.is_trying = self.is_finishing = False
         self.reset()
         loose = self.znodes.loose
         root = loose[ROOT] = Znode(b"", OPEN_ACL, 0, 0, 0)
@@ -139,6 +144,15 @@ class State:
         self.replies = ReplyCache()
         self.quotas: Quotas | None = None
         self.needs_accounting = False
+        self.group: Group | None = None
+
+    def is_locked(self, path: bytes) -> bool:
+        """Whether a prepared transaction keeps this znode from being changed."""
+        return self.group is not None and self.group.is_locked(path)
+
+    def is_pinned(self, path: bytes) -> bool:
+        """Whether a prepared transaction keeps this znode from being made or removed."""
+        return self.group is not None and self.group.is_pinned(path)
 
     def renew_freeze(self, path: bytes, zxid: int) -> None:
         """Keep a repair from bringing back a call that this transaction takes off an object."""
@@ -359,3 +373,4 @@ def check_state(state: State) -> None:
     size_bytes = sum(footprint_bytes(path, znode) for path, znode in state.znodes.items())
     expect(state.size_bytes == size_bytes + state.guessed_bytes, 8, "in total")
     expect(state.guessed_bytes == sum(state.guesses.values()), 8, "of the guesses")
+    expect(state.group is None or state.group.check(state.znodes), 9, "in total")

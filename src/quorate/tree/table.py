@@ -98,6 +98,11 @@ class Table:
             return self.pages.find(path)[1][:-HASH_BYTES] or None
         return znode
 
+    def shown(self, path: bytes) -> Znode | None:
+        """The znode at ``path`` as an object, for reading only: changes to it may be lost."""
+        znode = self.get(path)
+        return unpack(znode) if isinstance(znode, bytes) else znode
+
     def __getitem__(self, path: bytes) -> Stored:
         znode = self.get(path)
         if znode is None:

@@ -13,7 +13,7 @@ client sends raises out of ``apply_frames``; ``zxid`` grows by one for each writ
 each session that opened and each that ended, each switch of a class and each retry that answered a
 parked call. With a class at feature level 2 it also grows for audits, and for every call, retry,
 setData, delete and multi, whatever its outcome. A read, and the reply of a refused write, carry the
-last zxid. After a restore it jumps once (``replication/zxid_floor.py``).
+last zxid. It jumps once after a restore (``replication/zxid_floor.py``), and may at a hand-over.
 
 Rejected: resolving writes at the leader and shipping idempotent transactions (ZAB). Deciding at
 apply, in log order, is simpler and lets raw frames travel.
@@ -26,6 +26,7 @@ from typing import Any, Final
 
 from quorate.objects.host import Host
 from quorate.protocol.integers import header_at
+from quorate.protocol.shards import GROUPS_MAX, ROOT_GROUP, first_map
 from quorate.protocol.zookeeper import (
     CONTAINER_OWNER,
     REPLY_HEADER,
@@ -40,13 +41,22 @@ from quorate.tree import audits, classes, object_tables, parked_calls, reads
 from quorate.tree.acl import OPEN_ACL, Acl, Identities
 from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
-from quorate.tree.quotas import Excess
-from quorate.tree.refused import Refused
-from quorate.tree.requests import HANDLERS, OBJECT_HANDLERS, apply_set_data
+from quorate.tree.group import reads as group_reads
+from quorate.tree.group.group import Group
+from quorate.tree.paths import SYSTEM
+from quorate.tree.quotas import QUOTA, Excess
+from quorate.tree.refused import Blocked, Refused
+from quorate.tree.requests import (
+    GROUP_HANDLERS,
+    GROUP_OBJECT_HANDLERS,
+    HANDLERS,
+    OBJECT_HANDLERS,
+    apply_set_data,
+)
 from quorate.tree.restore import restore_state
 from quorate.tree.sessions import Owner, Session
-from quorate.tree.snapshot import KIND_AUDITED, KIND_CLASSES, Capture
-from quorate.tree.state import State, Transaction
+from quorate.tree.snapshot import KIND_AUDITED, KIND_CLASSES, KIND_GROUP, Capture
+from quorate.tree.state import ROOT, State, Transaction
 from quorate.tree.table import DEFAULT_PACKING, Packing, Table
 from quorate.tree.watch_events import NullWatches, Watches
 from quorate.tree.writes import end_session, remove
@@ -133,7 +143,20 @@ class Tree:
         Raises:
             RemoteProtocolError: the frame is not a read; close the connection. Nothing happened.
         """
-        out.append(reads.read(self._state, self.watches, session, frame, watcher))
+        state = self._state
+        if state.group is None:
+            out.append(reads.read(state, self.watches, session, frame, watcher))
+        else:
+            out.append(group_reads.read(state, state.group, self.watches, session, frame, watcher))
+
+    def must_wait(self, session: Session, frame: bytes) -> bool:
+        """Whether a read has to wait for a prepared transaction; ``read`` does not ask."""
+        group = self._state.group
+        return group is not None and group_reads.must_wait(group, session, frame)
+
+    def _is_foreign(self, path: bytes) -> bool:
+        """A watch on such a path is told of a change, so that its client reads, and is refused."""
+        return self._state.group is not None and not self._state.group.owns(path)
 
     def acl_of(self, path: bytes) -> Acl | None:
         """The ACL at ``path``, for filtering events by READ; ``None`` when nothing is there."""
@@ -142,6 +165,8 @@ class Tree:
 
     def needs_data_event(self, path: bytes, relative_zxid: int) -> int:
         """The event a data watch set again by ``setWatches`` has missed; 0: none, arm it."""
+        if self._is_foreign(path):
+            return int(EventType.DATA_CHANGED)
         znode = self.znodes.get(path)
         if znode is None:
             return int(EventType.DELETED)
@@ -149,10 +174,15 @@ class Tree:
 
     def needs_exists_event(self, path: bytes) -> int:
         """The event an exists watch (on a path that was missing) has missed; 0: none, arm it."""
+        if self._is_foreign(path):
+            return int(EventType.DATA_CHANGED)
         return int(EventType.CREATED) if path in self._state.znodes else 0
 
     def needs_children_event(self, path: bytes, relative_zxid: int) -> int:
         """The event a child watch set again by ``setWatches`` has missed; 0: none, arm it."""
+        group = self._state.group
+        if self._is_foreign(path) or (group is not None and path in group.shards.spread):
+            return int(EventType.CHILDREN_CHANGED)
         znode = self.znodes.get(path)
         if znode is None:
             return int(EventType.DELETED)
@@ -175,6 +205,17 @@ class Tree:
         state = self._state
         before, state.zxid = state.zxid, raised(state.zxid, floor)
         return before, state.zxid
+
+    def found_group(self, number: int, count: int, namespace: bytes) -> bool:
+        """Make this tree a group; false if it is one already, or has data and is not the root."""
+        state = self._state
+        if state.group is not None or not 1 <= number <= count <= GROUPS_MAX:
+            return False
+        has_data = self.znodes[ROOT].data or any(path != SYSTEM for path in state.children_of(ROOT))
+        if number != ROOT_GROUP and (has_data or state.children_of(QUOTA)):
+            return False
+        state.group = Group(state.znodes, number, count, namespace, first_map())
+        return True
 
     # ---- sessions ------------------------------------------------------------------------------
 
@@ -226,13 +267,17 @@ class Tree:
         return True
 
     def expire_session(self, session_id: int) -> bool:
-        """End a session and remove its ephemerals, in one transaction; false when it is gone."""
+        """End a session and remove its ephemerals, in one transaction; false when it is gone.
+
+        Raises:
+            Blocked: a lock keeps one of them; nothing happened.
+        """
         state = self._state
         session = state.sessions.get(session_id)
         if session is None:
             return False
+        end_session(state, self.watches, state.zxid + 1, session)
         state.zxid += 1
-        end_session(state, self.watches, state.zxid, session)
         return True
 
     # ---- writing -------------------------------------------------------------------------------
@@ -244,7 +289,7 @@ class Tree:
         frames: bytes,
         time_ms: int,
         out: list[bytes] | None,
-    ) -> None:
+    ) -> tuple[int, bytes] | None:
         """Apply a run of whole write frames of one session, in order.
 
         Args:
@@ -255,6 +300,10 @@ class Tree:
             out: gets one reply frame for each request; ``None`` when the client is another
                 node's, then no reply is built.
 
+        Returns:
+            If a write has met a lock: its offset in ``frames``, and the locked path. Neither it
+            nor a later one was applied or answered.
+
         Every mistake of a client is a reply, never an exception.
         """
         state = self._state
@@ -263,7 +312,7 @@ class Tree:
             code = _SESSION_EXPIRED if session is None else _SESSION_MOVED
             if out is not None:
                 self._refuse(code, frames, 0, out)
-            return
+            return None
         txn = Transaction(session, state.zxid, time_ms, self.watches)
         with_reply = out is not None
         is_plain = not state.classes
@@ -274,27 +323,34 @@ class Tree:
             if length < 8 or stop > end:  # the caller promised whole frames: answer and stop
                 if out is not None:
                     out.append(REPLY_HEADER.pack(REPLY_SIZE, xid, state.zxid, _MARSHALLING_ERROR))
-                return
+                return None
             try:
                 txn.zxid = state.zxid + 1
                 if opcode == _SET_DATA and is_plain:  # a direct call does not box its arguments
                     reply = apply_set_data(state, txn, frames, at, stop, xid, with_reply)
-                elif (
-                    handler := (HANDLERS if is_plain else OBJECT_HANDLERS).get(opcode)
-                ) is not None:
-                    reply = handler(state, txn, frames, at, stop, xid, with_reply)
                 else:
-                    raise Refused(_UNIMPLEMENTED)
+                    if state.group is None:
+                        handler = (HANDLERS if is_plain else OBJECT_HANDLERS).get(opcode)
+                    else:
+                        handler = (GROUP_HANDLERS if is_plain else GROUP_OBJECT_HANDLERS).get(
+                            opcode
+                        )
+                    if handler is None:
+                        raise Refused(_UNIMPLEMENTED)
+                    reply = handler(state, txn, frames, at, stop, xid, with_reply)
                 state.zxid = txn.zxid
             except Refused as refused:
                 reply = REPLY_HEADER.pack(REPLY_SIZE, xid, state.zxid, refused.code)
+            except Blocked as blocked:
+                return at, blocked.path
             if out is not None:
                 out.append(reply)
             at = stop
             if opcode == _CLOSE_SESSION:
                 if out is not None:
                     self._refuse(_SESSION_EXPIRED, frames, at, out)
-                return
+                return None
+        return None
 
     def _refuse(self, code: int, frames: bytes, at: int, out: list[bytes]) -> None:
         """Answer every frame from ``at`` on with ``code``; nothing happens."""
@@ -334,7 +390,7 @@ class Tree:
     def reap(self, path: bytes, time_ms: int) -> bool:
         """Delete a znode that ``reapable`` named, if that is still true; else nothing happens."""
         state = self._state
-        if not self._is_reapable(path, time_ms):
+        if not self._is_reapable(path, time_ms) or state.is_pinned(path):
             return False
         state.zxid += 1
         remove(state, self.watches, state.zxid, path, state.znodes[path])
@@ -393,6 +449,7 @@ class Tree:
             {
                 KIND_CLASSES: object_tables.encode_level_1(state),
                 KIND_AUDITED: object_tables.encode_level_2(state),
+                KIND_GROUP: b"" if state.group is None else state.group.encode(),
             },
             self._forget_capture,
         )
@@ -455,4 +512,6 @@ class Tree:
         state.znodes.note_changed()
         digest = state.digest_notes.fold(state.znodes.loose, state.sessions, state.zxid)
         table = object_tables.encode_level_1(state) + object_tables.encode_classes(state)
+        if state.group is not None:
+            table += state.group.encode()
         return digest ^ hash_record(table) if table else digest

@@ -13,7 +13,7 @@ events of a multi come after all its parts are in place, in their order.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from quorate.protocol.zookeeper import EventType
@@ -43,6 +43,11 @@ class EventSink(ABC):
         A deletion is reported to ``data`` and directly after it to ``children``; a session that
         watches both must be told once.
         """
+
+    def fire_moved(  # noqa: B027 - only the tables of a node's clients have to tell anyone
+        self, top: bytes, zxid: int, acl: Acl, owns: Callable[[bytes], bool]
+    ) -> None:
+        """Report that a hand-over has given ``top``, or its children, to other groups."""
 
 
 class Watches(EventSink):

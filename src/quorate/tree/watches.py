@@ -21,11 +21,13 @@ Invariant: the tables agree with ``_held`` (watches by connection), neither keep
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from enum import IntEnum
 from typing import Any, Final, Protocol, TypeAlias
 
-from quorate.protocol.zookeeper import WatchType, encode_event
+from quorate.protocol.extensions import is_own_session
+from quorate.protocol.shards import is_within
+from quorate.protocol.zookeeper import EventType, WatchType, encode_event
 from quorate.tree.acl import OPEN_ACL, READ, Acl
 from quorate.tree.paths import found_above
 from quorate.tree.watch_events import DELETED, Watches
@@ -287,6 +289,32 @@ class ClientWatches(Watches):
         for watcher in notified:
             if acl is OPEN_ACL or acl.permits(READ, watcher.session.identities):
                 watcher.notify(frame)
+
+    def fire_moved(self, top: bytes, zxid: int, acl: Acl, owns: Callable[[bytes], bool]) -> None:
+        """Show a change to those who would miss events from now on; their next read is refused.
+
+        A client that routes has its persistent watches in all groups, so those are not told.
+        """
+        changed = int(EventType.DATA_CHANGED)
+        for path in [each for each in self.data if is_within(each, top) and not owns(each)]:
+            self._tell_moved(self._take(self.data, path, in_data=True), changed, path, zxid, acl)
+        if top in self.children:
+            holders = self._take(self.children, top, in_data=False)
+            self._tell_moved(holders, int(EventType.CHILDREN_CHANGED), top, zxid, acl)
+        for path, holders in list(self.recursive.items()):
+            if is_within(top, path):
+                self._tell_moved(holders, changed, top, zxid, acl)
+            elif is_within(path, top) and not owns(path):
+                self._tell_moved(holders, changed, path, zxid, acl)
+
+    def _tell_moved(
+        self, holders: dict[Any, int], event_type: int, path: bytes, zxid: int, acl: Acl
+    ) -> None:
+        for watcher, bits in list(holders.items()):
+            if watcher not in self.unswept and acl.permits(READ, watcher.session.identities):
+                is_covered = not bits & _ONE_SHOT and is_own_session(watcher.session.password)
+                if not is_covered:
+                    watcher.notify(encode_event(event_type, path, zxid))
 
     def _take(self, table: Table, path: bytes, *, in_data: bool) -> dict[Watcher, int]:
         """Return the watchers of a path and remove their one-shot watches."""

@@ -7,6 +7,8 @@ quotas, which are checked last, where usage is updated. Frames and replies are i
 One refusal has an effect, which no reply shows: the path of a recipe becomes persistent when a
 client asks for a persistent znode there, because that client takes NODE_EXISTS for success.
 
+In a group each also raises ``Misplaced`` or ``Blocked``, before all other errors.
+
 The caller advances ``state.zxid`` after a successful write; a refused write takes no zxid.
 """
 
@@ -15,6 +17,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.protocol.extensions import COUNTER_MAX, RECIPE_MODE
+from quorate.protocol.groups import ABSENT_ZXID, ANY_ZXID
 from quorate.protocol.zookeeper import (
     CONTAINER_OWNER,
     TTL_MS_MAX,
@@ -23,8 +26,9 @@ from quorate.protocol.zookeeper import (
 )
 from quorate.replication.log_state import LEVEL_WITH_COUNTERS, LEVEL_WITH_RECIPE_PATHS
 from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
+from quorate.tree.group.group import across_shards
 from quorate.tree.paths import is_valid_name, is_valid_path
-from quorate.tree.quotas import BELOW_QUOTA
+from quorate.tree.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, UNDELETABLE, State, Transaction, count_child_change
@@ -69,12 +73,17 @@ def set_data(
     Raises:
         Refused: BAD_ARGUMENTS, NO_NODE, NO_AUTH, BAD_VERSION or QUOTA_EXCEEDED; nothing happened.
     """
+    group = state.group
+    if group is not None and (path in group.shells or path in group.locks):
+        group.admit_change(txn.session, path)
     znode = state.znodes.loose.get(path)
     if not isinstance(znode, Znode):
         if data is not None and (record := _set_packed(state, txn, path, data, version)):
             return record
         znode = state.find(path)
         if znode is None:
+            if group is not None:
+                group.require_owned(txn.session, path)
             raise missing(path)
     acl = znode.acl
     if acl is not OPEN_ACL:
@@ -141,7 +150,7 @@ def ephemeral_owner(flags: int, ttl_ms: int | None, session: Session) -> int:
     return session.session_id if flags & _EPHEMERAL else 0
 
 
-def create(
+def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper's order
     state: State,
     txn: Transaction,
     path: bytes,
@@ -168,10 +177,13 @@ def create(
     slash = path.rfind(b"/")
     if slash < 0 or b"\0" in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
+    parent_path = path[:slash] or ROOT
+    group = state.group
+    if group is not None:
+        group.admit_create(session, parent_path, path, flags & _SEQUENTIAL != 0)
     if acl is not OPEN_ACL:
         assert not isinstance(acl, Acl)
         acl = resolve_acl(acl, session.identities, state.acls)
-    parent_path = path[:slash] or ROOT
     parent = state.znodes.loose.get(parent_path)
     if not isinstance(parent, Znode):
         parent = state.find(parent_path)
@@ -181,17 +193,19 @@ def create(
         require(parent.acl, CREATE, session)
     if flags & _SEQUENTIAL:
         path = b"%b%010d" % (path, parent.sequence)
+        if group is not None:
+            group.wait_for(path)
     # The parent exists, so the part before the last slash is valid, unless it is "/" itself.
     if slash == 1 or not is_valid_name(path[slash + 1 :]):
         raise Refused(ErrorCode.NODE_EXISTS if path == ROOT else ErrorCode.BAD_ARGUMENTS)
     if path in state.znodes:
-        if not flags:
+        if not flags and not state.is_trying:
             state.keep(path)
         raise Refused(ErrorCode.NODE_EXISTS)
     if parent.ephemeral_owner and (parent.ephemeral_owner > 0 or parent_path in state.objects):
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
     if state.quotas is not None:
-        state.quotas.admit(path, data)
+        _admit_quota(state, state.quotas, session, path, data)
     zxid = txn.zxid
     state.touch(parent_path, parent)
     if owner or data is None or acl is not OPEN_ACL:
@@ -207,6 +221,14 @@ def create(
     return path
 
 
+def _admit_quota(
+    state: State, quotas: Quotas, session: Session, path: bytes, data: bytes | None
+) -> None:
+    if state.group is not None and (top := subtree_of(path)) and not state.group.owns_subtree(top):
+        raise across_shards(session)
+    quotas.admit(path, data)
+
+
 def raise_counter(state: State, txn: Transaction, path: bytes, number: int) -> None:
     """Raise a znode's sequence counter as if children had come and gone. No watch fires.
 
@@ -217,6 +239,8 @@ def raise_counter(state: State, txn: Transaction, path: bytes, number: int) -> N
     """
     if state.level < LEVEL_WITH_COUNTERS or not 0 <= number <= COUNTER_MAX:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
+    if state.group is not None:
+        state.group.admit_change(txn.session, path)
     znode = state.find(path)
     if znode is None:
         raise missing(path)
@@ -241,6 +265,8 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
     if slash < 0 or b"\0" in path or path in UNDELETABLE:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     parent_path = path[:slash] or ROOT
+    if state.group is not None:
+        state.group.admit_delete(txn.session, parent_path, path)
     parent = state.znodes.get(parent_path)
     if parent is None:
         raise Refused(ErrorCode.NO_NODE)
@@ -271,7 +297,13 @@ def remove(state: State, watches: EventSink, zxid: int, path: bytes, znode: Stor
 
 
 def set_acl(
-    state: State, txn: Transaction, path: bytes, entries: tuple[Entry, ...] | None, version: int
+    state: State,
+    txn: Transaction,
+    path: bytes,
+    entries: tuple[Entry, ...] | None,
+    version: int,
+    *,
+    is_part: bool = False,
 ) -> Znode:
     """Replace a znode's ACL; ``version`` is compared with its ``aversion``. No watch fires.
 
@@ -282,6 +314,8 @@ def set_acl(
     if not is_valid_path(path):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     session = txn.session
+    if state.group is not None:
+        state.group.admit_acl(session, path, is_part)
     acl = resolve_acl(entries, session.identities, state.acls)
     znode = state.find(path)
     if znode is None:
@@ -302,6 +336,8 @@ def check(state: State, txn: Transaction, path: bytes, version: int) -> None:
     Raises:
         Refused: BAD_ARGUMENTS, NO_NODE, NO_AUTH (READ) or BAD_VERSION.
     """
+    if state.group is not None:
+        state.group.admit_check(txn.session, path)
     znode = state.znodes.get(path)
     if znode is None:
         raise missing(path)
@@ -311,9 +347,32 @@ def check(state: State, txn: Transaction, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_VERSION)
 
 
+def check_unchanged(state: State, txn: Transaction, path: bytes, mzxid: int, pzxid: int) -> None:
+    """Verify zxids, which unlike versions never repeat; only meaningful as a part of a multi.
+
+    Raises:
+        Refused: BAD_ARGUMENTS, NO_NODE, NO_AUTH (READ), NODE_EXISTS or BAD_VERSION.
+    """
+    if state.group is not None:
+        state.group.admit_check(txn.session, path, is_listing=mzxid == ANY_ZXID)
+    znode = state.znodes.shown(path)
+    if znode is None:
+        if mzxid == ABSENT_ZXID and is_valid_path(path):
+            return
+        raise missing(path)
+    require(znode.acl, READ, txn.session)
+    if mzxid == ABSENT_ZXID:
+        raise Refused(ErrorCode.NODE_EXISTS)
+    if mzxid not in (ANY_ZXID, znode.mzxid) or pzxid not in (ANY_ZXID, znode.pzxid):
+        raise Refused(ErrorCode.BAD_VERSION)
+
+
 def end_session(state: State, watches: EventSink, zxid: int, session: Session) -> None:
     """Close or expire a session: it and its ephemerals go in one transaction."""
     assert state.sessions[session.session_id] is session
+    if state.group is not None:
+        state.group.admit_end(session)
+        state.group.ledger.aborted.pop(session.session_id, None)
     for path in sorted(session.ephemerals):
         remove(state, watches, zxid, path, state.znodes[path])
     assert not session.ephemerals

@@ -1,0 +1,268 @@
+"""Two-phase commit, as the handlers of a group's writes (``protocol/groups.py`` has the frames).
+
+None of them waits: one that meets a lock is answered CONFLICT. Only those that change znodes or
+record a reshard take a zxid.
+
+A prepared transaction cannot fail, because:
+
+    * each znode that its writes depend on is locked, with the parents of its creates and deletes;
+      other writes, ends of sessions, reaping, and the upkeep of objects wait or pass it by
+    * ``finish`` has the identities that ``prepare`` had, and repeats no check and no hard quota
+    * parts that depend on more are refused: on a session, on users' code, or on ``/zookeeper``
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, TypeAlias
+
+from quorate.errors import InvariantBroken, RemoteProtocolError
+from quorate.protocol.groups import TransactionId, read_id, read_longs
+from quorate.protocol.jute import Reader
+from quorate.protocol.shards import is_within
+from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
+from quorate.tree.group import hand_over
+from quorate.tree.group.group import Group, across_shards, require_supervisor
+from quorate.tree.group.ledger import COMMITTED_MAX, Committed, Prepared
+from quorate.tree.multi import (
+    ALL_PARTS,
+    Check,
+    Create,
+    Delete,
+    HandOver,
+    Part,
+    Unchanged,
+    apply_multi,
+    read_multi,
+)
+from quorate.tree.once import Handler
+from quorate.tree.paths import SYSTEM, parent_of
+from quorate.tree.refused import Blocked, Refused
+from quorate.tree.sessions import Session
+from quorate.tree.state import State, Transaction
+
+_EPHEMERAL_MODES: Final = (1, 3)
+_HANDED_OVER: Final = MULTI_HEADER.pack(OpCode.HAND_OVER, False, 0) + MULTI_END
+
+_Step: TypeAlias = Callable[[State, Group, Transaction, Reader], tuple[bool, bytes]]
+"""Returns whether it takes a zxid, and the body of the reply."""
+
+
+def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    txn_id, session, ledger = read_id(reader), txn.session, group.ledger
+    parts_at = reader.at
+    parts = read_multi(reader, ALL_PARTS)
+    if txn_id.home == group.number or not 1 <= txn_id.home <= group.count:
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    if txn_id in ledger.prepared or ledger.is_full:
+        raise Refused(ErrorCode.CONFLICT)
+    moving = _admit_parts(state, group, session, parts, txn_id.home)
+    if moving is None:
+        is_possible, results, created = _try(state, txn, parts)
+        if not is_possible:
+            return False, results
+        exclusive = written_paths(parts, created) | changed_parents(parts)
+    else:
+        results, exclusive = _HANDED_OVER, {moving.path: None}
+    shared = [path for path in checked_paths(parts) if path not in exclusive]
+    yield_to_parked(group, [*exclusive, *shared])
+    encoded = reader.data[parts_at : reader.at]
+    asker = (session.session_id, session.identities, state.time_ms)
+    ledger.add(txn_id, Prepared(*asker, encoded, list(exclusive), shared, moving is not None))
+    return False, results
+
+
+def _try(state: State, txn: Transaction, parts: list[Part]) -> tuple[bool, bytes, list[bytes]]:
+    """Apply the parts and undo them: whether they are possible, the results, the created paths."""
+    created: list[bytes] = []
+    excesses = dict(state.excesses)
+    state.is_trying = True
+    try:
+        is_possible, results = apply_multi(state, txn, parts, created)
+    finally:
+        state.is_trying = False
+        state.excesses.clear()
+        state.excesses.update(excesses)
+    return is_possible, results, created
+
+
+def written_paths(parts: list[Part], created: list[bytes]) -> dict[bytes, None]:
+    """The znodes that these parts change; ``created`` has the sequential names."""
+    paths = [part.path for part in parts if not isinstance(part, (Check, Unchanged, Create))]
+    return dict.fromkeys(paths + created)
+
+
+def changed_parents(parts: list[Part]) -> dict[bytes, None]:
+    """The znodes whose children these parts change (rule 9)."""
+    return {parent_of(part.path): None for part in parts if isinstance(part, (Create, Delete))}
+
+
+def checked_paths(parts: list[Part]) -> dict[bytes, None]:
+    """The znodes that must stay as they are until the transaction is finished (rule 9)."""
+    return {part.path: None for part in parts if isinstance(part, (Check, Unchanged))}
+
+
+def yield_to_parked(group: Group, paths: list[bytes]) -> None:
+    """Keep transactions from starving a parked write (rule 10)."""
+    if any(path in group.waits for path in paths):
+        raise Refused(ErrorCode.CONFLICT)
+
+
+def _admit_parts(
+    state: State, group: Group, session: Session, parts: list[Part], home: int
+) -> HandOver | None:
+    """Refuse what cannot be done across groups; return the hand-over, if that is the only part."""
+    for part in parts:
+        if isinstance(part, HandOver):
+            if len(parts) > 1:
+                raise Refused(ErrorCode.BAD_ARGUMENTS)
+            hand_over.admit(state, group, session, part, home)
+            return part
+        path = part.path
+        if isinstance(part, Create):
+            is_refused = part.flags in _EPHEMERAL_MODES
+        elif isinstance(part, (Check, Unchanged)):
+            is_refused = parent_of(path) in state.objects
+        else:
+            is_refused = path in state.objects or parent_of(path) in state.objects
+        if is_refused or is_within(path, SYSTEM):
+            raise across_shards(session)
+    return None
+
+
+def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    txn_id, others, forgotten = read_id(reader), reader.string(), read_longs(reader)
+    parts, session, ledger = read_multi(reader, ALL_PARTS), txn.session, group.ledger
+    is_known = all(1 <= other <= group.count and other != group.number for other in others)
+    if txn_id.home != group.number or not is_known or len(set(others)) < len(others):
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    if txn_id in ledger.committed:  # not CONFLICT, upon which the client would abort it
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    _drop_outcomes(group, session.session_id, forgotten)
+    if txn_id.session != session.session_id or ledger.is_aborted(txn_id):
+        raise Refused(ErrorCode.CONFLICT)
+    if len(ledger.committed) >= COMMITTED_MAX:
+        raise Refused(ErrorCode.CONFLICT)
+    moving = _admit_parts(state, group, session, parts, group.number)
+    if moving is None:
+        happened, results = apply_multi(state, txn, parts)
+    elif len(others) == group.count - 1:
+        hand_over.hand_over(state, group, txn, moving)
+        happened, results = True, _HANDED_OVER
+    else:
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    if happened:
+        group.commits += 1
+        if others:
+            ledger.committed[txn_id] = Committed(state.time_ms, others)
+    return happened, results
+
+
+def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    txn_id, is_commit = read_id(reader), reader.boolean()
+    prepared = group.ledger.prepared.get(txn_id)
+    if prepared is None:
+        return False, b""
+    if prepared.session_id != txn.session.session_id:
+        require_supervisor(txn.session)
+    group.ledger.release(txn_id)
+    group.is_freed = True
+    if not is_commit:
+        group.aborts += 1
+        return False, b""
+    group.commits += 1
+    parts = read_multi(Reader(prepared.parts), ALL_PARTS)
+    for part in parts:
+        if isinstance(part, HandOver):
+            hand_over.hand_over(state, group, txn, part)
+            return True, _HANDED_OVER
+    return True, _apply_prepared(state, txn, prepared, parts)
+
+
+def _apply_prepared(state: State, txn: Transaction, prepared: Prepared, parts: list[Part]) -> bytes:
+    sender, quotas = txn.session, state.quotas
+    session = Session(prepared.session_id, sender.password, 0, sender.owner, prepared.identities)
+    state.is_finishing = True
+    if quotas is not None:
+        quotas.is_enforced = False
+    try:
+        own = Transaction(session, txn.zxid, txn.time_ms, txn.watches)
+        happened, results = apply_multi(state, own, parts)
+    except (Refused, Blocked) as error:
+        raise InvariantBroken(f"a prepared transaction was refused: {error!r}") from None
+    finally:
+        state.is_finishing = False
+        if quotas is not None:
+            quotas.is_enforced = True
+    if not happened:
+        raise InvariantBroken(f"a prepared transaction failed: {results[:200].hex()}")
+    return results
+
+
+def _outcome(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    txn_id = read_id(reader)
+    require_supervisor(txn.session)
+    if txn_id.home != group.number:
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    if txn_id in group.ledger.committed:
+        return False, b"\1"
+    if txn_id.session in state.sessions:  # else nobody can decide it any more
+        group.ledger.record_abort(txn_id)
+    return False, b"\0"
+
+
+def _forget(_state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    session_id, numbers = reader.int64(), read_longs(reader)
+    if session_id != txn.session.session_id:
+        require_supervisor(txn.session)
+    _drop_outcomes(group, session_id, numbers)
+    return False, b""
+
+
+def _drop_outcomes(group: Group, session_id: int, numbers: list[int]) -> None:
+    for number in numbers:
+        group.ledger.committed.pop(TransactionId(group.number, session_id, number), None)
+
+
+def _reshard(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    hand_over.reshard(state, group, txn.session, reader.string(), reader.int32())
+    return True, b""
+
+
+def _handler(step: _Step) -> Handler:
+    def apply(
+        state: State,
+        txn: Transaction,
+        frames: bytes,
+        at: int,
+        stop: int,
+        xid: int,
+        with_reply: bool,
+    ) -> bytes:
+        group = state.group
+        assert group is not None
+        try:
+            takes_zxid, body = step(state, group, txn, Reader(frames, at + 12, stop))
+        except RemoteProtocolError:
+            raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+        except Blocked:
+            group.conflicts += 1
+            raise Refused(ErrorCode.CONFLICT) from None
+        except Refused as refused:
+            group.conflicts += int(refused.code == ErrorCode.CONFLICT)
+            raise
+        if not takes_zxid:
+            txn.zxid = state.zxid
+        return encode_reply(xid, txn.zxid, 0, body) if with_reply else b""
+
+    return apply
+
+
+HANDLERS: Final[dict[int, Handler]] = {
+    OpCode.PREPARE: _handler(_prepare),
+    OpCode.DECIDE: _handler(_decide),
+    OpCode.FINISH: _handler(_finish),
+    OpCode.OUTCOME: _handler(_outcome),
+    OpCode.FORGET: _handler(_forget),
+    OpCode.RESHARD: _handler(_reshard),
+}

@@ -1,0 +1,239 @@
+"""One group of several: which paths it owns, and which requests must wait for a lock.
+
+Besides what it owns, its tree has *shells*: znodes without data that stand for those of other
+groups. They are the stubs of the tops that it lists, its copies of spread paths, and the ancestors
+of those and of its own tops. Only hand-overs make and remove them, without events or counters.
+
+So a znode that exists and is no shell is owned. So is any child of it, unless it is spread or the
+child is a shell. The map is consulted only in the other cases, which keeps a write cheap.
+
+The ``admit`` methods come before all other checks of a write. They raise ``Misplaced`` or
+``Blocked``, and change nothing.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.extensions import is_own_session
+from quorate.protocol.groups import SUPERVISOR_SCHEME, Pending
+from quorate.protocol.jute import INT, Reader, encode_buffer
+from quorate.protocol.shards import OWN_GROUP, ShardMap, encode_map, is_within, read_map
+from quorate.protocol.zookeeper import ErrorCode
+from quorate.tree.group.ledger import EXCLUSIVE, Ledger
+from quorate.tree.group.listings import Listings
+from quorate.tree.paths import parent_of
+from quorate.tree.refused import Blocked, Misplaced, Refused
+from quorate.tree.sessions import Session
+from quorate.tree.table import Table
+from quorate.tree.znode import data_size_of
+
+_ANY_NUMBER: Final = b"\0"
+"""Completes a sequential name so that it cannot be that of a top."""
+
+
+def moved(session: Session) -> Misplaced:
+    """The error for a path of another group. A ZooKeeper client would believe NO_NODE."""
+    return Misplaced(ErrorCode.MOVED if is_own_session(session.password) else ErrorCode.NO_AUTH)
+
+
+def across_shards(session: Session) -> Misplaced:
+    """The error for what no group would do."""
+    is_own = is_own_session(session.password)
+    return Misplaced(ErrorCode.ACROSS_SHARDS if is_own else ErrorCode.BAD_ARGUMENTS)
+
+
+def require_supervisor(session: Session) -> None:
+    """Refuse with NO_AUTH unless the session has shown the groups' secret (rule 28)."""
+    if not any(scheme == SUPERVISOR_SCHEME for scheme, _ in session.identities):
+        raise Refused(ErrorCode.NO_AUTH)
+
+
+class Group:
+    """The replicated state of a group, and what follows from it.
+
+    Attributes:
+        number, count, namespace: as founded.
+        shards: replaced by each hand-over.
+        locks: those of the ledger.
+        reshards: the group, or ``SPREAD``, that clients have asked for, by path.
+        waits: the paths that parked writes wait for.
+        shells: sorted; they follow from the map, as do the next two.
+        borders: shells, spread paths and tops.
+        unlisted: by spread path, its children here that another group lists.
+        is_freed: locks were released; whoever resumes what waited resets it. Not state.
+        commits, aborts, conflicts: counted since this node loaded the group; not state.
+        listings: this node's; not state.
+    """
+
+    def __init__(
+        self, znodes: Table, number: int, count: int, namespace: bytes, shards: ShardMap
+    ) -> None:
+        self._loose = znodes.loose
+        self.number = number
+        self.count = count
+        self.namespace = namespace
+        self.ledger = Ledger()
+        self.locks = self.ledger.locks
+        self.reshards: dict[bytes, int] = {}
+        self.waits: dict[bytes, int] = {}
+        self.is_freed = False
+        self.commits = self.aborts = self.conflicts = 0
+        self.listings = Listings()
+        self.adopt(shards)
+
+    # ---- ownership -----------------------------------------------------------------------------
+
+    def adopt(self, shards: ShardMap) -> None:
+        """Follow this map from now on; the caller makes and removes the shells."""
+        self.shards = shards
+        tops = [*shards.placed, *shards.spread]
+        kept = {b"/": None}
+        for top in tops:
+            if top in shards.spread or self.owns(top) or shards.lister_of(top) == self.number:
+                path = top
+                while path not in kept:
+                    kept[path] = None
+                    path = parent_of(path)
+        self.shells = dict.fromkeys(sorted([path for path in kept if not self.owns(path)]))
+        self.borders = dict.fromkeys([*self.shells, *tops])
+        self.unlisted: dict[bytes, list[bytes]] = {}
+        for path in kept:
+            if parent_of(path) in shards.spread and shards.lister_of(path) != self.number:
+                self.unlisted.setdefault(parent_of(path), []).append(path)
+
+    def owns(self, path: bytes) -> bool:
+        """Whether requests for this path belong here, whether or not it exists."""
+        owner = self.shards.owner_of(path)
+        return owner in (self.number, OWN_GROUP)
+
+    def owns_subtree(self, path: bytes) -> bool:
+        """Whether no other group owns this path or anything below it."""
+        return self.shards.groups_within(path) in ([self.number], [OWN_GROUP])
+
+    def require_owned(self, session: Session, path: bytes) -> None:
+        """Refuse a foreign path (rule 2); wait if a prepared hand-over may change its owner."""
+        if not self.owns(path):
+            if self.is_handed_over(path):
+                raise Blocked(self.ledger.handing)
+            raise moved(session)
+
+    def may_watch(self, session: Session, path: bytes, *, is_recursive: bool) -> bool:
+        """Whether a persistent watch is accepted: a ZooKeeper client must miss no event."""
+        if is_own_session(session.password):
+            return True
+        if is_recursive:
+            return self.owns_subtree(path)
+        return self.owns(path) and path not in self.shards.spread
+
+    # ---- locks ---------------------------------------------------------------------------------
+
+    def is_locked(self, path: bytes) -> bool:
+        """Whether a prepared transaction has read or will change this znode."""
+        return path in self.locks
+
+    def is_handed_over(self, path: bytes) -> bool:
+        """Whether this path is at or below the top of the prepared hand-over."""
+        return bool(self.ledger.handing) and is_within(path, self.ledger.handing)
+
+    def is_changing(self, path: bytes) -> bool:
+        """Whether a read of this path must wait (rule 12)."""
+        return self.locks.get(path, 0) == EXCLUSIVE or self.is_handed_over(path)
+
+    def is_pinned(self, path: bytes) -> bool:
+        """Whether a lock keeps this znode from being made or removed."""
+        return self.is_locked(path) or self.is_locked(parent_of(path))
+
+    def wait_for(self, path: bytes) -> None:
+        """Keep a write away from a locked znode (rule 11)."""
+        if self.is_locked(path):
+            raise Blocked(path)
+
+    def admit_end(self, session: Session) -> None:
+        """Admit the end of a session, which deletes its ephemerals (rule 11)."""
+        for path in sorted(session.ephemerals) if self.locks else []:
+            self.wait_for(path)
+            self.wait_for(parent_of(path))
+
+    # ---- admitting writes ----------------------------------------------------------------------
+
+    def admit_change(self, session: Session, path: bytes) -> None:
+        """Admit a change of one znode."""
+        if path in self.shells or path not in self._loose:
+            self.require_owned(session, path)
+        if self.locks:
+            self.wait_for(path)
+
+    def admit_check(self, session: Session, path: bytes, *, is_listing: bool = False) -> None:
+        """Admit a condition; that of a listing also on a copy of a spread path."""
+        if not (is_listing and path in self.shards.spread):
+            self.require_owned(session, path)
+        if self.locks.get(path, 0) == EXCLUSIVE:
+            raise Blocked(path)
+
+    def admit_create(self, session: Session, parent: bytes, path: bytes, is_numbered: bool) -> None:
+        """Admit a create. The caller waits for a sequential name once it is known."""
+        if is_numbered:
+            if parent in self.shards.spread:
+                raise across_shards(session)
+            path += _ANY_NUMBER
+        if parent in self.borders or path in self.shells or parent not in self._loose:
+            self.require_owned(session, path)
+        if self.locks:
+            self.wait_for(path)
+            self.wait_for(parent)
+
+    def admit_delete(self, session: Session, parent: bytes, path: bytes) -> None:
+        """Admit a delete."""
+        self.admit_create(session, parent, path, False)
+        if path in self.borders:
+            raise across_shards(session)
+
+    def admit_acl(self, session: Session, path: bytes, is_part: bool) -> None:
+        """Admit a setACL. That of a spread path is a part in each group, and no other is a part."""
+        if path not in self.shards.spread:
+            self.admit_change(session, path)
+            if is_part:
+                raise across_shards(session)
+        elif not is_part:
+            raise moved(session)
+        self.wait_for(path)
+
+    # ---- for supervisors and snapshots ---------------------------------------------------------
+
+    def pending(self, time_ms: int) -> Pending:
+        """The work for supervisors, at this time of the log."""
+        return Pending(self.ledger.open_transactions(time_ms), dict(self.reshards))
+
+    def encode(self) -> bytes:
+        """For snapshots and the digest."""
+        rows = [INT.pack(self.number), INT.pack(self.count), encode_buffer(self.namespace)]
+        rows += (encode_map(self.shards), self.ledger.encode(), INT.pack(len(self.reshards)))
+        rows += [encode_buffer(path) + INT.pack(group) for path, group in self.reshards.items()]
+        return b"".join(rows)
+
+    def check(self, znodes: Table) -> bool:
+        """Whether the tree has the shells, empty, and else only what it owns. Slow: for tests."""
+        shells = [path for path in znodes if not self.owns(path)]
+        tops = [path for path in self.borders if self.owns(path)]
+        ledger = Ledger()
+        ledger.read(Reader(self.ledger.encode()))
+        return (
+            sorted(shells) == list(self.shells)
+            and not any(data_size_of(znodes[path]) for path in shells)
+            and all(path in znodes for path in tops)
+            and (ledger.locks, ledger.handing) == (self.locks, self.ledger.handing)
+        )
+
+
+def read_group(znodes: Table, reader: Reader) -> Group:
+    """Decode what ``Group.encode`` made; raises ``RemoteProtocolError`` if it is malformed."""
+    group = Group(znodes, reader.int32(), reader.int32(), reader.string(), read_map(reader))
+    if not 1 <= group.number <= group.count:
+        raise RemoteProtocolError(f"there is no group {group.number} of {group.count}")
+    group.ledger.read(reader)
+    for _ in range(reader.count(8)):
+        path = reader.string()
+        group.reshards[path] = reader.int32()
+    return group

@@ -1,0 +1,68 @@
+"""The listings that clients of this node are reading page by page. They are not state.
+
+A listing walks the pages of siblings (``page.py``) that the parent had at its start. Their names
+never change, so no child that stays is missed, and a reply costs no more than its size. A cursor
+that this node does not know, or has dropped, starts the listing again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from struct import Struct
+from typing import Final
+
+from quorate.tree.page import Page
+from quorate.tree.sessions import Owner
+from quorate.tree.table import Table
+from quorate.tree.znode import Znode
+
+PAGE_BYTES: Final = 256 * 1024
+LISTINGS_MAX: Final = 128
+"""Each holds a pointer for 32 children."""
+
+_CURSOR: Final = Struct(">qqqq")  # the connection, which ends with this object; a serial number
+
+
+class Listings:
+    """Unfinished listings by path and cursor, the least recently used first."""
+
+    __slots__ = ("_open", "_serial")
+
+    def __init__(self) -> None:
+        self._open: dict[tuple[bytes, bytes], Iterator[bytes]] = {}
+        self._serial = 0
+
+    def next_page(
+        self, znodes: Table, owner: Owner, path: bytes, znode: Znode, cursor: bytes
+    ) -> tuple[list[bytes], bytes]:
+        """Some names of the children of ``znode``, and the cursor for the rest, if any."""
+        rest = self._open.pop((path, cursor), None) or _all_names(znodes, znode)
+        names, size = [], 0
+        for name in rest:
+            names.append(name)
+            size += 4 + len(name)
+            if size >= PAGE_BYTES:
+                if len(self._open) >= LISTINGS_MAX:
+                    del self._open[next(iter(self._open))]
+                self._serial += 1
+                cursor = _CURSOR.pack(*owner, self._serial)
+                self._open[path, cursor] = rest
+                return names, cursor
+        return names, b""
+
+
+def _all_names(znodes: Table, znode: Znode) -> Iterator[bytes]:
+    children = znode.children
+    if children is None or isinstance(children, dict):
+        return _walk(znodes, [], list(children or ()))
+    return _walk(znodes, list(children.pages), list(children.recent))
+
+
+def _walk(znodes: Table, pages: list[Page], paths: list[bytes]) -> Iterator[bytes]:
+    for page in pages:
+        names = page.all_names()
+        if page.count < len(names):  # a delete that is undone takes the child out of its page
+            names = [name for name in names if page.prefix + name in znodes]
+        yield from names
+    for path in paths:
+        yield path[path.rfind(b"/") + 1 :]

@@ -1,0 +1,137 @@
+"""Reads in a group: which must wait, which belong elsewhere, and those that only groups answer."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.groups import STAT_CURSOR, Page, encode_page, encode_pending
+from quorate.protocol.integers import header_at
+from quorate.protocol.jute import LONG, Reader
+from quorate.protocol.shards import RANGES, ROOT_GROUP, is_within
+from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode, encode_reply
+from quorate.tree import reads
+from quorate.tree.acl import READ
+from quorate.tree.group.group import Group, moved
+from quorate.tree.group.hand_over import existing, export
+from quorate.tree.paths import SYSTEM
+from quorate.tree.refused import Refused
+from quorate.tree.sessions import Session
+from quorate.tree.state import ROOT, State
+from quorate.tree.watch_events import Watches
+from quorate.tree.writes import require
+from quorate.tree.znode import encode_stat
+
+_BODY_AT: Final = 12
+_CHILDREN_FIELD: Final = 9  # of a Stat
+_OF_CHILDREN: Final = frozenset({OpCode.GET_CHILDREN, OpCode.GET_CHILDREN2})
+_OF_SUBTREE: Final = frozenset({OpCode.GET_ALL_CHILDREN_NUMBER, OpCode.COUNT})
+_OF_GROUPS: Final = frozenset({OpCode.LIST, OpCode.COUNT, OpCode.EXPORT, OpCode.PENDING})
+_WITHOUT_ZNODE: Final = frozenset({OpCode.GET_EPHEMERALS, OpCode.WHO_AM_I, OpCode.PENDING})
+
+
+def _asked_in(frame: bytes, opcode: int) -> list[tuple[int, bytes]]:
+    """Opcode and path of a read, or of each of its parts; nothing if it is malformed."""
+    if opcode in _WITHOUT_ZNODE:
+        return []
+    reader, asked = Reader(frame, _BODY_AT), []
+    try:
+        if opcode != OpCode.MULTI_READ:
+            return [(opcode, reader.string())]
+        while True:
+            opcode, is_end, _ = reader.int32(), reader.boolean(), reader.int32()
+            if is_end:
+                return asked
+            asked.append((opcode, reader.string()))
+            reader.boolean()
+    except RemoteProtocolError:
+        return []
+
+
+def must_wait(group: Group, session: Session, frame: bytes) -> bool:
+    """Whether a prepared transaction may change the answer to this read (rule 12)."""
+    if not group.locks or len(frame) < _BODY_AT:
+        return False
+    opcode = header_at(frame, 0)[2]
+    if opcode == OpCode.GET_EPHEMERALS:
+        return any(group.is_changing(path) for path in group.locks if path in session.ephemerals)
+    for _, path in _asked_in(frame, opcode) if opcode != OpCode.EXPORT else []:
+        if group.is_changing(path):
+            return True
+        if opcode in _OF_SUBTREE:
+            return any(is_within(each, path) and group.is_changing(each) for each in group.locks)
+    return False
+
+
+def read(
+    state: State, group: Group, watches: Watches, session: Session, frame: bytes, watcher: Any
+) -> bytes:
+    """Answer a read as ``reads.read`` does. The caller has waited for locks."""
+    if len(frame) >= _BODY_AT:
+        _, xid, opcode = header_at(frame, 0)
+        try:
+            if opcode in _OF_GROUPS:
+                return encode_reply(xid, state.zxid, 0, _answer(state, group, session, frame))
+            for kind, path in _asked_in(frame, opcode):
+                if not _is_whole(state, group, kind, path):
+                    raise moved(session)
+        except Refused as refused:
+            return encode_reply(xid, state.zxid, refused.code)
+    return reads.read(state, watches, session, frame, watcher)
+
+
+def _is_whole(state: State, group: Group, opcode: int, path: bytes) -> bool:
+    """Whether this group can give the whole answer."""
+    if opcode in _OF_SUBTREE:
+        return group.owns_subtree(path)
+    if path in group.borders:
+        return group.owns(path) and not (opcode in _OF_CHILDREN and path in group.shards.spread)
+    return path in state.znodes.loose or group.owns(path)
+
+
+def _answer(state: State, group: Group, session: Session, frame: bytes) -> bytes:
+    opcode, reader = header_at(frame, 0)[2], Reader(frame, _BODY_AT)
+    try:
+        if opcode == OpCode.LIST:
+            return _list(state, group, session, reader.string(), reader.string())
+        if opcode == OpCode.COUNT:
+            count = _count(state, group, session, reader.string())
+            return LONG.pack(group.shards.version) + LONG.pack(count)
+        if opcode == OpCode.EXPORT:
+            return export(state, group, session, reader.string())
+    except RemoteProtocolError:
+        raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+    return encode_pending(group.pending(state.time_ms))
+
+
+def _list(state: State, group: Group, session: Session, path: bytes, cursor: bytes) -> bytes:
+    owners = group.shards.spread.get(path)
+    if owners is None and not group.owns(path):
+        raise moved(session)
+    is_stat = cursor == STAT_CURSOR
+    znode = existing(state, path)
+    if not is_stat or (state.exists_needs_read and path != SYSTEM):
+        require(znode.acl, READ, session)
+    unlisted = {child[len(path) + 1 :]: None for child in group.unlisted.get(path, [])}
+    names: list[bytes] = []
+    if not is_stat:
+        names, cursor = group.listings.next_page(state.znodes, session.owner, path, znode, cursor)
+    if unlisted:
+        names = [name for name in names if name not in unlisted]
+    ranges = bytes([n for n in range(RANGES) if owners is None or owners[n] == group.number])
+    stat = list(STAT.unpack(encode_stat(znode)))
+    stat[_CHILDREN_FIELD] -= len(unlisted)
+    page = Page(group.shards.version, ranges, names, b"" if is_stat else cursor)
+    return encode_page(page) + STAT.pack(*stat)
+
+
+def _count(state: State, group: Group, session: Session, path: bytes) -> int:
+    """The descendants that this group owns. Of all ``/zookeeper``, the root group's counts."""
+    if path not in group.shells and not group.owns(path):
+        return 0
+    znode = existing(state, path)
+    require(znode.acl, READ, session)
+    count = reads.count_below(state, znode)
+    if path == ROOT and group.number != ROOT_GROUP:
+        count -= 1 + reads.count_below(state, state.znodes[SYSTEM])
+    return count - len([each for each in group.shells if each != path and is_within(each, path)])
