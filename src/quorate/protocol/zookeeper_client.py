@@ -162,7 +162,7 @@ class Reply(NamedTuple):
                 error = reader.int32()
             elif opcode in {OpCode.CREATE, OpCode.CREATE2}:
                 value = reader.string()
-            if opcode in {OpCode.SET_DATA, OpCode.CREATE2}:
+            if opcode in {OpCode.SET_DATA, OpCode.CREATE2, OpCode.SET_ACL}:
                 stat = decode_stat(self.body, reader.at)
                 reader.at += STAT.size
                 value = stat if value is None else value

@@ -111,7 +111,7 @@ class AuditingTree(Tree):
         frames: bytes,
         time_ms: int,
         out: list[bytes] | None,
-    ) -> None:
+    ) -> tuple[int, bytes] | None:
         """Apply each audited frame alone, to see its reply; the others go in runs."""
         done = at = 0
         while len(frames) - at >= _BODY_AT:
@@ -123,18 +123,26 @@ class AuditingTree(Tree):
                 opcode = int32_at(frames, at + _BODY_AT + _SERIALS_BYTES)
                 body_at += _SERIALS_BYTES + 4
             if opcode == _SET_ACL or self._with_data:
-                if done < at:
-                    super().apply_frames(session_id, owner, frames[done:at], time_ms, out)
+                if done < at and (
+                    blocked := super().apply_frames(
+                        session_id, owner, frames[done:at], time_ms, out
+                    )
+                ):
+                    return done + blocked[0], blocked[1]
                 frame, before = frames[at:stop], self.zxid
                 replies = [] if out is None else out
-                super().apply_frames(session_id, owner, frame, time_ms, replies)
+                if blocked := super().apply_frames(session_id, owner, frame, time_ms, replies):
+                    return at, blocked[1]
                 if self.zxid != before and not REPLY_HEADER.unpack_from(replies[-1])[3]:
                     reply = replies[-1][REPLY_HEADER.size :]
                     self._note(session_id, time_ms, opcode, frame[body_at:], reply)
                 done = stop
             at = stop
-        if done < len(frames):
-            super().apply_frames(session_id, owner, frames[done:], time_ms, out)
+        if done < len(frames) and (
+            blocked := super().apply_frames(session_id, owner, frames[done:], time_ms, out)
+        ):
+            return done + blocked[0], blocked[1]
+        return None
 
     def _note(self, session_id: int, date_ms: int, opcode: int, body: bytes, reply: bytes) -> None:
         for operation, path, method in _changes(opcode, body, reply):
