@@ -34,7 +34,8 @@ def on_ports(text: str, base_port: int) -> str:
 @contextmanager
 def local_cluster(directory: Path, *flags: str) -> Iterator[int]:
     """Run ``quorate up`` until the block ends; gives the base port. It must stop cleanly."""
-    base_port = free_base_port()
+    groups = int(flags[flags.index("--groups") + 1]) if "--groups" in flags else 1
+    base_port = free_base_port(groups)
     log = directory / "up.log"
     command = quorate_command("up", "--dir", str(directory / "data"), "--base-port", str(base_port))
     with log.open("wb") as out:

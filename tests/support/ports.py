@@ -30,12 +30,13 @@ def free_ports(count: int) -> list[int]:
     raise RuntimeError(f"no {count} free ports from {block[0]} to {block[-1]}")
 
 
-def free_base_port() -> int:
-    """A port for ``quorate up --base-port`` with up to five nodes."""
+def free_base_port(groups: int = 1) -> int:
+    """A port for ``quorate up --base-port`` with up to five nodes in each group."""
     bases, base_ports = _own_base_ports()
     for base in itertools.islice(base_ports, len(bases)):
-        ports = (base + kind + node for kind in (0, 100, 200) for node in range(_NODES_OF_UP))
-        if all(map(_is_free, ports)):
+        span = 10 * (groups - 1) + _NODES_OF_UP
+        ports = (base + kind + node for kind in (0, 100, 200) for node in range(span))
+        if base + span <= bases.stop and all(map(_is_free, ports)):
             return base
     raise RuntimeError(f"no free base port from {bases[0]} to {bases[-1]}")
 
