@@ -147,7 +147,7 @@ class Script:
         if isinstance(answer, QuorateError) or answer is SILENCE:
             return answer
         zxid = 1000 * sent.group + len(self.rounds)
-        if answer is None and sent.parts and sent.parts[-1][1] == b"/zookeeper":
+        if answer is None and sent.parts and sent.parts[-1][2] == [-1, 2**63 - 1]:
             answer = Refuse(len(sent.parts) - 1, -103)
         if isinstance(answer, Refuse):
             codes = ([0] * answer.position + [answer.code] + [-2] * 99)[: len(sent.parts)]

@@ -205,7 +205,7 @@ def test_the_guard_outranks_a_stale_read_and_that_the_earliest_part(refusals, pa
     error = error_of(script, guarded(*parts))
     assert (type(error), error.part) == (BadVersion, 1 if part == 4 else part)
     (decide,) = script.of(DECIDE)
-    assert decide.parts[-1][2] == [2**63 - 1, ANY_ZXID]
+    assert decide.parts[-1] == (OpCode.UNCHANGED, b"/lock/a", [ANY_ZXID, 2**63 - 1])
     assert True not in [each.commit for each in script.sent]
 
 
@@ -325,6 +325,19 @@ def test_an_unanswered_decide_is_left_to_the_supervisors(kind):
     assert script.story == ["prepare 2", "decide 1"]
 
 
+def test_a_node_that_refuses_a_resent_decide_does_not_cause_an_abort():
+    """The first sending may have committed."""
+    script = Script()
+
+    def resent(sent):
+        sent.request.sendings = 2
+        return ErrorCode.QUOTA_EXCEEDED
+
+    script.on(DECIDE, 1, resent)
+    assert isinstance(error_of(script, guarded(put("/g2/a"))), OutcomeUnknown)
+    assert script.story == ["prepare 2", "decide 1"]
+
+
 def test_an_unanswered_validation_changes_nothing():
     """A transaction that only reads has no outcome to be unknown."""
     script = Script()
@@ -420,6 +433,14 @@ def test_limits_are_refused_with_words_before_anything_is_sent(call, words):
     with pytest.raises(UsageError, match=words):
         script.call(call())
     assert not script.sent
+
+
+def test_what_only_a_group_can_refuse_is_explained_too():
+    """The map does not show which znodes are objects."""
+    script = Script()
+    script.on(PREPARE, 2, ErrorCode.ACROSS_SHARDS)
+    with pytest.raises(UsageError, match="cannot change an object"):
+        script.call(guarded(put("/g2/a")))
 
 
 def test_what_is_just_within_the_limits_is_not_refused():

@@ -18,7 +18,7 @@ from quorate.protocol.groups import (
 from quorate.protocol.jute import INT
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from support.mutants import catches
-from support.scripted_procedures import SILENCE, Refuse, Script
+from support.scripted_procedures import SILENCE, Script
 
 
 def overdue(home, others=b"", number=1, age_ms=TRANSACTION_AGE_MS_MAX):
@@ -119,9 +119,9 @@ def test_a_hand_over_is_a_transaction_of_all_groups_that_the_owner_decides():
     ("opcode", "group", "answer", "is_withdrawn"),
     [
         (OpCode.EXPORT, 1, ErrorCode.NO_NODE, True),
-        (OpCode.EXPORT, 1, ErrorCode.MOVED, True),
-        (OpCode.DECIDE, 1, Refuse(0, ErrorCode.NOT_EMPTY), True),
-        (OpCode.DECIDE, 1, Refuse(0, ErrorCode.BAD_VERSION), False),
+        (OpCode.EXPORT, 1, ErrorCode.BAD_VERSION, False),
+        (OpCode.DECIDE, 1, ErrorCode.NOT_EMPTY, True),
+        (OpCode.PREPARE, 3, ErrorCode.NO_AUTH, False),
         (OpCode.PREPARE, 2, Unreachable("down"), False),
     ],
 )

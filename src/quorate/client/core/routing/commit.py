@@ -35,7 +35,7 @@ from quorate.client.errors import (
     error_of,
 )
 from quorate.client.values import Stat
-from quorate.errors import OutcomeUnknown, QuorateError
+from quorate.errors import OutcomeUnknown, QuorateError, Refused, UsageError
 from quorate.protocol.groups import ANY_ZXID, TRANSACTION_AGE_MS_MAX, TransactionId
 from quorate.protocol.zookeeper import OpCode
 
@@ -184,13 +184,20 @@ class Committer:
             riders, waiting[:RIDERS_MAX] = waiting[:RIDERS_MAX], []
             request = messages.decide(txn, shares.others, riders, parts, due_ms)
         elif shares.needs_trial():
-            failing = requests.unchanged(b"/zookeeper", "", _NO_SUCH_ZXID, ANY_ZXID)
+            failing = requests.unchanged(
+                messages.routed_path(parts[0]), "", ANY_ZXID, _NO_SUCH_ZXID
+            )
             request = messages.decide(txn, shares.others, [], [*parts, failing], due_ms)
         else:
             return
         (answer,) = yield [Send(txn.home, role, request)]
-        if not isinstance(answer, Applied):
+        if isinstance(answer, Applied):
+            assert shares.are_all_prepared()
+        else:
             self._forget_later(txn, riders)
+        if request.sendings > 1 and isinstance(answer, (Refused, UsageError)):
+            # A node may have refused it by itself, without looking for the earlier sending.
+            answer = ConnectionLost(f"{answer}, when it was sent again; it may have happened")
         if is_in_doubt(answer) and shares.are_all_prepared():
             if isinstance(answer, SessionExpired):  # not a session that the caller knows of
                 raise ConnectionLost(f"{answer} in group {txn.home}; it may have happened")

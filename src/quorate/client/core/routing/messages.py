@@ -47,14 +47,19 @@ def is_sequential(request: Request[Any]) -> bool:
     return is_create and INT.unpack(request.body[-4:])[0] in _SEQUENTIAL_MODES
 
 
+def routed_path(request: Request[Any]) -> bytes:
+    """The path that says which group a request is for; a sequential name is not known yet."""
+    path = path_of(request)
+    return parent_of(path) if is_sequential(request) else path
+
+
 def owner_of(shards: ShardMap, request: Request[Any]) -> int:
     """The group for a request with a path, or for the first part of a multi; or ``OWN_GROUP``."""
     if isinstance(request, Multi):
         request = request.parts[0]
     if isinstance(request, Pinned):
         return request.group
-    path = path_of(request)
-    return shards.owner_of(parent_of(path) if is_sequential(request) else path)
+    return shards.owner_of(routed_path(request))
 
 
 def copy_of(request: Request[T], due_ms: int | None) -> Request[T]:

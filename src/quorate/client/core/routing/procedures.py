@@ -12,13 +12,13 @@ from quorate.client.core.routing import listing, messages
 from quorate.client.core.routing.commit import RIDERS_MAX, Committer, Part
 from quorate.client.core.routing.procedure import Context, Procedure
 from quorate.client.core.routing.reshard import reshard
-from quorate.client.errors import shown_path
+from quorate.client.errors import error_of, shown_path
 from quorate.client.values import Stat
 from quorate.errors import UsageError
 from quorate.protocol.groups import ANY_ZXID, TRANSACTION_GROUPS_MAX
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.shards import ShardMap
-from quorate.protocol.zookeeper import ANY_VERSION, OpCode
+from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode, OpCode
 
 _CHILDREN: Final = frozenset(map(int, (OpCode.GET_CHILDREN, OpCode.GET_CHILDREN2)))
 _WITH_STAT: Final = frozenset(map(int, (OpCode.GET_DATA, OpCode.EXISTS, OpCode.GET_ACL)))
@@ -96,7 +96,15 @@ class Procedures:
         return pzxid != ANY_ZXID and wire_path in self._context.shards.spread
 
     def _commit(self, multi: Multi) -> Procedure[list[str | Stat | None]]:
-        results = yield from self._committer.commit(multi, partial(self._split, multi))
+        try:
+            results = yield from self._committer.commit(multi, partial(self._split, multi))
+        except UsageError as error:
+            if error.args != error_of(ErrorCode.ACROSS_SHARDS, "transaction", "").args:
+                raise
+            raise UsageError(
+                "transaction: one across groups cannot change an object, or name a path below one "
+                "or below /zookeeper; do that in a call of its own"
+            ) from None
         merged = {part.position: (value, zxid) for part, value, zxid in results}.values()
         multi.zxids = [zxid for _, zxid in merged]
         multi.zxid = multi.zxids[0]

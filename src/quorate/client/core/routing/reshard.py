@@ -13,11 +13,19 @@ from quorate.client.core.requests import Request
 from quorate.client.core.routing import messages
 from quorate.client.core.routing.listing import await_map
 from quorate.client.core.routing.procedure import Context, Procedure, Role, Send
-from quorate.client.errors import Conflict, Moved, NotEmpty, SessionExpired, as_unknown, shown_path
+from quorate.client.errors import (
+    Conflict,
+    Moved,
+    NotEmpty,
+    QuotaExceeded,
+    SessionExpired,
+    as_unknown,
+    shown_path,
+)
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, Refused, UsageError
 from quorate.protocol.groups import SPREAD, STAT_CURSOR
 from quorate.protocol.jute import INT
-from quorate.protocol.shards import SHARDS_MAX, TOP_BYTES_MAX, ShardMap, is_within
+from quorate.protocol.shards import SHARDS_MAX, TOP_BYTES_MAX, TOP_LEVELS_MAX, ShardMap, is_within
 
 _POLL_MS_MIN: Final = 10
 _POLL_MS_MAX: Final = 200
@@ -73,8 +81,8 @@ def _why_not(context: Context, wire_path: bytes, group: int) -> str:
         return f"there is no group {group}; the groups are 1 to {context.groups}"
     if wire_path == b"/" or is_within(wire_path, b"/zookeeper"):
         return "/ and /zookeeper can be neither spread nor placed; use a path of your own"
-    if len(wire_path) > TOP_BYTES_MAX:
-        return f"a spread or placed path may have at most {TOP_BYTES_MAX} bytes"
+    if len(wire_path) > TOP_BYTES_MAX or wire_path.count(b"/") > TOP_LEVELS_MAX:
+        return f"such a path may have at most {TOP_BYTES_MAX} bytes and {TOP_LEVELS_MAX} levels"
     if wire_path in shards.spread and not _is_done(shards, wire_path, group):
         return "it is spread, so it cannot be placed; place its children instead"
     return ""
@@ -88,10 +96,12 @@ def _explained(
     if isinstance(error, NotEmpty):
         reason = f"it has children, and data is not moved; {caller.name} a path before filling it"
         return NotEmpty(f"{where}: {reason}", caller.path)
+    if isinstance(error, QuotaExceeded):
+        reason = f"at most {SHARDS_MAX:,} paths can be spread or placed; spread a common parent"
+        return QuotaExceeded(f"{where}: {reason}", caller.path)
     if isinstance(error, UsageError):
         reason = _why_not(context, messages.path_of(caller), group) or (
-            "it must be a persistent znode that is no object and is under no quota, "
-            f"and at most {SHARDS_MAX:,} paths can be spread or placed"
+            "it must be a persistent znode that is no object and is under no quota"
         )
         return UsageError(f"{where}: {reason}")
     return error

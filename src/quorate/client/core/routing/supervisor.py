@@ -19,7 +19,7 @@ from quorate.client.core.requests import Request
 from quorate.client.core.routing import commit, messages
 from quorate.client.core.routing.commit import Committer, Part
 from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send
-from quorate.client.errors import BadVersion, Moved, NoAuth
+from quorate.client.errors import BadVersion, NoAuth
 from quorate.errors import QuorateError, Refused, UsageError
 from quorate.protocol.groups import (
     SPREAD,
@@ -88,7 +88,7 @@ class Supervisor:
             result = yield from work
         except QuorateError as error:
             failure = error
-        if self._report is not None:
+        if self._report is not None and (result or failure):
             self._report(subject, result, failure)
         if failure is not None:
             yield Pause(RETRY_MS)
@@ -127,7 +127,9 @@ class Supervisor:
         split = partial(self._hand_over, wire_path, path, group)
         try:
             yield from self._committer.commit(request, split, self._group)
-        except (BadVersion, NoAuth):  # the next export will be newer; or the secret is wrong
+        except BadVersion:  # the node has no such request: not yet, or not any more
+            return ""
+        except NoAuth:  # a matter of settings, not of this request
             raise
         except (Refused, UsageError) as error:
             request.due_ms = self._due_ms
@@ -140,7 +142,7 @@ class Supervisor:
             Send(self._group, Role.MAIN, messages.export(wire_path, path, self._due_ms))
         ]
         if isinstance(exported, QuorateError):
-            raise Refused(str(exported)) if isinstance(exported, Moved) else exported
+            raise exported
         request = messages.hand_over(wire_path, path, group, exported)
         return [Part(each, request) for each in range(1, self._context.groups + 1)]
 
