@@ -74,13 +74,12 @@ def read(
     _length, xid, opcode = header_at(frame, 0)
     try:
         if opcode == _GET_DATA:
-            path_size = int32_at(frame, 12) if size >= 16 else -1
-            path_end = 16 + path_size
+            path_end = 16 + int32_at(frame, 12) if size >= 16 else 0
             path = frame[16:path_end]
             znode = state.znodes.loose.get(path)
-            if znode is None:
-                znode = _paged(state, path)
-            if znode is None or not 16 <= path_end < size:
+            if znode is None and (znode := _paged(state, path)) is None:
+                raise _refuse_get_data(frame)
+            if path_end < 16 or path_end >= size:
                 raise _refuse_get_data(frame)
             if not isinstance(znode, bytes) and znode.acl is not OPEN_ACL:
                 require(znode.acl, READ, session)
@@ -90,7 +89,7 @@ def read(
             if body is not None:
                 return _CACHED_HEAD(12 + len(body), xid, state.zxid) + body
             if isinstance(znode, bytes):
-                reply = _encode_packed_data(xid, state.zxid, znode, _RECORD_SIZE + path_size)
+                reply = _encode_packed_data(xid, state.zxid, znode, _RECORD_SIZE + len(path))
             else:
                 reply = _encode_data(xid, state.zxid, znode)
             state.replies.offer(path, znode, reply)

@@ -56,10 +56,12 @@ def _parse_path_and_data(frames: bytes, at: int, stop: int) -> tuple[bytes, byte
     if path_size < 0 or data_at > stop:
         raise _malformed()
     size = int32_at(frames, data_at - 4)
-    next_at = data_at + size if size >= 0 else data_at
-    if size < -1 or next_at + 4 > stop:
-        raise _malformed()
-    return frames[path_at : data_at - 4], frames[data_at:next_at] if size >= 0 else None, next_at
+    next_at = data_at + size
+    if size >= 0 and next_at + 4 <= stop:
+        return frames[path_at : data_at - 4], frames[data_at:next_at], next_at
+    if size == -1 and data_at + 4 <= stop:
+        return frames[path_at : data_at - 4], None, data_at
+    raise _malformed()
 
 
 def apply_set_data(
@@ -247,6 +249,8 @@ _OBJECT_ONCE: Final[dict[int, Handler]] = {
 OBJECT_HANDLERS: Final = _table(_OBJECT_ONCE)
 """While a class is active. Until then CALL is UNIMPLEMENTED, exactly as in releases without it."""
 
-GROUP_HANDLERS: Final = _table({**_ONCE, **commit.HANDLERS})
-GROUP_OBJECT_HANDLERS: Final = _table({**_OBJECT_ONCE, **commit.HANDLERS})
-"""The same two in a group."""
+TABLES: Final = [
+    [_table({**_OBJECT_ONCE, **commit.HANDLERS}), OBJECT_HANDLERS],
+    [_table({**_ONCE, **commit.HANDLERS}), HANDLERS],
+]
+"""By whether no class is active, then by whether the tree is that of a single cluster."""

@@ -46,13 +46,7 @@ from quorate.tree.group.group import Group
 from quorate.tree.paths import SYSTEM
 from quorate.tree.quotas import QUOTA, Excess
 from quorate.tree.refused import Blocked, Refused
-from quorate.tree.requests import (
-    GROUP_HANDLERS,
-    GROUP_OBJECT_HANDLERS,
-    HANDLERS,
-    OBJECT_HANDLERS,
-    apply_set_data,
-)
+from quorate.tree.requests import TABLES, apply_set_data
 from quorate.tree.restore import restore_state
 from quorate.tree.sessions import Owner, Session
 from quorate.tree.snapshot import KIND_AUDITED, KIND_CLASSES, KIND_GROUP, Capture
@@ -143,11 +137,10 @@ class Tree:
         Raises:
             RemoteProtocolError: the frame is not a read; close the connection. Nothing happened.
         """
-        state = self._state
-        if state.group is None:
-            out.append(reads.read(state, self.watches, session, frame, watcher))
+        if self._state.group is None:
+            out.append(reads.read(self._state, self.watches, session, frame, watcher))
         else:
-            out.append(group_reads.read(state, state.group, self.watches, session, frame, watcher))
+            out.append(group_reads.read(self._state, self.watches, session, frame, watcher))
 
     def must_wait(self, session: Session, frame: bytes) -> bool:
         """Whether a read has to wait for a prepared transaction; ``read`` does not ask."""
@@ -328,16 +321,10 @@ class Tree:
                 txn.zxid = state.zxid + 1
                 if opcode == _SET_DATA and is_plain:  # a direct call does not box its arguments
                     reply = apply_set_data(state, txn, frames, at, stop, xid, with_reply)
-                else:
-                    if state.group is None:
-                        handler = (HANDLERS if is_plain else OBJECT_HANDLERS).get(opcode)
-                    else:
-                        handler = (GROUP_HANDLERS if is_plain else GROUP_OBJECT_HANDLERS).get(
-                            opcode
-                        )
-                    if handler is None:
-                        raise Refused(_UNIMPLEMENTED)
+                elif (handler := TABLES[is_plain][state.group is None].get(opcode)) is not None:
                     reply = handler(state, txn, frames, at, stop, xid, with_reply)
+                else:
+                    raise Refused(_UNIMPLEMENTED)
                 state.zxid = txn.zxid
             except Refused as refused:
                 reply = REPLY_HEADER.pack(REPLY_SIZE, xid, state.zxid, refused.code)

@@ -73,23 +73,22 @@ def set_data(
     Raises:
         Refused: BAD_ARGUMENTS, NO_NODE, NO_AUTH, BAD_VERSION or QUOTA_EXCEEDED; nothing happened.
     """
-    group = state.group
-    if group is not None and (path in group.shells or path in group.locks):
-        group.admit_change(txn.session, path)
+    if state.group is not None and (path in state.group.shells or path in state.group.locks):
+        state.group.admit_change(txn.session, path)
     znode = state.znodes.loose.get(path)
     if not isinstance(znode, Znode):
         if data is not None and (record := _set_packed(state, txn, path, data, version)):
             return record
         znode = state.find(path)
         if znode is None:
-            if group is not None:
-                group.require_owned(txn.session, path)
+            if state.group is not None:
+                state.group.require_owned(txn.session, path)
             raise missing(path)
     acl = znode.acl
     if acl is not OPEN_ACL:
         require(acl, WRITE, txn.session)
     present = znode.version
-    if version not in (-1, present):
+    if version != -1 and version != present:
         raise Refused(ErrorCode.BAD_VERSION)
     if state.needs_accounting:
         data = state.account(path, znode, data, txn.time_ms)

@@ -34,7 +34,8 @@ def _asked_in(frame: bytes, opcode: int) -> list[tuple[int, bytes]]:
     """Opcode and path of a read, or of each of its parts; nothing if it is malformed."""
     if opcode in _WITHOUT_ZNODE:
         return []
-    reader, asked = Reader(frame, _BODY_AT), []
+    reader = Reader(frame, _BODY_AT)
+    asked: list[tuple[int, bytes]] = []
     try:
         if opcode != OpCode.MULTI_READ:
             return [(opcode, reader.string())]
@@ -63,11 +64,10 @@ def must_wait(group: Group, session: Session, frame: bytes) -> bool:
     return False
 
 
-def read(
-    state: State, group: Group, watches: Watches, session: Session, frame: bytes, watcher: Any
-) -> bytes:
+def read(state: State, watches: Watches, session: Session, frame: bytes, watcher: Any) -> bytes:
     """Answer a read as ``reads.read`` does. The caller has waited for locks."""
-    if len(frame) >= _BODY_AT:
+    group = state.group
+    if group is not None and len(frame) >= _BODY_AT:
         _, xid, opcode = header_at(frame, 0)
         try:
             if opcode in _OF_GROUPS:
