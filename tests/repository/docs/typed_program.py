@@ -24,10 +24,20 @@ async def with_asyncio() -> None:
         assert_type(value, quorate.Znode | None)
     assert_type(await client.children_data("/"), dict[str, quorate.Znode])
 
+    async def move(change: quorate.Transaction) -> list[str]:
+        change.delete("/a", if_unchanged=assert_type(await change.get("/a"), quorate.Znode))
+        assert_type(await change.exists("/b"), quorate.Stat | None)
+        return await change.children("/")
+
+    assert_type(await client.transact(move, under=hold), list[str])
+    assert_type(await client.set("/a", b"", if_unchanged=await client.get("/a")), quorate.Stat)
+    assert_type(await client.groups(), quorate.Groups)
+
 
 def blocking(client: quorate.SyncClient) -> int:
     assert_type(client.election("/e").run(lambda term: term.path), str)
     assert_type(client.members("/m").changes().next(timeout_ms=5), list[bytes])
+    assert_type(client.transact(lambda change: change.get("/a").data), bytes)
     client.barrier("/b", parties=2).wait()
     with client.lock("/l", timeout_ms=5) as hold:
         assert_type(hold, quorate.SyncHold)
