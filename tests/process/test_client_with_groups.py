@@ -52,7 +52,7 @@ def together_in_threads(*calls):
 
 
 def in_both_clients(scenario):
-    """Turn ``async def scenario(ann, bob)`` into a test; ``bob`` calls before he knows of groups."""
+    """Turn ``async def scenario(ann, bob)`` into a test; ``bob`` learns of groups late."""
 
     async def with_asyncio(hosts):
         async with (
