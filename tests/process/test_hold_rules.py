@@ -10,9 +10,9 @@ import pytest
 
 import quorate
 from quorate.client.caller import Interruption
+from quorate.client.core.draft import Draft
 from quorate.client.recipes import election
 from quorate.client.recipes.lock import Lock
-from quorate.client.transaction import Transaction
 from quorate.testing import QuorateServer
 
 pytestmark = [pytest.mark.process, pytest.mark.short]
@@ -95,14 +95,8 @@ async def the_service_refuses_a_write_of_a_holder_that_is_still_sure(client, pat
 
 
 def checks_a_hold_only_by_the_clock(patch):
-    call_under = Transaction._call_under
-
-    async def unguarded(self, hold, multi):
-        if not hold.is_sure:
-            return await call_under(self, hold, multi)
-        return await self._engine.call(type(multi)(multi.parts[1:]))
-
-    patch.setattr(Transaction, "_call_under", unguarded)
+    multi = Draft.multi
+    patch.setattr(Draft, "multi", lambda self, _guard: multi(self))
 
 
 RULES = [

@@ -345,7 +345,7 @@ async def transact(
 
 async def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat | None]:
     """Send a multi, but no ``unchanged`` part to ZooKeeper, which would close the connection."""
-    while multi.has_unchanged and not engine.core.is_own:
+    while not (engine.core.is_own or engine.router) and multi.has_unchanged:
         if engine.core.is_foreign:
             raise requests.lacks_unchanged(multi)
         await meet_service(engine, multi.due_ms)

@@ -198,7 +198,7 @@ class Committer:
         if request.sendings > 1 and isinstance(answer, (Refused, UsageError)):
             # A node may have refused it by itself, without looking for the earlier sending.
             answer = ConnectionLost(f"{answer}, when it was sent again; it may have happened")
-        if is_in_doubt(answer) and shares.are_all_prepared():
+        if isinstance(answer, QuorateError) and is_in_doubt(answer) and shares.are_all_prepared():
             if isinstance(answer, SessionExpired):  # not a session that the caller knows of
                 raise ConnectionLost(f"{answer} in group {txn.home}; it may have happened")
             raise answer
@@ -297,7 +297,8 @@ class _Shares:
         for group, answer in self.answers.items():
             assert isinstance(answer, Applied)
             rows[group] = iter([(value, answer.zxid) for value in answer.values])
-        return [(part, *next(rows[part.group])) for part in self._parts]
+        merged = [(part, next(rows[part.group])) for part in self._parts]
+        return [(part, value, zxid) for part, (value, zxid) in merged]
 
     def _refusal(self) -> tuple[Part, int] | None:
         """The refused part of the lowest rank, and its error code."""

@@ -62,34 +62,42 @@ class Context(Protocol):
     @property
     def now_ms(self) -> int:
         """The time on a monotonic clock."""
+        ...
 
     @property
     def rng(self) -> Rng:
         """For backoff."""
+        ...
 
     @property
     def shards(self) -> ShardMap:
         """The newest map that any node has sent."""
+        ...
 
     @property
     def groups(self) -> int:
         """How many groups there are."""
+        ...
 
     @property
     def entry_group(self) -> int:
         """The group that the client connected to first."""
+        ...
 
     @property
     def request_bytes_max(self) -> int:
         """The largest request that a node accepts."""
+        ...
 
     @property
     def expiries(self) -> int:
         """How often a main session has expired, or a lease has run out under a hold."""
+        ...
 
     @property
     def is_closing(self) -> bool:
         """Whether the client is being closed: finish what is begun, and begin nothing."""
+        ...
 
     def spawn(self, procedure: Procedure[None]) -> None:
         """Run a procedure that no caller waits for. Closing waits for it, briefly."""
