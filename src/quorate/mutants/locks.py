@@ -516,10 +516,10 @@ def closes_a_session_that_came_back(patches: Patches) -> None:
         for session_id, connection in self.hangups.advance(passed_ms):
             self._submissions.add_frames(session_id, connection, CLOSE_FRAME)
 
-    def apply(self: Tree, session_id: int, owner: Any, frames: bytes, *rest: Any) -> None:
+    def apply(self: Tree, session_id: int, owner: Any, frames: bytes, *rest: Any) -> Any:
         if frames == CLOSE_FRAME and session_id in self.sessions:
             owner = self.sessions[session_id].owner
-        original(self, session_id, owner, frames, *rest)
+        return original(self, session_id, owner, frames, *rest)
 
     patches.put(SessionExpiry, "_close_abandoned_sessions", close_abandoned)
     original = patches.put(Tree, "apply_frames", apply)

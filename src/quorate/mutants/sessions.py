@@ -103,9 +103,9 @@ def obeys_former_connections(patches: Patches) -> None:
 
     def apply_frames(
         self: Tree, session_id: int, owner: Any, frames: bytes, time_ms: int, out: Any
-    ) -> None:
+    ) -> Any:
         session = self.sessions.get(session_id)
-        original(self, session_id, session.owner if session else owner, frames, time_ms, out)
+        return original(self, session_id, session.owner if session else owner, frames, time_ms, out)
 
     original = patches.put(Tree, "apply_frames", apply_frames)
 

@@ -7,23 +7,39 @@ Invariants:
     * the state and the replies are those of a plain ``Tree``
     * a request is noted if and only if it took effect; a retry that is answered from its stored
       reply is not noted again
+    * what a ``finish`` applies is noted for the session that prepared it
     * no record holds data, arguments, or the hash of a password
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
+from quorate.errors import RemoteProtocolError
 from quorate.objects.host import Host
 from quorate.objects.wire import PARKED, RESULT, UNSURE
 from quorate.protocol.extensions import COUNTER_MODE
+from quorate.protocol.groups import read_id
 from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import MULTI_HEADER, REPLY_HEADER, STAT, OpCode
 from quorate.service.settings import ServiceSettings
 from quorate.tree.acl import Acl, Identities
-from quorate.tree.multi import CREATES, Create, Delete, SetData, read_create, read_multi
+from quorate.tree.group.ledger import Prepared
+from quorate.tree.multi import (
+    ALL_PARTS,
+    CREATES,
+    Create,
+    Delete,
+    HandOver,
+    Part,
+    SetAcl,
+    SetData,
+    read_create,
+    read_multi,
+    read_parts,
+)
 from quorate.tree.object_calls import parse_call
 from quorate.tree.objects import method_key
 from quorate.tree.table import Packing
@@ -37,10 +53,16 @@ _BODY_AT: Final = 12  # behind frame length, xid and opcode
 _SERIALS_BYTES: Final = 16  # of an exactly-once request, before the opcode of its write
 _NAME_CHARACTERS_MAX: Final = 256
 _SET_ACL: Final = int(OpCode.SET_ACL)
+_FINISH: Final = int(OpCode.FINISH)
+_MAY_SET_ACL: Final = frozenset({_SET_ACL, int(OpCode.DECIDE), _FINISH})
 _NAMES: Final = {
     int(OpCode.SET_DATA): "set_data",
     int(OpCode.DELETE): "delete",
+    int(OpCode.RESHARD): "reshard",
 }
+
+_Change: TypeAlias = tuple[str, bytes, bytes]
+"""Operation, path and method."""
 
 
 class AuditRecord(NamedTuple):
@@ -52,7 +74,7 @@ class AuditRecord(NamedTuple):
         operation: as in docs/audit.md.
         path: as created, so with its sequence number.
         session_id: of the client.
-        node: where the client was connected.
+        node: where the client was connected; 0 if its session had ended.
         identities: what the client had proved; see ``describe_identities``.
         acl: the znode's ACL after ``create`` and ``set_acl``.
         method: the class and method of a ``call``.
@@ -122,7 +144,7 @@ class AuditingTree(Tree):
             if opcode == OpCode.ONCE and at + _BODY_AT + _SERIALS_BYTES + 4 <= stop:
                 opcode = int32_at(frames, at + _BODY_AT + _SERIALS_BYTES)
                 body_at += _SERIALS_BYTES + 4
-            if opcode == _SET_ACL or self._with_data:
+            if opcode in _MAY_SET_ACL or self._with_data:
                 if done < at and (
                     blocked := super().apply_frames(
                         session_id, owner, frames[done:at], time_ms, out
@@ -130,12 +152,17 @@ class AuditingTree(Tree):
                 ):
                     return done + blocked[0], blocked[1]
                 frame, before = frames[at:stop], self.zxid
+                prepared = self._finished_by(frame[body_at:]) if opcode == _FINISH else None
                 replies = [] if out is None else out
                 if blocked := super().apply_frames(session_id, owner, frame, time_ms, replies):
                     return at, blocked[1]
                 if self.zxid != before and not REPLY_HEADER.unpack_from(replies[-1])[3]:
                     reply = replies[-1][REPLY_HEADER.size :]
-                    self._note(session_id, time_ms, opcode, frame[body_at:], reply)
+                    if prepared is not None:
+                        self._note_finish(prepared, time_ms, reply)
+                    elif changes := _changes(opcode, frame[body_at:], reply):
+                        identities = self.sessions[session_id].identities
+                        self._note(changes, time_ms, session_id, identities)
                 done = stop
             at = stop
         if done < len(frames) and (
@@ -144,9 +171,24 @@ class AuditingTree(Tree):
             return done + blocked[0], blocked[1]
         return None
 
-    def _note(self, session_id: int, date_ms: int, opcode: int, body: bytes, reply: bytes) -> None:
-        for operation, path, method in _changes(opcode, body, reply):
-            session = self.sessions[session_id]
+    def _finished_by(self, body: bytes) -> Prepared | None:
+        group = self.state.group
+        try:
+            return None if group is None else group.ledger.prepared.get(read_id(Reader(body)))
+        except RemoteProtocolError:
+            return None
+
+    def _note_finish(self, prepared: Prepared, date_ms: int, reply: bytes) -> None:
+        changes = _multi_changes(read_multi(Reader(prepared.parts), ALL_PARTS), reply)
+        self._note(changes, date_ms, prepared.session_id, prepared.identities)
+
+    def _note(
+        self, changes: list[_Change], date_ms: int, session_id: int, identities: Identities
+    ) -> None:
+        session = self.sessions.get(session_id)
+        for operation, path, method in changes:
+            if operation != "set_acl" and not self._with_data:
+                continue
             znode = self.znodes.get(path) if operation in ("create", "set_acl") else None
             self.records.append(
                 AuditRecord(
@@ -155,8 +197,8 @@ class AuditingTree(Tree):
                     operation,
                     path,
                     session_id,
-                    session.owner.node,
-                    session.identities,
+                    session.owner.node if session is not None else 0,
+                    identities,
                     znode.acl if znode is not None else None,
                     method,
                 )
@@ -187,14 +229,14 @@ def take_records(tree: Tree) -> list[AuditRecord]:
     return records
 
 
-def _changes(opcode: int, body: bytes, reply: bytes) -> list[tuple[str, bytes, bytes]]:
-    """Operation, path and method of each change by a request whose reply has no error."""
+def _changes(opcode: int, body: bytes, reply: bytes) -> list[_Change]:
+    """The changes by a request whose reply has no error."""
     if opcode == OpCode.CREATE_TTL and read_create(Reader(body), opcode).flags == COUNTER_MODE:
         return [("raise_counter", Reader(reply).string(), b"")]
     if opcode in CREATES:
         return [("create", Reader(reply).string(), b"")]
-    if opcode == OpCode.MULTI:
-        return _multi_changes(body, reply)
+    if opcode in (OpCode.MULTI, OpCode.DECIDE):
+        return _multi_changes(read_parts(Reader(body), opcode), reply)
     if opcode == OpCode.CALL:
         path, _token, name, _acl, asked = parse_call(body, 0, len(body))
         is_applied = reply[:1] in (RESULT, PARKED, UNSURE)
@@ -204,9 +246,9 @@ def _changes(opcode: int, body: bytes, reply: bytes) -> list[tuple[str, bytes, b
     return [(_NAMES[opcode], Reader(body).string(), b"")] if opcode in _NAMES else []
 
 
-def _multi_changes(body: bytes, reply: bytes) -> list[tuple[str, bytes, bytes]]:
+def _multi_changes(parts: list[Part], reply: bytes) -> list[_Change]:
     changes, at = [], 0
-    for part in read_multi(Reader(body)):
+    for part in parts:
         kind = int32_at(reply, at)
         at += MULTI_HEADER.size
         if kind < 0:  # the multi has failed
@@ -220,4 +262,9 @@ def _multi_changes(body: bytes, reply: bytes) -> list[tuple[str, bytes, bytes]]:
             changes.append(("set_data", part.path, b""))
         elif isinstance(part, Delete):
             changes.append(("delete", part.path, b""))
+        elif isinstance(part, SetAcl):
+            at += STAT.size
+            changes.append(("set_acl", part.path, b""))
+        elif isinstance(part, HandOver):
+            changes.append(("hand_over", part.path, b""))
     return changes

@@ -15,6 +15,7 @@ connection as the client sent them; they are not re-encoded for the leader, the 
     WAKE      kind u8 | length u32 | path
     SWITCH_2  as SWITCH, with the shape for the conversion | length u32 | lineage
     AUDIT     kind u8 | step u8 | zxid i64 | two lengths u32 | paths, with zero bytes between | data
+    FOUND     kind u8 | group u8 | groups u8 | length u8 | namespace
 
     identities    count u8 | count * (scheme: length u16, UTF-8 | id: length u16, UTF-8)
 
@@ -52,6 +53,7 @@ SWITCH: Final = 7
 WAKE: Final = 8
 SWITCH_2: Final = 9
 AUDIT: Final = 10
+FOUND: Final = 11
 
 DISCONNECT_ONLY: Final = -(1 << 60)
 
@@ -69,6 +71,7 @@ _REAP_HEAD: Final = Struct(">BI")
 _SWITCH_HEAD: Final = Struct(">BQIIqqI")
 _WAKE_HEAD: Final = Struct(">BI")
 _AUDIT_HEAD: Final = Struct(">BBqII")
+_FOUND_HEAD: Final = Struct(">BBBB")
 _PATH_LENGTH: Final = Struct(">I")
 _COUNT: Final = Struct(">B")
 _LENGTH: Final = Struct(">H")
@@ -140,7 +143,17 @@ class Wake(NamedTuple):
     path: bytes
 
 
-Run: TypeAlias = Frames | Open | Attach | AddIdentities | Expire | Reap | Switch | Wake | Audit
+class Found(NamedTuple):
+    """Makes the tree a group, unless it is one already."""
+
+    number: int
+    groups: int
+    namespace: bytes
+
+
+Run: TypeAlias = (
+    Frames | Open | Attach | AddIdentities | Expire | Reap | Switch | Wake | Audit | Found
+)
 
 
 def encode_frames_head(session_id: int, connection: int, length: int) -> bytes:
@@ -176,6 +189,8 @@ def encode_run(run: Run) -> bytes:
             return _AUDIT_HEAD.pack(AUDIT, step, zxid, len(joined), len(data)) + joined + data
         case Wake(path):
             return _WAKE_HEAD.pack(WAKE, len(path)) + path
+        case Found(number, groups, namespace):
+            return _FOUND_HEAD.pack(FOUND, number, groups, len(namespace)) + namespace
         case Reap(paths):
             parts = [_REAP_HEAD.pack(REAP, len(paths))]
             for path in paths:
@@ -318,6 +333,12 @@ def _read_wake(payload: bytes, position: int) -> tuple[Run, int]:
     return Wake(payload[start:end]), end
 
 
+def _read_found(payload: bytes, position: int) -> tuple[Run, int]:
+    _kind, number, groups, length = _FOUND_HEAD.unpack_from(payload, position)
+    start = position + _FOUND_HEAD.size
+    return Found(number, groups, payload[start : start + length]), start + length
+
+
 _READERS: Final = {
     FRAMES: _read_frames,
     OPEN: _read_open,
@@ -329,4 +350,5 @@ _READERS: Final = {
     WAKE: _read_wake,
     SWITCH_2: _read_switch,
     AUDIT: _read_audit,
+    FOUND: _read_found,
 }

@@ -69,7 +69,7 @@ _SYNC: Final = FrameKind.SYNC
 _RECONFIG: Final = FrameKind.RECONFIG
 _READ: Final = FrameKind.READ
 _UNDECIDED: Final = FrameKind.UNDECIDED
-_LOGGED: Final = frozenset(
+LOGGED: Final = frozenset(
     {FrameKind.WRITES, FrameKind.CLOSE, FrameKind.AUTH, FrameKind.REFUSED, FrameKind.NO_SPACE}
 )
 
@@ -340,7 +340,7 @@ class Client:
                 self.pending.append((_FRESH, kind, frames, self._join_barrier()))
                 self.reads += 1
                 return True
-        elif kind in _LOGGED:
+        elif kind in LOGGED:
             if self.syncs or self.reads >= READS_AHEAD_MAX:
                 return False
             if handler.submit(self, kind, frames):

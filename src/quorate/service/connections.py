@@ -13,6 +13,7 @@ from quorate.service.admission import AdmissionControl
 from quorate.service.authenticator import Credentials
 from quorate.service.client import Client, RequestHandler
 from quorate.service.counters import ClosedConnection, Counters
+from quorate.service.group_client import GroupClient, LockWaits
 from quorate.service.read_barriers import ReadBarriers
 from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.settings import ServiceSettings
@@ -37,6 +38,7 @@ class Connections:
         submissions: Submissions,
         watches: ClientWatches,
         reconfigurations: Reconfigurations,
+        lock_waits: LockWaits,
     ) -> None:
         self.clients: dict[int, Client] = {}
         self.handshake_due_ms: dict[int, int] = {}
@@ -45,6 +47,7 @@ class Connections:
         self.admission = AdmissionControl(settings)
         self.barriers = ReadBarriers()
         self.counters = Counters()
+        self.lock_waits = lock_waits
         self._handler = handler
         self._settings = settings
         self._submissions = submissions
@@ -68,7 +71,8 @@ class Connections:
         """A client connected from this host; the number is never used again in this process."""
         assert connection not in self.clients
         self.admission.unfinished.now_ms = now_ms
-        self.clients[connection] = Client(
+        kind = GroupClient if self._settings.group else Client
+        self.clients[connection] = client = kind(
             connection,
             address,
             self.admission.enter(connection),
@@ -81,6 +85,8 @@ class Connections:
             local=local,
             since_ms=now_ms,
         )
+        if isinstance(client, GroupClient):
+            client.join(self.lock_waits)
         self.handshake_due_ms[connection] = now_ms + self._settings.handshake_timeout_ms
 
     def set_subject(self, connection: int, subject: str) -> None:

@@ -24,7 +24,17 @@ from quorate.tree.footprint import (
     footprint_bytes,
     plain_bytes,
 )
-from quorate.tree.multi import CREATES, Create, Delete, Part, SetData, read_create, read_multi
+from quorate.tree.multi import (
+    CREATES,
+    WITH_PARTS,
+    Create,
+    Delete,
+    Part,
+    SetAcl,
+    SetData,
+    read_create,
+    read_parts,
+)
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.znode import ObjectZnode, Znode, data_size_of
@@ -94,11 +104,6 @@ def growth_of(state: State, session: Session | None, frame: bytes) -> Growth:
                 return growth
         if opcode == OpCode.CALL:
             _count_call(growth, state, reader.string(), frame, reader.at)
-        elif opcode == OpCode.SET_ACL:
-            znode, entries = state.znodes.get(reader.string()), read_acl(reader)
-            before = acl_bytes(znode.acl) if isinstance(znode, Znode) else 0
-            # Operators may have to shut out the client that fills the tree.
-            growth.count(_entries_bytes(entries, session) - before, WHOLE_RESERVE)
         else:
             _count_parts(growth, state, session, _read_parts(reader, opcode))
     except (struct_error, RemoteProtocolError):
@@ -114,12 +119,14 @@ def _is_repeated(session: Session | None, serial: int) -> bool:
 
 
 def _read_parts(reader: Reader, opcode: int) -> list[Part]:
-    if opcode == OpCode.MULTI:
-        return read_multi(reader)
+    if opcode in WITH_PARTS:
+        return read_parts(reader, opcode)
     if opcode in CREATES:
         return [read_create(reader, opcode)]
     if opcode == OpCode.SET_DATA:
         return [SetData(reader.string(), reader.buffer(), reader.int32())]
+    if opcode == OpCode.SET_ACL:
+        return [SetAcl(reader.string(), read_acl(reader), reader.int32())]
     return []
 
 
@@ -148,6 +155,10 @@ def _count_parts(growth: Growth, state: State, session: Session | None, parts: l
                     reserve_percent = JOB_RESERVE
         elif isinstance(part, Delete):
             after = 0
+        elif isinstance(part, SetAcl):
+            replaced = acl_bytes(znode.acl) if isinstance(znode, Znode) else 0
+            after = before + _entries_bytes(part.acl, session) - replaced
+            reserve_percent = WHOLE_RESERVE  # to shut out the client that fills the tree
         else:
             continue
         sizes[path] = after

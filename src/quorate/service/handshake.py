@@ -25,6 +25,7 @@ from quorate.service.client import Client, RequestHandler
 from quorate.service.connections import Connections
 from quorate.service.counters import ChangedTimeout
 from quorate.service.four_letter_words import FourLetterWords
+from quorate.service.group_member import GroupMember
 from quorate.service.lost_history import LostHistory
 from quorate.service.settings import ServiceSettings
 from quorate.service.submissions import Submissions
@@ -53,6 +54,7 @@ class Handshakes:
         authenticator: Authenticator,
         words: FourLetterWords,
         random_bytes: Callable[[int], bytes],
+        group: GroupMember,
     ) -> None:
         self.changed_timeouts: list[ChangedTimeout] = []
         self.is_skipped: Callable[[int], bool] | None = None
@@ -65,6 +67,7 @@ class Handshakes:
         self._availability = availability
         self._authenticator = authenticator
         self._words = words
+        self._group = group
         self._random_bytes = random_bytes
 
     def receive(self, client: Client, kind: FrameKind, data: bytes) -> None:
@@ -93,7 +96,9 @@ class Handshakes:
         )
         self._connections.handshake_due_ms.pop(client.number, None)
         seen = request.last_zxid_seen
-        if request.session_id and self.is_skipped is not None and self.is_skipped(seen):
+        if why_not := self._group.why_not_serving():
+            self._connections.close(client, "this node is not in its group", why_not)
+        elif request.session_id and self.is_skipped is not None and self.is_skipped(seen):
             self._refuse_lost_history(client, seen)
         elif self._availability.read_only.accepts(request, self._tree.zxid):
             self._connect_read_only(client, request)

@@ -22,6 +22,7 @@ from quorate.service.batch import (
     AddIdentities,
     Attach,
     Expire,
+    Found,
     Open,
     Reap,
     Run,
@@ -31,6 +32,8 @@ from quorate.service.batch import (
 from quorate.service.client import RequestHandler
 from quorate.service.config_znode import WRITER_CONNECTION, ConfigZnodeWriter
 from quorate.service.connections import Connections
+from quorate.service.group_machine import GroupMachine
+from quorate.service.group_member import GroupMember
 from quorate.service.handshake import Handshakes
 from quorate.service.rare_requests import RareRequests
 from quorate.service.session_expiry import SessionExpiry
@@ -62,6 +65,7 @@ class TreeMachine:
         requests: RareRequests,
         expiry: SessionExpiry,
         members: ConfigZnodeWriter,
+        member: GroupMember,
     ) -> None:
         self.is_catching_up = False
         self._handler = handler
@@ -72,6 +76,9 @@ class TreeMachine:
         self._requests = requests
         self._expiry = expiry
         self._members = members
+        self._member = member
+        self._in_group = GroupMachine(handler, tree, connections, member)
+        self._state = tree.state
         self._clients = connections.clients
         self._tracker = expiry.tracker
 
@@ -90,7 +97,10 @@ class TreeMachine:
                 start = position + _FRAMES_HEAD_BYTES
                 position = start + length
                 frames = payload[start:position]
-                self._apply_frames(session_id, number, frames, context)
+                if self._state.group is None:
+                    self._apply_frames(session_id, number, frames, context)
+                else:
+                    self._apply_in_group(session_id, number, frames, context)
             else:
                 run, position = read_run(payload, position)
                 self._apply_run(run, context)
@@ -150,6 +160,19 @@ class TreeMachine:
         elif client.outstanding_bytes:
             client.advance(self._handler)
 
+    def _apply_in_group(
+        self, session_id: int, number: int, frames: bytes, context: ApplyContext
+    ) -> None:
+        self._tracker.applied(session_id)
+        client = None
+        if context.local:  # parked bytes do not count, or they could keep a finish out of the log
+            submissions = self._submissions
+            submissions.in_log_bytes = max(0, submissions.in_log_bytes - len(frames))
+            submissions.in_log_runs = max(0, submissions.in_log_runs - 1)
+            client = self._clients.get(number)
+        owner = (context.node, context.incarnation, number)
+        self._in_group.apply_frames(session_id, owner, frames, context.date_ms, client)
+
     def _apply_run(self, run: Run, context: ApplyContext) -> None:
         match run:
             case Open():
@@ -166,6 +189,8 @@ class TreeMachine:
                 self._tree.audit(run, context.date_ms)
             case Wake():
                 self._tree.wake(run.path, context.date_ms)
+            case Found():
+                self._member.found(run)
             case Reap(paths):
                 for path in paths:
                     self._tree.reap(path, context.time_ms)

@@ -17,7 +17,7 @@ from typing import Final
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree.multi import CREATES, Create, read_multi
+from quorate.tree.multi import CREATES, WITH_PARTS, Create, read_parts
 
 _OPCODE_AT: Final = 8
 _BODY_AT: Final = 12
@@ -35,9 +35,9 @@ def creates_long_path(frame: bytes, path_bytes_max: int) -> bool:
         if opcode in CREATES or opcode == OpCode.CALL:
             (size,) = INT.unpack_from(frame, body_at)
             return bool(size > path_bytes_max)
-        if opcode != OpCode.MULTI:
+        if opcode not in WITH_PARTS:
             return False
-        parts = read_multi(Reader(frame, body_at))
+        parts = read_parts(Reader(frame, body_at), opcode)
     except (struct_error, RemoteProtocolError):
         return False  # apply reports the error
     return any(isinstance(part, Create) and len(part.path) > path_bytes_max for part in parts)

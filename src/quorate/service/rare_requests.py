@@ -13,6 +13,7 @@ from quorate.service.availability import Availability
 from quorate.service.client import Client, RequestHandler
 from quorate.service.config_znode import members_znode
 from quorate.service.connections import Connections
+from quorate.service.group_member import GroupMember
 from quorate.service.hangups import grant_hangup_ms
 from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.refusal_order import may_follow, note_refused
@@ -49,6 +50,7 @@ class RareRequests:
         authenticator: Authenticator,
         watches: ClientWatches,
         reconfigurations: Reconfigurations,
+        group: GroupMember,
     ) -> None:
         self._handler = handler
         self._settings = settings
@@ -58,6 +60,7 @@ class RareRequests:
         self._authenticator = authenticator
         self._watches = watches
         self._reconfigurations = reconfigurations
+        self._group = group
 
     def may_log(self, client: Client, kind: FrameKind, frames: bytes) -> bool:
         """Whether this request may enter the log; if not, ``answer`` will refuse it."""
@@ -109,7 +112,8 @@ class RareRequests:
     def _negotiate(self, client: Client, xid: int, frame: bytes) -> None:
         asked, settings = parse_negotiate(frame, REQUEST_HEADER.size), self._settings
         hangup_ms = client.hangup_timeout_ms = grant_hangup_ms(client, asked)
-        granted = Granted(hangup_ms, settings.frame_bytes_max, settings.reply_bytes_max)
+        layout = self._group.layout_for(client)
+        granted = Granted(hangup_ms, settings.frame_bytes_max, settings.reply_bytes_max, layout)
         client.notify(encode_reply(xid, _NO_ZXID, ErrorCode.OK, encode_granted(granted)))
 
     def _refuse_writes(self, client: Client, frames: bytes, code: ErrorCode) -> int:

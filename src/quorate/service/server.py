@@ -26,6 +26,7 @@ from quorate.consensus.entry import EntryKind, Recovered, SnapshotMeta
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.protocol.extensions import SocketAddress
+from quorate.protocol.groups import Pending
 from quorate.replication.batch import decode_entry
 from quorate.replication.controls import LinkClosed, LinkOpened, ReplicaControl
 from quorate.replication.log_state import refuse_later_levels
@@ -56,6 +57,7 @@ from quorate.service.status import (
     client_fields,
     clock_fields,
     data_fields,
+    group_fields,
     leadership_fields,
     log_fields,
     membership_fields,
@@ -144,6 +146,7 @@ class CoordinationServer:
         self._notice_due = False
         self._observed_ms: int | None = None
         self._is_disk_full = False
+        self._prepared_bytes = 0
         self._established_epoch = -1  # the last one in which this node was the established leader
         self._are_members_due = False  # /zookeeper/config may need an update
         self.service = ClientService(
@@ -159,6 +162,9 @@ class CoordinationServer:
             batches = [entry for entry in recovered.entries if entry.kind == EntryKind.BATCH]
             if settings.service.earlier_environment and batches:
                 self._objects.doubt_replay(batches[-1].index, decode_entry(batches[-1].payload)[0])
+        self._state = self.service.tree.state
+        self._is_in_group = settings.service.group > 0
+        self._why_not_group = self.service.group.why_not_serving()
         self._tracker = self.service.expiry.tracker
         self._excesses = self.service.tree.excesses
         self._reconfigurations = self.service.reconfigurations
@@ -210,6 +216,34 @@ class CoordinationServer:
             self._publish_members()
         if self._objects is not None:
             self._keep_objects(self._objects)
+        if self._is_in_group or self._state.group is not None:
+            self._keep_group()
+
+    def _keep_group(self) -> None:
+        member, replica = self.service.group, self.replica
+        reason = member.why_not_serving()
+        if reason and replica.leadership.established and not self._is_disk_full:
+            run = member.founding(replica.log_state.level, self._now_ms)
+            if run is not None:
+                self.service.submissions.add_run(run)
+        if reason != self._why_not_group:
+            self._why_not_group = reason
+            self._update_serving()
+        group = self._state.group
+        if group is not None and group.ledger.prepared_bytes != self._prepared_bytes:
+            self._update_cap()
+
+    def has_supervisor_work(self) -> bool:
+        """Whether this node leads a group with an overdue transaction or a request to reshard."""
+        group = self._state.group
+        if group is None or not self.replica.leadership.established or self._why_not_group:
+            return False
+        return group.has_work(self.replica.timekeeper.clock.time_ms)
+
+    def pending(self) -> Pending:
+        """The work for supervisors in this node's tree; ages rise also while the log is idle."""
+        group, time_ms = self._state.group, self.replica.timekeeper.clock.time_ms
+        return Pending([], {}) if group is None else group.pending(time_ms)
 
     def _keep_objects(self, upkeep: ObjectUpkeep) -> None:
         for run in upkeep.tick(self.replica, self._now_ms, self._is_disk_full):
@@ -315,7 +349,11 @@ class CoordinationServer:
 
     def _update_cap(self) -> None:
         cap_bytes, _member = self.replica.timekeeper.caps.smallest(self.configuration())
-        self.service.data_cap.bytes_max = cap_bytes or NO_CAP
+        group = self._state.group
+        self._prepared_bytes = 0 if group is None else group.ledger.prepared_bytes
+        # A finish is never refused, so what is prepared counts already.
+        left_bytes = max(1, cap_bytes - self._prepared_bytes)
+        self.service.data_cap.bytes_max = left_bytes if cap_bytes else NO_CAP
 
     def ask_for_snapshot(self) -> int:
         """Take a snapshot soon; returns the index that it will have at least."""
@@ -458,7 +496,7 @@ class CoordinationServer:
         or is not yet a member, receives no commits.
         """
         role = self.configuration().role(self.node_id)
-        if role in ("none", "witness") or self._why_not_objects:
+        if role in ("none", "witness") or self._why_not_objects or self._why_not_group:
             return False
         leadership = self.replica.leadership
         if leadership.leader == self.node_id:
@@ -479,13 +517,14 @@ class CoordinationServer:
             return ""
         if self._why_not_objects:
             return self._why_not_objects
-        leadership = self.replica.leadership
+        leadership, role = self.replica.leadership, self.configuration().role(self.node_id)
+        if self._why_not_group and leadership.leader != NO_LEADER and role in ("voter", "learner"):
+            return self._why_not_group
         if leadership.leader == self.node_id:
             return (
                 f"elected in epoch {leadership.epoch}, but not all earlier entries are committed "
                 "yet, or leadership is being transferred"
             )
-        role = self.configuration().role(self.node_id)
         if role == "witness":
             return "this node is a witness: it votes, and has no data to serve"
         if role == "none":
@@ -522,6 +561,7 @@ class CoordinationServer:
         return {
             **leadership_fields(self.replica, self.mode(), self.why_not_serving()),
             **object_fields(self._objects),
+            **group_fields(self.replica, self.service),
             **clock_fields(self.replica),
             **data_fields(self.replica, self.service),
             **membership_fields(self.replica, self._now_ms),

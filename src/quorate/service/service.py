@@ -29,6 +29,8 @@ from quorate.service.config_znode import ConfigZnodeWriter
 from quorate.service.connections import Connections
 from quorate.service.data_cap import MARGIN_FACTOR, DataCap
 from quorate.service.four_letter_words import FourLetterWords
+from quorate.service.group_client import LockWaits
+from quorate.service.group_member import GroupMember
 from quorate.service.handshake import Handshakes
 from quorate.service.machine import TreeMachine
 from quorate.service.rare_requests import RareRequests
@@ -82,19 +84,38 @@ class ClientService(RequestHandler):
         self.reconfigurations = reconfigs = Reconfigurations(is_allowed=settings.reconfigurable)
         self.members = ConfigZnodeWriter(random_bytes, settings)
         self.submissions = log = Submissions(settings.overload_bytes)
-        self.connections = connections = Connections(self, settings, log, watches, reconfigs)
+        self._lock_waits = waits = LockWaits(tree)
+        self.connections = connections = Connections(self, settings, log, watches, reconfigs, waits)
+        self.group = group = GroupMember(node_id, incarnation, settings, tree, connections)
         read_only = ReadOnlyMode(node_id, incarnation, random_bytes, is_allowed=settings.read_only)
         self.availability = available = Availability(connections, read_only)
         self.expiry = SessionExpiry(node_id, incarnation, settings, tree, connections, log)
         self.words = words = FourLetterWords(self.statistics, connections, tree, watches, settings)
         self.handshakes = Handshakes(
-            self, settings, tree, connections, log, available, authenticator, words, random_bytes
+            self,
+            settings,
+            tree,
+            connections,
+            log,
+            available,
+            authenticator,
+            words,
+            random_bytes,
+            group,
         )
         self.requests = RareRequests(
-            self, settings, tree, connections, available, authenticator, watches, reconfigs
+            self, settings, tree, connections, available, authenticator, watches, reconfigs, group
         )
         self.machine = TreeMachine(
-            self, tree, connections, log, self.handshakes, self.requests, self.expiry, self.members
+            self,
+            tree,
+            connections,
+            log,
+            self.handshakes,
+            self.requests,
+            self.expiry,
+            self.members,
+            group,
         )
         self.barriers = connections.barriers
         # Each request uses these.
@@ -222,6 +243,8 @@ class ClientService(RequestHandler):
             self.watches.sweep()
         if self.data_cap.waiting:
             self.data_cap.decide_waiting(self.submissions.in_log_bytes, self)
+        if self._lock_waits.clients:
+            self._lock_waits.answer_pings(self)
         self.connections.close_overdue(now_ms)
         self.expiry.propose_expiries(now_ms, self.availability)
         self.availability.tick(now_ms, self._session_tracker)

@@ -68,8 +68,7 @@ class SessionExpiry:
             if run.as_of_ms == DISCONNECT_ONLY:
                 self.close_attachment(session.owner)
             elif context.time_ms <= run.as_of_ms + session.timeout_ms // 2:  # else it is stale
-                self._tree.expire_session(session_id)
-                self._connections.counters.expired += 1
+                self._connections.counters.expired += int(self._tree.expire_session(session_id))
                 self.tracker.ended(session_id)
                 self.close_attachment(session.owner)
         if run.as_of_ms == DISCONNECT_ONLY:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
+from quorate.protocol.shards import first_map
 from quorate.replication.counters import ReplicaStatistics
 from quorate.replication.replica import Replica
 from quorate.service.object_upkeep import ObjectUpkeep
 from quorate.service.service import ClientService
+from quorate.tree.group.group import Group
+
+TRANSACTIONS_SHOWN_MAX: Final = 20
 
 
 def leadership_fields(replica: Replica, mode: str, why_not_serving: str) -> dict[str, Any]:
@@ -34,6 +38,49 @@ def object_fields(upkeep: ObjectUpkeep | None) -> dict[str, Any]:
         return {"objects": [], "objects_frozen": []}
     frozen = [path.decode() for path in upkeep.frozen()]
     return {"objects": upkeep.switches.status(), "objects_frozen": frozen}
+
+
+def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
+    """The group, its open transactions and what waits for them; nothing on a single cluster."""
+    group, settings = service.tree.state.group, service.settings
+    if group is None and not settings.group:
+        return {}
+    is_founded = group is not None
+    if group is None:
+        count = len(settings.group_servers)
+        group = Group(service.tree.state.znodes, settings.group, count, b"", first_map())
+    ledger, waiting = group.ledger, service.connections.lock_waits.clients.values()
+    transactions = [
+        {
+            **each.txn._asdict(),
+            "age_ms": max(0, each.age_ms),
+            "state": "committed" if each.others else "prepared",
+            "locks": each.locks,
+        }
+        for each in ledger.open_transactions(replica.timekeeper.clock.time_ms)[
+            :TRANSACTIONS_SHOWN_MAX
+        ]
+    ]
+    fields = {
+        "number": group.number,
+        "count": group.count,
+        "founded": is_founded,
+        "map_version": group.shards.version,
+        "shards": len(group.shards.placed) + len(group.shards.spread),
+        "transactions": transactions,
+        "transactions_prepared": len(ledger.prepared),
+        "transactions_unforgotten": len(ledger.committed),
+        "oldest_transaction_ms": transactions[0]["age_ms"] if transactions else 0,
+        "locked_paths": len(group.locks),
+        "reshards": len(group.reshards),
+        "parked_sessions": len(group.parking.sessions),
+        "parked_bytes": group.parking.size_bytes,
+        "waiting_reads": len([each for each in waiting if each.awaited and not each.ended]),
+        "commits": group.commits,
+        "aborts": group.aborts,
+        "conflicts": group.conflicts,
+    }
+    return {"group": fields}
 
 
 def clock_fields(replica: Replica) -> dict[str, Any]:

@@ -60,12 +60,20 @@ def _execute(
             return ErrorCode.MARSHALLING_ERROR
         if not path.startswith(b"/"):
             return ErrorCode.BAD_ARGUMENTS
+        if not _may_watch(client, path, _MODES[number], tree):
+            return ErrorCode.NO_AUTH
         watches.arm(_MODES[number], path, client)
         return ErrorCode.OK
     if number not in tuple(WatchType):
         return ErrorCode.MARSHALLING_ERROR
     find = watches.holds_any if opcode == OpCode.CHECK_WATCHES else watches.remove_all
     return ErrorCode.OK if find(number, path, client) else ErrorCode.NO_WATCHER
+
+
+def _may_watch(client: Client, path: bytes, kind: Kind, tree: Tree) -> bool:
+    group, session = tree.state.group, client.session
+    assert session is not None
+    return group is None or group.may_watch(session, path, is_recursive=kind is Kind.RECURSIVE)
 
 
 def _set_watches(

@@ -14,6 +14,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple, TypeAlias
 
 from quorate.errors import RemoteProtocolError
+from quorate.protocol.groups import read_id, read_longs
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode
 from quorate.tree import writes
@@ -83,6 +84,8 @@ MULTI_PARTS: Final[frozenset[int]] = frozenset({OpCode.UNCHANGED})
 ALL_PARTS: Final[frozenset[int]] = MULTI_PARTS | {OpCode.SET_ACL, OpCode.HAND_OVER}
 """What may be read besides ZooKeeper's parts: below level 2, from then on, and across groups."""
 
+WITH_PARTS: Final = frozenset({OpCode.MULTI, OpCode.PREPARE, OpCode.DECIDE})
+
 CREATES: Final = frozenset(
     {OpCode.CREATE, OpCode.CREATE2, OpCode.CREATE_CONTAINER, OpCode.CREATE_TTL}
 )
@@ -112,6 +115,16 @@ def read_multi(reader: Reader, further: frozenset[int] = MULTI_PARTS) -> list[Pa
         if is_end:
             return parts
         parts.append(_read_part(reader, opcode, further))
+
+
+def read_parts(reader: Reader, opcode: int) -> list[Part]:
+    """The parts in the body of one of ``WITH_PARTS``; raises as ``read_multi`` does."""
+    if opcode != OpCode.MULTI:
+        read_id(reader)
+    if opcode == OpCode.DECIDE:
+        reader.string()
+        read_longs(reader)
+    return read_multi(reader, MULTI_PARTS if opcode == OpCode.MULTI else ALL_PARTS)
 
 
 def _read_part(reader: Reader, opcode: int, further: frozenset[int]) -> Part:

@@ -43,7 +43,7 @@ from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
 from quorate.tree.group import reads as group_reads
 from quorate.tree.group.group import Group
-from quorate.tree.paths import SYSTEM
+from quorate.tree.group.parking import END_FRAME
 from quorate.tree.quotas import QUOTA, Excess
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.requests import TABLES, apply_set_data
@@ -199,13 +199,16 @@ class Tree:
         before, state.zxid = state.zxid, raised(state.zxid, floor)
         return before, state.zxid
 
+    def may_become_group(self, number: int) -> bool:
+        """False if this tree is a group already, or has data and would not be the root group."""
+        state, root = self._state, self.znodes[ROOT]
+        has_data = root.data or len(root.children or ()) > 1 or self.znodes[QUOTA].children
+        return state.group is None and (number == ROOT_GROUP or not has_data)
+
     def found_group(self, number: int, count: int, namespace: bytes) -> bool:
-        """Make this tree a group; false if it is one already, or has data and is not the root."""
+        """Make this tree a group, if it may become that one."""
         state = self._state
-        if state.group is not None or not 1 <= number <= count <= GROUPS_MAX:
-            return False
-        has_data = self.znodes[ROOT].data or any(path != SYSTEM for path in state.children_of(ROOT))
-        if number != ROOT_GROUP and (has_data or state.children_of(QUOTA)):
+        if not 1 <= number <= count <= GROUPS_MAX or not self.may_become_group(number):
             return False
         state.group = Group(state.znodes, number, count, namespace, first_map())
         return True
@@ -236,11 +239,11 @@ class Tree:
         Identities belong to connections, so they are replaced. Takes no zxid.
 
         Returns:
-            The session, or ``None`` when it is unknown or the password wrong: nothing happened.
+            The session, or ``None`` when it has ended or the password is wrong: nothing happened.
         """
         assert timeout_ms >= 0
         session = self._state.sessions.get(session_id)
-        if session is None or not session.knows(password):
+        if session is None or not session.knows(password) or not self._drop_parked(session_id):
             return None
         self._state.touch_session(session)
         session.timeout_ms = timeout_ms
@@ -260,17 +263,29 @@ class Tree:
         return True
 
     def expire_session(self, session_id: int) -> bool:
-        """End a session and remove its ephemerals, in one transaction; false when it is gone.
+        """End a session and remove its ephemerals, in one transaction; false if it has ended.
 
-        Raises:
-            Blocked: a lock keeps one of them; nothing happened.
+        In a group its parked writes are lost, and the end is parked if a lock is in its way.
         """
         state = self._state
         session = state.sessions.get(session_id)
-        if session is None:
+        if session is None or not self._drop_parked(session_id):
             return False
-        end_session(state, self.watches, state.zxid + 1, session)
-        state.zxid += 1
+        try:
+            end_session(state, self.watches, state.zxid + 1, session)
+            state.zxid += 1
+        except Blocked as blocked:
+            assert state.group is not None
+            state.group.parking.park(session_id, END_FRAME, blocked.path)
+        return True
+
+    def _drop_parked(self, session_id: int) -> bool:
+        """Drop a session's parked writes; false if its end is parked, which is final."""
+        group = self._state.group
+        if group is not None:
+            if group.parking.is_ending(session_id):
+                return False
+            group.parking.drop(session_id)
         return True
 
     # ---- writing -------------------------------------------------------------------------------
@@ -500,5 +515,5 @@ class Tree:
         digest = state.digest_notes.fold(state.znodes.loose, state.sessions, state.zxid)
         table = object_tables.encode_level_1(state) + object_tables.encode_classes(state)
         if state.group is not None:
-            table += state.group.encode()
+            table += state.group.encode(for_digest=True)
         return digest ^ hash_record(table) if table else digest

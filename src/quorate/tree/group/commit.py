@@ -104,7 +104,7 @@ def checked_paths(parts: list[Part]) -> dict[bytes, None]:
 
 def yield_to_parked(group: Group, paths: list[bytes]) -> None:
     """Keep transactions from starving a parked write (rule 10)."""
-    if any(path in group.waits for path in paths):
+    if any(path in group.parking.waits for path in paths):
         raise Refused(ErrorCode.CONFLICT)
 
 

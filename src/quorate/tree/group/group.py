@@ -17,12 +17,13 @@ from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.extensions import is_own_session
-from quorate.protocol.groups import SUPERVISOR_SCHEME, Pending
+from quorate.protocol.groups import SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX, Pending
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import OWN_GROUP, ShardMap, encode_map, is_within, read_map
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.group.ledger import EXCLUSIVE, Ledger
 from quorate.tree.group.listings import Listings
+from quorate.tree.group.parking import Parking
 from quorate.tree.paths import parent_of
 from quorate.tree.refused import Blocked, Misplaced, Refused
 from quorate.tree.sessions import Session
@@ -58,7 +59,7 @@ class Group:
         shards: replaced by each hand-over.
         locks: those of the ledger.
         reshards: the group, or ``SPREAD``, that clients have asked for, by path.
-        waits: the paths that parked writes wait for.
+        parking: the writes that wait for a lock.
         shells: sorted; they follow from the map, as do the next two.
         borders: shells, spread paths and tops.
         unlisted: by spread path, its children here that another group lists.
@@ -77,7 +78,7 @@ class Group:
         self.ledger = Ledger()
         self.locks = self.ledger.locks
         self.reshards: dict[bytes, int] = {}
-        self.waits: dict[bytes, int] = {}
+        self.parking = Parking()
         self.is_freed = False
         self.commits = self.aborts = self.conflicts = 0
         self.listings = Listings()
@@ -206,11 +207,23 @@ class Group:
         """The work for supervisors, at this time of the log."""
         return Pending(self.ledger.open_transactions(time_ms), dict(self.reshards))
 
-    def encode(self) -> bytes:
+    def has_work(self, time_ms: int) -> bool:
+        """Whether a reshard is asked for or a transaction is overdue; it looks at the oldest."""
+        due_ms = time_ms - TRANSACTION_AGE_MS_MAX
+        prepared = next(iter(self.ledger.prepared.values()), None)
+        committed = next(iter(self.ledger.committed.values()), None)
+        return (
+            bool(self.reshards)
+            or (prepared is not None and prepared.time_ms <= due_ms)
+            or (committed is not None and committed.time_ms <= due_ms)
+        )
+
+    def encode(self, *, for_digest: bool = False) -> bytes:
         """For snapshots and the digest."""
         rows = [INT.pack(self.number), INT.pack(self.count), encode_buffer(self.namespace)]
         rows += (encode_map(self.shards), self.ledger.encode(), INT.pack(len(self.reshards)))
         rows += [encode_buffer(path) + INT.pack(group) for path, group in self.reshards.items()]
+        rows.append(self.parking.encode(for_digest=for_digest))
         return b"".join(rows)
 
     def check(self, znodes: Table) -> bool:
@@ -236,4 +249,5 @@ def read_group(znodes: Table, reader: Reader) -> Group:
     for _ in range(reader.count(8)):
         path = reader.string()
         group.reshards[path] = reader.int32()
+    group.parking.read(reader)
     return group

@@ -1,0 +1,165 @@
+"""A client's connection to a node of a group, where requests may wait for a prepared transaction.
+
+A read of an exclusively locked path waits here, since the transaction may have been committed at
+its home already. It holds back the connection's later writes. A parked write stays in ``pending``
+until it is applied. Pings overtake both, or the client would give up on the node.
+
+``begin_apply`` cannot let a read wait once a later write is in the log. So a write is admitted only
+when the reads ahead of it have their read barriers and meet no lock. A lock that such a read meets
+afterwards is of a transaction that was prepared after its barrier (docs/reads.md).
+
+Invariant: a client with a parked write or a waiting read is in ``LockWaits.clients``.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.protocol.connection import FrameKind
+from quorate.protocol.groups import TransactionId
+from quorate.protocol.integers import header_at
+from quorate.protocol.zookeeper import OpCode
+from quorate.service.client import LOGGED, Client, Due, Pending, RequestHandler
+from quorate.tree.tree import Tree
+
+# Enum member lookup is slow in Python 3.11, and every request uses these.
+_READ: Final = FrameKind.READ
+_PING: Final = FrameKind.PING
+_AUTH: Final = FrameKind.AUTH
+
+
+class LockWaits:
+    """The clients of one node that wait for a lock.
+
+    Attributes:
+        clients: by connection; some may have ended, or wait no longer.
+    """
+
+    def __init__(self, tree: Tree) -> None:
+        self.clients: dict[int, GroupClient] = {}
+        self._tree = tree
+        self._state = tree.state
+
+    @property
+    def has_locks(self) -> bool:
+        """Whether any read could have to wait."""
+        group = self._state.group
+        return group is not None and bool(group.locks)
+
+    def meets_lock(self, client: GroupClient, frame: bytes) -> bool:
+        """Whether this read must wait (rule 12). A read-only session accepts stale data."""
+        session = client.session
+        if session is None or client.is_read_only or not self._tree.must_wait(session, frame):
+            return False
+        self.clients[client.number] = client
+        return True
+
+    def keeps_waiting(self, client: GroupClient, frame: bytes) -> bool:
+        """Whether the read at the head of ``pending`` waits.
+
+        Transactions that are prepared meanwhile must not starve it, so it is ordered before them.
+        A multiRead cannot be: one of its parts may show a write that followed their commit.
+        """
+        group = self._state.group
+        if group is None or not self.meets_lock(client, frame):
+            return False
+        prepared = group.ledger.prepared
+        if not client.awaited or header_at(frame, 0)[2] == OpCode.MULTI_READ:
+            client.awaited = list(prepared)
+        while client.awaited and client.awaited[-1] not in prepared:
+            client.awaited.pop()
+        return bool(client.awaited)
+
+    def wake_reads(self, handler: RequestHandler) -> None:
+        """Locks were released: try the waiting reads again."""
+        for client in list(self.clients.values()):
+            if not client.is_parked:
+                del self.clients[client.number]
+                client.advance(handler)
+
+    def answer_pings(self, handler: RequestHandler) -> None:
+        """Let pings overtake; call on each tick."""
+        for client in list(self.clients.values()):
+            if client.ended:
+                del self.clients[client.number]
+            elif client.has_pings and not client.full:
+                client.has_pings = False
+                client.answer_pings(handler)
+                client.advance(handler)
+
+
+class GroupClient(Client):
+    """See the module. Call ``join`` first.
+
+    Attributes:
+        is_parked: the write at the head of ``pending`` is parked.
+        has_pings: a ping may be queued.
+        has_layout: it has negotiated, and so is told of every new map.
+        awaited: what was prepared when the read at the head of ``pending`` began to wait.
+    """
+
+    def join(self, waits: LockWaits) -> None:
+        """Set what a plain ``Client`` does not have."""
+        self._waits = waits
+        self.is_parked = self.has_pings = self.has_layout = False
+        self.awaited: list[TransactionId] = []
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether a read can be answered on arrival, without a look at its path."""
+        is_busy = self.outstanding_bytes > 0 or self.full or self.is_fresh
+        return not is_busy and self.session is not None and not self._waits.has_locks
+
+    def begin_apply(self, handler: RequestHandler) -> Pending | None:
+        """None behind a parked write: the request is parked too, and stays in ``pending``."""
+        if self.awaited:
+            self.awaited = []
+        return None if self.is_parked else super().begin_apply(handler)
+
+    def park(self, request: Pending, at: int) -> None:
+        """Put back a request from ``begin_apply``, whose frames were parked from ``at`` on."""
+        due, kind, frames, since_ms = request
+        self.pending.appendleft((due, kind, frames[at:], since_ms))
+        self.outstanding_bytes += len(frames) - at
+        self.is_parked = True
+        self._waits.clients[self.number] = self
+
+    def advance(self, handler: RequestHandler) -> None:
+        """As a plain client, but stop at a read that waits."""
+        while self.pending and (self.awaited or self._waits.has_locks):
+            due, kind, frames, token = self.pending[0]
+            if due is Due.APPLY or self.full or self._barriers.is_waiting(token):
+                break
+            if kind is _READ and self._waits.keeps_waiting(self, frames):
+                return
+            self.awaited = []
+            self._answer_head(handler)
+        super().advance(handler)
+
+    def _admit(self, kind: FrameKind, frames: bytes, handler: RequestHandler) -> bool:
+        if kind is _READ:
+            is_next = not (self.pending or self.is_fresh or self.full)
+            if is_next and self._waits.keeps_waiting(self, frames):
+                self.pending.append((Due.ANSWER, kind, frames, 0))
+                self.reads += 1
+                return True
+        elif self.reads and kind in LOGGED and self.has_read_that_may_wait():
+            return False
+        elif kind is _AUTH and any(request[1] is FrameKind.WRITES for request in self.pending):
+            return False  # it would overtake them if they were parked
+        return super()._admit(kind, frames, handler)
+
+    def take_in(self, kind: FrameKind, frames: bytes, handler: RequestHandler) -> None:
+        """As a plain client, but note pings."""
+        if kind is _PING:
+            self.has_pings = True
+        super().take_in(kind, frames, handler)
+
+    def has_read_that_may_wait(self) -> bool:
+        """Whether a write must be held for one of the reads in ``pending``."""
+        if self.is_fresh and self._barriers.is_waiting(self.read_token):
+            return True
+        return self._waits.has_locks and any(
+            kind is _READ and self._waits.meets_lock(self, frames)
+            for _due, kind, frames, _token in self.pending
+        )

@@ -1,0 +1,118 @@
+"""Applies clients' frames to a group's tree: parks those that meet a lock, and resumes them.
+
+It goes by the tree, never by the settings, so that every member applies alike.
+
+Invariants:
+    * what is parked and resumed does not depend on which node has the client
+    * the ``APPLY`` requests of a parked client are its parked frames, then those still in the log
+"""
+
+from __future__ import annotations
+
+from quorate.protocol.connection import FrameKind
+from quorate.service.client import Client, Due, RequestHandler
+from quorate.service.connections import Connections
+from quorate.service.group_client import GroupClient
+from quorate.service.group_member import GroupMember
+from quorate.tree.group.group import Group
+from quorate.tree.tree import Tree
+
+
+class GroupMachine:
+    """The part of ``TreeMachine`` for groups."""
+
+    def __init__(
+        self, handler: RequestHandler, tree: Tree, connections: Connections, member: GroupMember
+    ) -> None:
+        self._handler = handler
+        self._tree = tree
+        self._state = tree.state
+        self._connections = connections
+        self._member = member
+
+    def apply_frames(
+        self,
+        session_id: int,
+        owner: tuple[int, int, int],
+        frames: bytes,
+        date_ms: int,
+        client: Client | None,
+    ) -> None:
+        """Apply a run from the log, then what it has freed; ``client`` has sent it."""
+        group = self._state.group
+        assert group is not None
+        local = client if isinstance(client, GroupClient) else None
+        self._apply(group, session_id, owner, frames, date_ms, local)
+        while group.is_freed:
+            group.is_freed = False
+            self._connections.lock_waits.wake_reads(self._handler)
+            for freed_id in group.parking.freed(group.locks):
+                self._resume(group, freed_id, date_ms)
+
+    def _apply(
+        self,
+        group: Group,
+        session_id: int,
+        owner: tuple[int, int, int],
+        frames: bytes,
+        date_ms: int,
+        client: GroupClient | None,
+    ) -> None:
+        parking, shards = group.parking, group.shards
+        if parking.sessions and self.stays_behind(group, session_id, owner, frames):
+            self._close_if_dropped(group, session_id, client)
+            return
+        request = client.begin_apply(self._handler) if client is not None else None
+        out = client.out if client is not None and request is not None else None
+        before = len(out) if out is not None else 0
+        if client is not None and out is not None and not before:
+            self._connections.dirty.append(client)
+        blocked = self._tree.apply_frames(session_id, owner, frames, date_ms, out)
+        if blocked is not None:
+            parking.park(session_id, frames[blocked[0] :], blocked[1])
+        if group.shards is not shards:
+            self._member.tell_layout(client, before)
+        if client is None or request is None:
+            return
+        assert len(request[2]) == len(frames)
+        if len(client.out) > before:
+            client.traffic.count_writes(len(client.out) - before, self._handler.now_ms - request[3])
+        if blocked is not None:
+            client.park(request, blocked[0])
+            self._close_if_dropped(group, session_id, client)
+        elif request[1] is FrameKind.CLOSE:
+            self._connections.close(client, "the client closed its session")
+        elif client.outstanding_bytes:
+            client.advance(self._handler)
+
+    def stays_behind(
+        self, group: Group, session_id: int, owner: tuple[int, int, int], frames: bytes
+    ) -> bool:
+        """Park these frames if earlier ones of their connection are parked (rule 11)."""
+        session = self._tree.sessions.get(session_id)
+        is_owner = session is not None and session.owner == owner
+        return is_owner and group.parking.keeps_behind(session_id, frames)
+
+    def _close_if_dropped(self, group: Group, session_id: int, client: Client | None) -> None:
+        if client is not None and not group.parking.sessions[session_id].runs:
+            self._connections.close(client, "too many writes wait for locks")
+
+    def _resume(self, group: Group, session_id: int, date_ms: int) -> None:
+        """A local client's frames go in its own runs, since its reads lie between those."""
+        parked = group.parking.drop(session_id)
+        assert parked is not None
+        owner, frames = self._tree.sessions[session_id].owner, b"".join(parked.runs)
+        client = self._member.client_of(owner)
+        sizes: list[int] = []
+        if client is not None:
+            assert client.is_parked
+            client.is_parked = False
+            self._connections.lock_waits.clients.pop(client.number, None)
+            sizes = [len(request[2]) for request in client.pending if request[0] is Due.APPLY]
+        at = 0
+        for size in sizes or [len(frames)]:
+            if at < len(frames):
+                local = client if client is not None and not client.ended else None
+                self._apply(group, session_id, owner, frames[at : at + size], date_ms, local)
+            at += size
+        group.parking.keep_waits(session_id, parked)

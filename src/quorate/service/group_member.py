@@ -1,0 +1,121 @@
+"""A node as a member of a group: founding, whether its settings fit its tree, and its layout.
+
+A node is told its group by its settings, but the tree decides: the leader proposes ``Found``, and
+the first that applies makes the tree a group for good.
+
+Invariant: a node has clients with sessions only while ``why_not_serving`` is empty.
+"""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from typing import Final
+
+from quorate.protocol.shards import LAYOUT_EVENT, Layout, encode_layout
+from quorate.protocol.zookeeper import encode_event
+from quorate.replication.log_state import LEVEL_WITH_GROUPS
+from quorate.service.batch import Found
+from quorate.service.client import Client
+from quorate.service.connections import Connections
+from quorate.service.group_client import GroupClient
+from quorate.service.settings import ServiceSettings
+from quorate.tree.sessions import Owner
+from quorate.tree.tree import Tree
+
+NAMESPACE_BYTES: Final = 4
+"""Every client learns the namespace, so it is too short to confirm a guess of the secret."""
+
+FOUND_RETRY_MS: Final = 1_000
+
+
+def namespace_of(secret: bytes) -> bytes:
+    """What tells the groups that are founded with this secret from others."""
+    return sha256(b"quorate namespace\0" + secret).digest()[:NAMESPACE_BYTES]
+
+
+class GroupMember:
+    """Compares settings and tree; on a single cluster neither names a group."""
+
+    def __init__(
+        self,
+        node_id: int,
+        incarnation: int,
+        settings: ServiceSettings,
+        tree: Tree,
+        connections: Connections,
+    ) -> None:
+        self._process = (node_id, incarnation)
+        self._servers = list(settings.group_servers)
+        # Hashed now, because a replay does not have the secret.
+        self._wanted = Found(
+            settings.group, len(self._servers), namespace_of(settings.groups_secret)
+        )
+        self._tree = tree
+        self._connections = connections
+        self._found_due_ms = 0
+
+    def why_not_serving(self) -> str:
+        """Why this node must give no client a session; empty if it may."""
+        group, number, count = self._tree.state.group, self._wanted.number, self._wanted.groups
+        if group is not None:
+            if (group.number, group.count) == (number, count):
+                return ""
+            told = f"make it group {number} of {count}" if number else "name no group"
+            return f"this cluster is group {group.number} of {group.count}, but the settings {told}"
+        if not number:
+            return ""
+        if not self._tree.may_become_group(number):
+            return f"this cluster has data, so it can become group 1, but not group {number}"
+        return (
+            f"group {number} is not founded yet; that takes a leader with the settings of the "
+            f"group, and feature level {LEVEL_WITH_GROUPS}"
+        )
+
+    def founding(self, level: int, now_ms: int) -> Found | None:
+        """What the leader should submit now."""
+        number = self._wanted.number
+        is_due = number > 0 and level >= LEVEL_WITH_GROUPS and now_ms >= self._found_due_ms
+        if not is_due or not self._tree.may_become_group(number):
+            return None
+        self._found_due_ms = now_ms + FOUND_RETRY_MS
+        return self._wanted
+
+    def found(self, run: Found) -> None:
+        """Apply the founding; a node with other settings loses its clients."""
+        is_new = self._tree.found_group(run.number, run.groups, run.namespace)
+        if is_new and (why_not := self.why_not_serving()):
+            for client in list(self._connections.clients.values()):
+                self._connections.close(client, "this node is not in its group", why_not)
+
+    def client_of(self, owner: Owner) -> GroupClient | None:
+        """The connection of this attachment, if it is open and on this node."""
+        client = self._connections.clients.get(owner.connection)
+        is_here = (owner.node, owner.incarnation) == self._process
+        return client if is_here and isinstance(client, GroupClient) else None
+
+    # ---- the layout ----------------------------------------------------------------------------
+
+    def layout_for(self, client: Client) -> Layout | None:
+        """For the reply to ``negotiate``; from then on the client is told of every change."""
+        if isinstance(client, GroupClient):
+            client.has_layout = True
+        return self._layout()
+
+    def _layout(self) -> Layout | None:
+        group = self._tree.state.group
+        if group is None or self.why_not_serving():
+            return None
+        return Layout(group.number, group.namespace, self._servers, group.shards)
+
+    def tell_layout(self, sender: Client | None, replies_at: int) -> None:
+        """A run has changed the map; its replies are at ``replies_at`` of the sender's output."""
+        layout = self._layout()
+        if layout is None:
+            return
+        event = encode_event(LAYOUT_EVENT, encode_layout(layout))
+        for client in self._connections.clients.values():
+            if isinstance(client, GroupClient) and client.has_layout:
+                if client is sender:
+                    client.out.insert(replies_at, event)
+                else:
+                    client.notify(event)

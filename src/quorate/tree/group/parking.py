@@ -1,0 +1,154 @@
+"""Writes that wait for a prepared transaction, as replicated state (docs/groups-protocol.md).
+
+A write that meets a lock is *parked* with all later writes of its session, and so is the end of a
+session. ``service/group_machine.py`` applies them once the lock is gone, session by session, in the
+order of parking. An attachment drops them: they were not answered, so they may be lost.
+
+Invariants:
+    * a session's parked frames are from its present owner, in the order in which they were sent
+    * nothing depends on how the frames were divided into runs
+    * a session whose first parked frame is ``closeSession`` is over for its client, and stays so
+    * but for those frames, at most ``PARKED_BYTES_MAX`` are parked
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.fast_zlib import crc32
+from quorate.protocol.integers import int32_at
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
+from quorate.protocol.zookeeper import OpCode, encode_request
+
+PARKED_BYTES_MAX: Final = 256 << 20
+"""Four times what a node admits by default. A session that would pass it loses its parked writes,
+and its connection.
+"""
+
+_CLOSE: Final = int(OpCode.CLOSE_SESSION)
+_OPCODE_AT: Final = 8
+END_FRAME: Final = encode_request(0, _CLOSE)
+"""Stands for an expiry."""
+
+
+class Parked:
+    """The parked writes of one session.
+
+    Attributes:
+        paths: the locks that the first write has met.
+        runs: the frames. None at all: they were over the limit, and later ones are lost too.
+        size_bytes: of the frames.
+        checksum: of the frames, for the digest.
+    """
+
+    __slots__ = ("checksum", "paths", "runs", "size_bytes")
+
+    def __init__(self) -> None:
+        self.paths: list[bytes] = []
+        self.runs: list[bytes] = []
+        self.size_bytes = self.checksum = 0
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether the end of the session waits."""
+        return bool(self.runs) and int32_at(self.runs[0], _OPCODE_AT) == _CLOSE
+
+
+class Parking:
+    """The parked writes of all sessions.
+
+    Attributes:
+        sessions: in the order of parking.
+        waits: how many sessions wait for each path; a prepare must not lock it.
+        size_bytes: of all frames.
+    """
+
+    __slots__ = ("sessions", "size_bytes", "waits")
+
+    def __init__(self) -> None:
+        self.sessions: dict[int, Parked] = {}
+        self.waits: dict[bytes, int] = {}
+        self.size_bytes = 0
+
+    def park(self, session_id: int, frames: bytes, path: bytes) -> None:
+        """The first of these frames has met the lock of ``path``."""
+        assert session_id not in self.sessions
+        parked = self.sessions[session_id] = Parked()
+        self._wait_for(parked, path)
+        if int32_at(frames, _OPCODE_AT) == _CLOSE:
+            self._append(parked, frames[: 4 + int32_at(frames, 0)])
+        else:
+            self._append_within_limit(session_id, parked, frames)
+
+    def keeps_behind(self, session_id: int, frames: bytes) -> bool:
+        """Whether these frames must not be applied now, because earlier ones are parked."""
+        parked = self.sessions.get(session_id)
+        if parked is not None and parked.runs and not parked.is_ending:
+            self._append_within_limit(session_id, parked, frames)
+        return parked is not None
+
+    def is_ending(self, session_id: int) -> bool:
+        """Whether only a lock keeps this session in the tree."""
+        parked = self.sessions.get(session_id)
+        return parked is not None and parked.is_ending
+
+    def drop(self, session_id: int) -> Parked | None:
+        """Remove and return what a session has parked."""
+        parked = self.sessions.pop(session_id, None)
+        if parked is not None:
+            self.size_bytes -= parked.size_bytes
+            for path in parked.paths:
+                self.waits[path] -= 1
+                if not self.waits[path]:
+                    del self.waits[path]
+        return parked
+
+    def freed(self, locks: dict[bytes, int]) -> list[int]:
+        """The sessions whose first write should be tried again."""
+        return [
+            session_id
+            for session_id, parked in self.sessions.items()
+            if parked.paths and parked.paths[0] not in locks
+        ]
+
+    def keep_waits(self, session_id: int, before: Parked) -> None:
+        """A write that is parked again keeps its claims, or two locks could starve it in turn."""
+        parked = self.sessions.get(session_id)
+        if parked is not None and parked.size_bytes == before.size_bytes:
+            for path in before.paths:
+                if path not in parked.paths:
+                    self._wait_for(parked, path)
+
+    def _wait_for(self, parked: Parked, path: bytes) -> None:
+        parked.paths.append(path)
+        self.waits[path] = self.waits.get(path, 0) + 1
+
+    def _append_within_limit(self, session_id: int, parked: Parked, frames: bytes) -> None:
+        if self.size_bytes + len(frames) <= PARKED_BYTES_MAX:
+            self._append(parked, frames)
+        else:
+            self.drop(session_id)
+            self.sessions[session_id] = Parked()
+
+    def _append(self, parked: Parked, frames: bytes) -> None:
+        parked.runs.append(frames)
+        parked.size_bytes += len(frames)
+        parked.checksum = crc32(frames, parked.checksum)
+        self.size_bytes += len(frames)
+
+    def encode(self, *, for_digest: bool = False) -> bytes:
+        """For a snapshot; or with checksums in place of the frames."""
+        rows = [INT.pack(len(self.sessions))]
+        for session_id, parked in self.sessions.items():
+            frames = LONG.pack(parked.checksum) if for_digest else b"".join(parked.runs)
+            rows += (LONG.pack(session_id), encode_strings(parked.paths), encode_buffer(frames))
+        return b"".join(rows)
+
+    def read(self, reader: Reader) -> None:
+        """Add what ``encode`` made; raises ``RemoteProtocolError`` if it is malformed."""
+        for _ in range(reader.count(16)):
+            parked = self.sessions[reader.int64()] = Parked()
+            for path in reader.strings():
+                self._wait_for(parked, path)
+            if frames := reader.string():
+                self._append(parked, frames)

@@ -1,0 +1,96 @@
+"""Whole servers as a group: founding, settings that do not fit, status, and work for supervisors."""
+
+from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.groups import TransactionId, encode_id
+from quorate.protocol.zookeeper import OpCode
+from quorate.replication.turn import ReplicaSettings
+from quorate.service.batch import Found
+from quorate.service.controls import SetLimits
+from quorate.service.group_member import namespace_of
+from quorate.service.server import ServerSettings
+from quorate.service.settings import ServiceSettings
+from support.server_trio import WALL_MS, Trio
+
+SECRET = b"what the supervisors know"
+
+
+class Servers(Trio):
+    """Three servers of one of two groups, whose time passes on demand."""
+
+    def __init__(self, group=2, **replica):
+        service = ServiceSettings(group=group, group_servers=("a:1", "b:1"), groups_secret=SECRET)
+        settings = ServerSettings(replica=ReplicaSettings(**replica), service=service)
+        super().__init__(settings=settings)
+        self.now_ms = 3_000
+        self.first = self.servers[self.leader()]
+
+    def pass_ms(self, duration_ms):
+        for _ in range(duration_ms // 20):
+            self.now_ms += 20
+            for server in self.servers.values():
+                server.tick(self.now_ms, WALL_MS + self.now_ms)
+                server.announce()
+            self.settle()
+
+    def prepare(self, *parts):
+        (client,) = self.connect(1)
+        body = encode_id(TransactionId(1, 7, 9)) + wire.multi(parts).body
+        self.ask(client, wire.Part(OpCode.PREPARE, body))
+
+
+def test_a_group_serves_once_its_leader_has_founded_it():
+    """Below feature level 2 it is not founded, gives no session, and says why."""
+    servers = Servers(level_offered=1)
+    servers.pass_ms(1_500)
+    servers.connect(3)
+    servers.pass_ms(100)
+    for server in servers.servers.values():
+        assert not server.is_serving()
+        assert "group 2 is not founded yet" in server.health()["why_not_serving"]
+        assert server.health()["group"]["founded"] is False
+        assert not server.service.tree.sessions
+        server.control(SetLimits(2, 0))
+    servers.pass_ms(2_500)
+    servers.connect(3)
+    servers.pass_ms(100)
+    for server in servers.servers.values():
+        group = server.service.tree.state.group
+        assert (group.number, group.count, group.namespace) == (2, 2, namespace_of(SECRET))
+        assert server.is_serving()
+        assert len(server.service.tree.sessions) == 3
+
+
+def test_a_node_whose_settings_contradict_its_tree_says_so():
+    """It is not ready, and a later founding changes nothing."""
+    servers = Servers(level_offered=1)
+    for count in (3, 2):
+        servers.first.service.submissions.add_run(Found(2, count, b"ours"))
+    servers.pass_ms(200)
+    for server in servers.servers.values():
+        assert server.why_not_serving() == (
+            "this cluster is group 2 of 3, but the settings make it group 2 of 2"
+        )
+
+
+def test_a_single_cluster_has_no_group_in_its_status():
+    """Nor has it work for supervisors."""
+    trio = Trio()
+    server = trio.servers[trio.leader()]
+    assert "group" not in server.status()
+    assert not server.has_supervisor_work()
+    assert server.pending() == ([], {})
+
+
+def test_a_transaction_becomes_overdue_on_an_idle_leader():
+    """Only the leader has work then, and every node's status shows the transaction."""
+    servers = Servers()
+    servers.pass_ms(1_500)
+    servers.prepare()
+    servers.pass_ms(900)
+    assert not servers.first.has_supervisor_work()
+    servers.pass_ms(200)
+    for server in servers.servers.values():
+        assert server.has_supervisor_work() == (server is servers.first)
+        (shown,) = server.status()["group"]["transactions"]
+        assert (shown["home"], shown["number"], shown["state"]) == (1, 9, "prepared")
+    assert servers.first.pending().transactions[0].age_ms >= 1_000
