@@ -14,6 +14,7 @@ from types import SimpleNamespace
 
 from quorate.client.core.parties import PartyCore
 from quorate.errors import OutcomeUnknown, QuorateError
+from quorate.protocol.extensions import OWN_SESSION_PREFIX
 from quorate.protocol.zookeeper import EventType, decode_event
 from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.properties import safety
@@ -43,11 +44,11 @@ class Party:
         return f"{self.process.name} at {self.core.parent} ({self.core.stage.value})"
 
 
-class _Listener:
+class Listener:
     """A ``Watcher`` without a connection."""
 
     def __init__(self, listen: Callable[[int, bytes, int], None]) -> None:
-        self.session = SimpleNamespace(identities=(("super", ""),))
+        self.session = SimpleNamespace(identities=(("super", ""),), password=OWN_SESSION_PREFIX)
         self._listen = listen
 
     def notify(self, frame: bytes) -> None:
@@ -73,7 +74,7 @@ class BarrierChecker:
 
     def listen_to(self, tree: Tree, watches: ClientWatches) -> None:
         """Follow the changes of one node's tree."""
-        watches.arm(Kind.RECURSIVE, b"/", _Listener(partial(self._on_change, tree)))
+        watches.arm(Kind.RECURSIVE, b"/", Listener(partial(self._on_change, tree)))
 
     def _on_change(self, tree: Tree, event_type: int, path: bytes, zxid: int) -> None:
         if (event_type, path, zxid) in self._heard:

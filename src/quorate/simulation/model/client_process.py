@@ -1,7 +1,8 @@
 """A simulated process that runs quorate's own client: the counterpart of ``client/driver.py``.
 
 It passes socket events and virtual time to the production ``SessionCore`` and performs the core's
-effects. It knows nothing of the program that uses the client.
+effects, through a ``Router`` if its node belongs to a group. It knows nothing of the program that
+uses the client.
 
 Invariant: a paused process handles no event, but its clock runs on.
 """
@@ -9,12 +10,14 @@ Invariant: a paused process handles no event, but its clock runs on.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from quorate.client.core.effects import SessionSettings
+from quorate.client.core.effects import Effects, SessionSettings
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request
+from quorate.client.core.routing.router import Router
 from quorate.client.core.session import SessionCore
 from quorate.simulation.model.sockets import Route, Socket, Sockets
 from quorate.simulation.world import Rng
@@ -30,10 +33,21 @@ class _WideRng:
         return int.from_bytes(self._rng.bytes(16), "big") % stop
 
 
+@dataclass(slots=True)
+class _Link:
+    """The connections of one session."""
+
+    socket: Socket | None = None
+    lingering: Socket | None = None
+
+
 class ClientProcess:
-    """One start of a client program. The hosts of its endpoints are node numbers.
+    """One start of a client program. The hosts of its endpoints are keys of ``Sockets.hosts``.
 
     Attributes:
+        core: its first session.
+        client: what the program calls: that session, or the router once there is one.
+        send: writes to a socket; a fault may take its place.
         heard_us: when its bytes last reached a node.
         disturbed_until_us: the end of the latest fault that hit it.
         died_us: when it died; None while it lives.
@@ -46,11 +60,13 @@ class ClientProcess:
         self.name, self.route = name, route
         self._world, self._sockets = sockets.world, sockets
         self.core = SessionCore(settings, _WideRng(route.rng), self._world.now_ms)
+        self.router: Router | None = None
+        self.client: SessionCore | Router = self.core
+        self.send: Callable[[Socket, bytes], None] = Socket.send
         self.heard_us = self.disturbed_until_us = self._world.now_us
         self.died_us: int | None = None
         self.has_hung_up = False
-        self._socket: Socket | None = None
-        self._lingering: Socket | None = None
+        self._links: dict[SessionCore, _Link] = {}
         self._timer_ms: int | None = None
         self._paused_until_us: int | None = None
         self._late_input: list[Callable[[], None]] = []
@@ -65,7 +81,7 @@ class ClientProcess:
 
     def enter(self, participant: Participant) -> None:
         """Start a participant; its observers are called after each change."""
-        self.core.enter(participant, self._world.now_ms)
+        self.client.enter(participant, self._world.now_ms)
 
     def submit(self, request: Request[Any], then: Callable[[Exception | None], None]) -> None:
         """Send a request; ``then`` gets its error or None."""
@@ -74,7 +90,7 @@ class ClientProcess:
     def call(self, request: Request[Any], then: Callable[[Any, Exception | None], None]) -> None:
         """Send a request; ``then`` gets its value and its error."""
         request.future = then
-        self.core.submit(request, self._world.now_ms)
+        self.client.submit(request, self._world.now_ms)
 
     # ---- faults --------------------------------------------------------------------------------
 
@@ -84,8 +100,9 @@ class ClientProcess:
         return self._paused_until_us is not None
 
     def open_sockets(self) -> list[Socket]:
-        """The connection in use and the lingering one."""
-        return [socket for socket in (self._lingering, self._socket) if socket is not None]
+        """The connections in use and the lingering ones."""
+        sockets = [each for link in self._links.values() for each in (link.lingering, link.socket)]
+        return [socket for socket in sockets if socket is not None]
 
     def die(self, *, hangs_up: bool) -> None:
         """End the process; without ``hangs_up``, its machine too."""
@@ -110,29 +127,37 @@ class ClientProcess:
 
     def on_opened(self, socket: Socket) -> None:
         """Handle an established connection."""
-        self._on_input(socket, lambda: self.core.opened(self._world.now_ms, socket.ends))
+        self._on_input(socket, lambda core: core.opened(self._world.now_ms, socket.ends))
 
     def on_data(self, socket: Socket, data: bytes) -> None:
         """Pass received bytes to the core."""
-        self._on_input(socket, lambda: self.core.received(data, self._world.now_ms))
+        self._on_input(socket, lambda core: core.received(data, self._world.now_ms))
 
     def on_closed(self, socket: Socket, *, is_reset: bool) -> None:
         """Handle a closed connection or a failed attempt."""
 
         def handle() -> None:
-            if socket is self._socket:
-                self._socket = None
-                reason = "connection reset" if is_reset else "it closed the connection"
-                self.core.closed(reason, self._world.now_ms, by_node=not is_reset)
-            elif socket is self._lingering:
-                self._lingering = None
-                if is_reset:
-                    self.core.lease.hung_up(self._world.now_ms)
+            for core, link in self._links.items():
+                if socket is link.socket:
+                    link.socket = None
+                    reason = "connection reset" if is_reset else "it closed the connection"
+                    core.closed(reason, self._world.now_ms, by_node=not is_reset)
+                elif socket is link.lingering:
+                    link.lingering = None
+                    if is_reset:
+                        core.lease.hung_up(self._world.now_ms)
+                        if self.router is not None:
+                            self.router.touch(core)
 
         self._run(handle, self._late_input)
 
-    def _on_input(self, socket: Socket, handle: Callable[[], None]) -> None:
-        self._run(lambda: handle() if socket is self._socket else None, self._late_input)
+    def _on_input(self, socket: Socket, handle: Callable[[SessionCore], None]) -> None:
+        def handle_if_in_use() -> None:
+            for core, link in self._links.items():
+                if link.socket is socket:
+                    handle(core)
+
+        self._run(handle_if_in_use, self._late_input)
 
     def _run(self, action: Callable[[], None], backlog: list[Callable[[], None]]) -> None:
         if self.died_us is not None:
@@ -146,28 +171,40 @@ class ClientProcess:
     def _tick(self, due_ms: int) -> None:
         if due_ms == self._timer_ms:
             self._timer_ms = None
-            self.core.tick(self._world.now_ms)
+            self.client.tick(self._world.now_ms)
 
     def _turn(self) -> None:
-        effects = self.core.take()
-        if effects.linger:
-            self._lingering, self._socket = self._socket, None
-        if effects.hang_up and self._socket is not None:
-            self._socket.close()
-            self._socket = None
-        if self._lingering is not None and not self.core.is_lingering:
-            self._lingering.close()
-            self._lingering = None
-        if effects.dial is not None:
-            self._socket = self._sockets.dial(int(effects.dial.host), self.route, self)
-        if effects.out and self._socket is not None:
-            self._socket.send(effects.out)
-        for participant in effects.changed:
-            for observe in participant.observers:
-                observe()
-        for request, value, error in effects.finished:
-            request.future(value, error)
-        due_ms = self.core.deadline_ms
+        if self.router is None and self.core.layout is not None:
+            self.client = self.router = Router(self.core, self._world.now_ms)
+        taken = [(self.core, self.core.take())] if self.router is None else self.router.take()
+        for core, effects in taken:
+            self._use_sockets(core, effects)
+            if self.died_us is not None:
+                return
+            for participant in effects.changed:
+                for observe in participant.observers:
+                    observe()
+            for inbox in effects.woken:
+                if inbox.waiter is not None:
+                    inbox.waiter()
+            for request, value, error in effects.finished:
+                request.future(value, error)
+        due_ms = self.client.deadline_ms
         if due_ms is not None and (self._timer_ms is None or due_ms < self._timer_ms):
             self._timer_ms = due_ms
             self.after(max(due_ms - self._world.now_ms, 1) * 1_000, partial(self._tick, due_ms))
+
+    def _use_sockets(self, core: SessionCore, effects: Effects) -> None:
+        link = self._links.get(core) or self._links.setdefault(core, _Link())
+        if effects.linger:
+            link.lingering, link.socket = link.socket, None
+        if effects.hang_up and link.socket is not None:
+            link.socket.close()
+            link.socket = None
+        if link.lingering is not None and not core.is_lingering:
+            link.lingering.close()
+            link.lingering = None
+        if effects.dial is not None:
+            link.socket = self._sockets.dial(int(effects.dial.host), self.route, self)
+        if effects.out and link.socket is not None:
+            self.send(link.socket, effects.out)

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from quorate.errors import SettingsError
 from quorate.simulation.workloads.cells import CellsWorkload
+from quorate.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.simulation.workloads.jobs import JobsWorkload
 from quorate.simulation.workloads.locks import LocksWorkload
 from quorate.simulation.workloads.objects import ObjectsWorkload
@@ -18,6 +19,7 @@ _WORKLOADS: dict[str, tuple[Callable[[], Workload], str]] = {
     "locks": (LocksWorkload, "coordination servers and quorate's client: locks and elections"),
     "jobs": (JobsWorkload, "coordination servers and quorate's client: a periodic job"),
     "objects": (ObjectsWorkload, "replicated objects: commands, parked calls and an upgrade"),
+    "groups": (GroupsWorkload, "several clusters and quorate's client: transactions across them"),
 }
 
 

@@ -57,8 +57,11 @@ class ServerWorkload(Workload):
 
     def enter(self, stage: Stage) -> None:
         super().enter(stage)
-        self._sockets = Sockets(stage.world, stage.cluster.hosts)
+        self._sockets = Sockets(stage.world, self._hosts_by_address())
         self._counts: Counter[str] = Counter()
+
+    def _hosts_by_address(self) -> dict[int, Host]:
+        return self._cluster.hosts
 
     @abstractmethod
     def _settings(self, host: Host) -> ServerSettings:
@@ -70,14 +73,15 @@ class ServerWorkload(Workload):
     def build(
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
     ) -> CoordinationServer:
+        cluster = self._clusters[host.group - 1]
         server = build_server(
             host,
             store,
             recovered,
             make_engine,
-            configuration=self._cluster.first_configuration(host),
+            configuration=cluster.first_configuration(host),
             settings=self._settings(host),
-            checkers=self._checkers,
+            checkers=cluster.checkers,
             make=self._make_server,
         )
         self._watch(host, server)

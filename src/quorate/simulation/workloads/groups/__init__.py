@@ -1,0 +1,1 @@
+"""The ``groups`` workload: one namespace over several clusters, and transactions across them."""

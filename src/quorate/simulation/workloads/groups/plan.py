@@ -1,0 +1,177 @@
+"""Generates the ``groups`` workload's steps.
+
+Each run draws a few kinds of step and a few cells (swarm testing), and its steps come in bursts:
+only calls that overlap on the same znodes can break a rule. *Plots* line up what chance would
+rarely bring together.
+
+Invariant: the same rng and scenario give the same steps.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.simulation.faults.draft import MS
+from quorate.simulation.scenario import Scenario, Step
+from quorate.simulation.workloads.groups.steps import FAULTS, FOLDERS, POINTS, names_of
+from quorate.simulation.workloads.lock_plan import StepPlan
+from quorate.simulation.world import Rng
+
+BURST_EVERY_US: Final = 200 * MS
+_MIXES: Final = (
+    ("transfer", "transfer", "transfer", "audit", "balance"),
+    ("copy", "copy", "both", "set", "get", "sync"),
+    ("copy", "both", "both", "zookeeper", "pipeline"),
+    ("census", "census", "toggle", "create", "delete", "list"),
+    ("copy", "toggle", "renew", "update", "get"),
+    ("lock", "lock", "both", "get"),
+    ("both", "both", "get", "get", "get", "sync"),
+)
+
+
+def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
+    """Draw the steps of all clients, by time."""
+    return _Plan(rng, scenario).draw() if scenario.clients else []
+
+
+class _Plan(StepPlan):
+    def __init__(self, rng: Rng, scenario: Scenario) -> None:
+        super().__init__(rng, scenario)
+        self._groups = groups = scenario.groups
+        self._verbs = [verb for mix in rng.some(_MIXES, rng.pick((1, 1, 2, 3))) for verb in mix]
+        self._kept = names_of("k", groups)
+        self._volatile = rng.some(names_of("xy", groups), rng.between(1, 3))
+        self._accounts = rng.some(names_of("ab", groups), rng.between(3, 6))
+        self._lock = rng.pick(names_of("l", groups))
+        self._parent = "cells"
+        self._fault_share = rng.pick((0.0, 0.02, 0.06))
+
+    def draw(self) -> list[Step]:
+        rng, duration_us = self._rng, self._scenario.duration_us
+        for client in range(1, self._scenario.clients + 1):
+            self._add(0, client, self._settings())
+            if rng.chance(0.25):
+                self._add(0, client, f"watch {rng.pick(('/', 'cells', 'd1'))}")
+        plots = (self._reshard, self._reshard, self._expiry, self._recreation, self._stalled_commit)
+        chosen = rng.some(plots, rng.draw(3))
+        for at_us in sorted(rng.draw(duration_us) for _ in range(duration_us // BURST_EVERY_US)):
+            if chosen and rng.chance(0.3):
+                rng.pick(chosen)(at_us)
+            else:
+                self._burst(at_us, rng.between(3, 12))
+        return sorted(self._steps, key=lambda step: step.at_us)
+
+    def _settings(self) -> str:
+        rng = self._rng
+        return (
+            f"settings entry={self._group()} request={rng.pick(('300ms', '1s', '1s', '30s'))}"
+            + rng.pick(("", " hangup=100ms"))
+            + rng.pick(("", "", "", f" patience={self._span(10, 200)}"))
+        )
+
+    def _group(self) -> int:
+        return self._rng.between(1, self._groups)
+
+    def _cells(self, count: int) -> str:
+        cells = self._kept + (self._volatile if self._rng.chance(0.6) else [])
+        return " ".join(self._rng.some(cells, count) if count <= len(cells) else cells * count)
+
+    def _burst(self, at_us: int, size: int) -> None:
+        rng = self._rng
+        for _ in range(size):
+            client = self._client()
+            if rng.chance(self._fault_share):
+                self._add(at_us, client, self._fault())
+            for text in self._calls(rng.pick(self._verbs)):
+                self._add(at_us, client, text)
+            at_us += rng.draw(3 * MS)
+
+    def _calls(self, verb: str) -> list[str]:
+        rng = self._rng
+        cell, volatile = self._cells(1), rng.pick(self._volatile)
+        kept, think = rng.pick(self._kept), f"think={self._span(1, 1, 10)}"
+        several = " ".join(self._cells(1) for _ in range(rng.between(2, 5)))
+        pair = " ".join(rng.some(self._kept + self._volatile * rng.draw(2) + ["d1"], 2))
+        text = {
+            "transfer": f"transfer {' '.join(rng.some(self._accounts, 2))} {rng.between(1, 9)}",
+            "balance": f"balance {rng.pick(self._accounts)}",
+            "audit": "audit",
+            "list": f"list {self._parent}",
+            "pipeline": f"set {several}",
+            "zookeeper": f"zookeeper {self._group()} {several}",
+            "create": f"create {volatile}",
+            "delete": f"delete {volatile}",
+            "renew": f"delete {volatile};create {volatile}",
+            "both": f"both {pair}",
+            "copy": f"copy {cell} {kept} {think}",
+            "toggle": f"toggle {volatile} {kept} {think}",
+            "census": f"census {self._parent} {rng.pick((kept, volatile))} {think}",
+            "update": f"update {cell} {think}",
+            "lock": f"lock {self._lock} {kept} {think}{rng.pick(('', ' plain'))}",
+        }.get(verb, f"{verb} {cell}")
+        return text.split(";")
+
+    def _fault(self) -> str:
+        rng = self._rng
+        when = f"when={rng.pick(POINTS)}" if rng.chance(0.7) else f"in={rng.draw(5 * MS)}us"
+        return f"{rng.pick(FAULTS)} {when} for={self._span(20, 200, 1_800)}"
+
+    # ---- plots ---------------------------------------------------------------------------------
+
+    def _two_clients(self) -> tuple[int, int]:
+        one, other = (*self._rng.some(range(1, self._scenario.clients + 1), 2), 1)[:2]
+        return one, other
+
+    def _reshard(self, at_us: int) -> None:
+        """Empty a folder and hand it over, while others use it and some hear of that late."""
+        rng, folder = self._rng, self._rng.pick((FOLDERS[0], *FOLDERS))
+        one, other = self._two_clients()
+        self._parent, self._volatile = folder, [f"{folder}/x", f"{folder}/y"]
+        for child in self._volatile:
+            self._add(at_us, one, f"delete {child}")
+        text = f"spread {folder}" if rng.chance(0.3) else f"place {folder} {self._group()}"
+        self._add(at_us, one, text)
+        if rng.chance(0.6):
+            verb = rng.pick(("deafen", "cut", "pause"))
+            self._add(at_us, other, f"{verb} for={self._span(60, 200)}")
+        for _ in range(rng.between(2, 6)):
+            child = rng.pick(self._volatile)
+            texts = (f"set {folder} {folder}", f"get {folder}", f"both {folder} k1", f"get {child}")
+            text = rng.pick((*texts, f"create {child}", f"list {folder}", f"census {folder} k1"))
+            self._add(at_us + rng.draw(100 * MS), rng.pick((other, self._client())), text)
+
+    def _stall(self, at_us: int, client: int) -> None:
+        span = self._span(30, 600, 2_500)
+        self._add(at_us, client, f"pause when={self._rng.pick(POINTS)} for={span}")
+
+    def _expiry(self, at_us: int) -> None:
+        """End a session while a transaction holds its ephemeral znode."""
+        rng, (one, other) = self._rng, self._two_clients()
+        cell, kept = f"e{self._group()}", rng.pick(self._kept)
+        self._add(at_us, one, f"ephemeral {cell}")
+        self._add(at_us, one, f"{rng.pick(('close', 'close', 'kill'))} in=40ms for=50ms")
+        self._stall(at_us + 20 * MS, other)
+        text = rng.pick((f"copy {cell} {kept}", f"both {cell} {kept}", f"both {kept} {cell}"))
+        self._add(at_us + 20 * MS, other, text)
+        reader = self._client()
+        self._add(at_us + 60 * MS, reader, f"sync {cell}")
+        self._add(at_us + 60 * MS, reader, f"sync {kept}")
+
+    def _recreation(self, at_us: int) -> None:
+        """Delete and create a znode between a transaction's read and its commit."""
+        rng, (one, other) = self._rng, self._two_clients()
+        cell, kept = rng.pick(self._volatile), rng.pick(self._kept)
+        for after_us in (0, 25 * MS):
+            self._add(at_us + after_us, one, f"delete {cell}")
+            self._add(at_us + after_us, one, f"create {cell}")
+        text = rng.pick((f"copy {cell} {kept}", f"update {cell}", f"toggle {cell} {kept}"))
+        self._add(at_us + 15 * MS, other, f"{text} think=30ms")
+        self._add(at_us + 25 * MS, one, f"sync {kept}")
+
+    def _stalled_commit(self, at_us: int) -> None:
+        """Let a burst meet the locks of a commit that has stopped."""
+        client = self._client()
+        self._stall(at_us, client)
+        verbs = [verb for verb in self._verbs if verb in ("transfer", "copy", "both", "census")]
+        self._add(at_us, client, self._calls(self._rng.pick(verbs))[0])
+        self._burst(at_us + 10 * MS, 8)
