@@ -594,6 +594,29 @@ CLIENT_UNREAD = Event(
     "unread replies exceed client_buffer_max",
 )
 
+# ---- the supervisor of a group -------------------------------------------------------------------
+
+SUPERVISOR_SETTLED = Event(
+    "supervisor_settled",
+    INFO,
+    "supervisor: {subject}: {result}",
+    "the leader of a group has settled a transaction that its client left open, or a request to "
+    "spread or place a path",
+)
+SUPERVISOR_STUCK = Event(
+    "supervisor_stuck",
+    WARNING,
+    "the supervisor cannot settle {subject}, and keeps trying: {reason}",
+    "a group is down, or an address, certificate or secret is wrong; paths may stay locked",
+)
+SUPERVISOR_FAILED = Event(
+    "supervisor_failed",
+    ERROR,
+    "the supervisor has failed, and starts again: {details}",
+    "the node goes on; unless the message names a file or a limit, this is a bug",
+    has_lines=True,
+)
+
 # ---- disk and snapshots --------------------------------------------------------------------------
 
 DISK_SLOW = Event(

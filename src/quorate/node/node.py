@@ -67,6 +67,7 @@ from quorate.node.security.security import Security
 from quorate.node.settings.compared_settings import compared_settings
 from quorate.node.settings.node_settings import NodeSettings, describe
 from quorate.node.settings.sources import service_links
+from quorate.node.supervisor import SupervisorThread
 from quorate.node.turn_logger import TurnLogger
 from quorate.replication.stored_incarnations import known_incarnations
 from quorate.service.controls import Control, NodeAddresses, SetLimits
@@ -152,6 +153,7 @@ class Node:
         self._manager = owner.service_manager()
         self._watch = self._make_watch()
         self._object_watch = ObjectWatch(server.service.tree.host)
+        self._supervisor = SupervisorThread(server, lambda: self._reloader.in_force)
         self.hello = own = make_hello(settings, store, bootstrap)
         server.control(NodeAddresses(own.node_id, own.address, own.client_address))
         self._runner = Runner(security.peers)
@@ -294,7 +296,9 @@ class Node:
         self._log_start()
         self._members.start(join_settings(self._settings), self._leave)
         self._certificates.start()
+        self._supervisor.start()
         outcome = await self._outcome
+        self._supervisor.stop()
         self._certificates.stop()
         self._runner.stop()
         if outcome.exit_code in (

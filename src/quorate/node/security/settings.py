@@ -84,12 +84,14 @@ class Files:
 
     Attributes:
         names: the settings that gave them, for error messages.
+        all_cas: every CA that the node was given; with these it checks the nodes of other groups.
     """
 
     cert: Path
     key: Path
     ca: Path | None
     names: tuple[str, str, str] = ("--tls-cert", "--tls-key", "--tls-ca")
+    all_cas: tuple[Path, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +176,8 @@ def _client_files(values: Mapping[str, Any], user: str, is_mutual: bool) -> File
         _check_there(values, f"{user} with client certificates", ca)
     names = tuple("--" + name.replace("_", "-") for name in (own, key, ca))
     assert len(names) == 3
-    return Files(values[own], values[key], values[ca] if is_mutual else None, names)
+    all_cas = tuple(values[each] for each in ("tls_ca", "client_tls_ca") if values[each])
+    return Files(values[own], values[key], values[ca] if is_mutual else None, names, all_cas)
 
 
 def _check_there(values: Mapping[str, Any], user: str, *fields: str) -> None:

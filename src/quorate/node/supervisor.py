@@ -1,0 +1,85 @@
+"""Runs the group's supervisor while this node leads and its tree has overdue work.
+
+The supervisor is a client of all groups (``supervisor_client.py``). It has a thread and an event
+loop of its own, so neither its imports, its handshakes nor its errors can hold up the node. That
+thread never touches the tree: the node's loop hands it a copy of the work ten times a second.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+import traceback
+from collections.abc import Callable
+from typing import Final
+
+from quorate import events
+from quorate.node.settings.node_settings import NodeSettings
+from quorate.protocol.groups import Pending
+from quorate.service.server import CoordinationServer
+
+CHECK_SECONDS: Final = 0.1
+RESTART_SECONDS: Final = 1.0
+
+
+class SupervisorThread:
+    """Watches a node of a group for overdue work.
+
+    Args:
+        server: only read.
+        settings: returns those in force.
+
+    Attributes:
+        work: what the thread has not taken yet.
+        is_wanted: the node leads, and is not stopping.
+    """
+
+    def __init__(self, server: CoordinationServer, settings: Callable[[], NodeSettings]) -> None:
+        self.settings = settings
+        self.work: Pending | None = None
+        self.is_wanted = False
+        self._server = server
+        self._timer: asyncio.TimerHandle | None = None
+        self._wake = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="quorate-supervisor", daemon=True)
+
+    def start(self) -> None:
+        """Start to watch, if the node is in a group."""
+        if self.settings().group is not None:
+            self._check()
+
+    def stop(self) -> None:
+        """Stop, without waiting: the next leader's supervisor does the rest."""
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer, self.is_wanted = None, False
+        self._wake.set()
+
+    def _check(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(CHECK_SECONDS, self._check)
+        server = self._server
+        self.is_wanted = server.replica.leadership.established
+        self.work = server.pending() if server.has_supervisor_work() else None
+        if self.work is not None:
+            self._wake.set()
+        # The imports are done while the first transaction is still young.
+        if self._thread.ident is None and self.is_wanted and any(server.pending()):
+            try:
+                self._thread.start()
+            except RuntimeError as error:  # no thread can be had; the next check tries again
+                events.SUPERVISOR_FAILED.log(details=error)
+
+    def _run(self) -> None:
+        while self._timer is not None:
+            try:
+                from quorate.node.supervisor_client import supervise  # noqa: PLC0415 - see above
+
+                with asyncio.Runner() as runner:
+                    while self._wake.wait() and self._timer is not None:
+                        self._wake.clear()
+                        if self.work is not None:
+                            runner.run(supervise(self))
+            except Exception:  # the node goes on, and so must its supervisor
+                events.SUPERVISOR_FAILED.log(details=traceback.format_exc())
+                time.sleep(RESTART_SECONDS)

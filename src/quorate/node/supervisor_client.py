@@ -1,0 +1,167 @@
+"""The connections of a node's supervisor; ``client/core/routing/supervisor.py`` decides."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+import threading
+from typing import Final, Protocol
+
+from quorate import events
+from quorate.client.address import parse_hosts
+from quorate.client.clock import now_ms
+from quorate.client.core.effects import SessionSettings
+from quorate.client.core.routing.router import Router
+from quorate.client.core.routing.supervisor import Supervisor
+from quorate.client.engine import Engine
+from quorate.client.errors import AuthFailed
+from quorate.client.log import logger
+from quorate.client.values import State
+from quorate.errors import QuorateError, SettingsError
+from quorate.node.settings.node_settings import NodeSettings
+from quorate.protocol.groups import SUPERVISOR_SCHEME, Pending
+
+POLL_SECONDS: Final = 0.01
+IDLE_MS: Final = 5_000
+"""Its sessions are closed after this long without work."""
+
+RETRY_MS: Final = 5_000
+"""How long a session that has failed for good, or a certificate, is kept while work fails."""
+
+SESSION_TIMEOUT_MS: Final = 3_000
+"""Short, because a node that hangs is left after two thirds of it."""
+
+# The node logs what matters of these sessions as events.
+logger.addFilter(lambda _: threading.current_thread().name != "quorate-supervisor")
+
+
+class Post(Protocol):
+    """What the node's thread offers; see ``SupervisorThread``."""
+
+    work: Pending | None
+    is_wanted: bool
+
+    def settings(self) -> NodeSettings:
+        """Those in force."""
+        ...
+
+
+async def supervise(post: Post) -> None:
+    """Connect, do the work that comes, and close when there is none or the node is deposed."""
+    settings = post.settings()
+    assert settings.group is not None
+    assert settings.groups is not None
+    assert settings.groups_secret_file is not None
+    session = SessionSettings(
+        parse_hosts(settings.groups[settings.group - 1])[0],
+        timeout_ms=SESSION_TIMEOUT_MS,
+        request_timeout_ms=RETRY_MS,
+        credentials=((SUPERVISOR_SCHEME, settings.groups_secret_file.secret),),
+        exactly_once=True,
+    )
+    engine = _Engine(session, tls_for(settings))
+    errors: list[BaseException] = []
+    asyncio.get_running_loop().set_exception_handler(
+        lambda _, context: errors.append(context.get("exception") or OSError(context["message"]))
+    )
+    try:
+        await engine.start()
+        router = engine.router
+        if router is None or router.entry_group != settings.group:
+            raise SettingsError(f"{engine.core.endpoint} is not in this group; check --groups")
+        await _Shift(post, engine, router).work(errors)
+    except QuorateError as error:
+        events.SUPERVISOR_STUCK.log(subject="its work", reason=_explain(error))
+        await asyncio.sleep(1)
+    finally:
+        await engine.dispose()
+
+
+class _Engine(Engine):
+    """An engine without callers, in a process that never collects old cycles (``memory.py``)."""
+
+    def flush(self) -> None:
+        """Send what new procedures have asked for."""
+        self._turn()
+
+    async def dispose(self) -> None:
+        """End the sessions, and break the cycles between the parts of the client."""
+        async with asyncio.timeout(2 * RETRY_MS / 1000):
+            await self.stop()
+        await asyncio.sleep(POLL_SECONDS)  # the transports report their end
+        parts: list[object] = [self.router, self]
+        for core in self.cores:
+            parts += (core.alarms, core.lease_keeper, core.participants, core.made_paths)
+            parts.append(core.sibling)
+        for part in parts:
+            getattr(part, "__dict__", {}).clear()
+
+
+class _Shift:
+    """The life of one client."""
+
+    def __init__(self, post: Post, engine: _Engine, router: Router) -> None:
+        self._post, self._engine, self._router = post, engine, router
+        self._retry_ms = now_ms() + RETRY_MS
+        self._is_broken = False
+
+    async def work(self, errors: list[BaseException]) -> None:
+        post, router = self._post, self._router
+        supervisor = Supervisor(router, router.entry_group, self._report)
+        busy_ms = now_ms()
+        while post.is_wanted and not (self._is_broken or router.is_closing):
+            if errors:
+                raise errors[0]
+            work, post.work = post.work, None
+            if work is not None:
+                router.now_ms = now_ms()
+                supervisor.attend(work)
+                self._engine.flush()
+            if work is not None or not supervisor.is_idle:
+                busy_ms = now_ms()
+            elif now_ms() - busy_ms >= IDLE_MS:
+                return
+            await asyncio.sleep(POLL_SECONDS)
+
+    def _report(self, subject: str, result: str, error: QuorateError | None) -> None:
+        router = self._router
+        if error is None:
+            events.SUPERVISOR_SETTLED.log(subject=subject, result=result)
+        elif not router.is_closing:
+            down = [core.last_failure for core in router.cores if core.state is State.SUSPENDED]
+            reason = "; ".join(dict.fromkeys([_explain(error), *down]))
+            events.SUPERVISOR_STUCK.log(subject=subject, reason=reason)
+            if now_ms() >= self._retry_ms:  # an operator may have mended the cause
+                self._retry_ms = now_ms() + RETRY_MS
+                self._is_broken = any(core.is_closing for core in router.cores)
+                self._engine.tls = tls_for(self._post.settings())
+
+
+def _explain(error: QuorateError) -> str:
+    hint = "; all groups need the same --groups-secret-file"
+    return f"{error}{hint if isinstance(error, AuthFailed) else ''}"
+
+
+def tls_for(settings: NodeSettings) -> ssl.SSLContext | None:
+    """The node's own certificate and CAs, unless ``--groups`` names a plaintext port of this group.
+
+    Raises:
+        OSError: a file cannot be used.
+    """
+    assert settings.group is not None
+    assert settings.groups is not None
+    tls, files = settings.tls, settings.tls.client_files
+    ports = {port for _, port in parse_hosts(settings.groups[settings.group - 1])[0]}
+    is_secured = any(address.port in ports for address in tls.client_tls_listen)
+    is_plain = any(address.port in ports for address in settings.listen) and not is_secured
+    if is_plain or files is None or not tls.client_tls_listen:
+        return None
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.load_cert_chain(files.cert, files.key, password="")
+    peers = tls.peer_files
+    for anchor in (files.cert, *files.all_cas):
+        context.load_verify_locations(anchor)
+    if not files.all_cas or (peers is not None and peers.cert != files.cert):
+        context.load_default_certs()  # a certificate for clients alone may be from a public CA
+    return context

@@ -1,0 +1,173 @@
+"""Real groups settle what a killed client has left, or say why they cannot."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import signal
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+import quorate
+from quorate.cli.dev_authority import DevAuthority
+from quorate.node import supervisor_client
+from quorate.node.security.settings import TlsSettings
+from quorate.protocol.groups import OpenTransaction, Pending, TransactionId
+from support.certificates import client_context
+from support.groups import Groups
+from support.harness import PATIENCE, environment, wait_until
+from support.no_cycles import leaving_no_cycles
+from support.ports import HOST, free_ports
+
+pytestmark = pytest.mark.process
+
+TRANSFER = """
+import os, signal, sys
+import quorate
+from quorate.client.core.routing import commit, messages
+
+def die(*_, **__):
+    for pid in [*sys.argv[2:], os.getpid()]:
+        os.kill(int(pid), signal.SIGKILL)
+
+setattr(messages, sys.argv[1], die)
+commit.Committer._home = lambda *_: 1
+with quorate.connect_sync() as client, client.transaction() as change:
+    change.set("/a", b"new")
+    change.set("/b", b"new")
+"""
+
+
+def place_accounts(client):
+    client.create("/a", b"old")
+    client.create("/b", b"old")
+    client.place("/b", group=2)
+
+
+def die_before(request, servers, *nodes, **variables):
+    """Run a transaction with home 1 in a client that dies, with these nodes, before a request."""
+    environ = environment() | {"QUORATE_SERVERS": servers, **variables}
+    command = [sys.executable, "-c", TRANSFER, request, *(str(n.process.pid) for n in nodes)]
+    ended = subprocess.run(command, env=environ, timeout=PATIENCE, check=False)
+    assert ended.returncode == -signal.SIGKILL
+
+
+def accounts(client):
+    """The read of /b waits while a transaction has locked it."""
+    client.sync()
+    return client.get("/b").data, client.get("/a").data
+
+
+def wait_settled(groups):
+    def is_settled():
+        return not any(node.status()["group"]["transactions"] for node in groups.nodes)
+
+    wait_until(is_settled, PATIENCE, "no transaction is open")
+
+
+def test_a_killed_clients_transaction_happens_everywhere_or_nowhere(tmp_path):
+    """It is aborted before its decide and completed after it; the supervisors then disconnect."""
+    with Groups(tmp_path) as groups:
+        groups.start()
+        with quorate.connect_sync(groups.servers) as client:
+            place_accounts(client)
+            die_before("decide", groups.servers)
+            assert accounts(client) == (b"old", b"old")
+            groups[2].leader().wait_logged("-1: aborted")
+            die_before("finish", groups.servers)
+            assert accounts(client) == (b"new", b"new")
+            groups[1].leader().wait_logged("-1: completed")
+            wait_settled(groups)
+        for node in groups.nodes:
+            wait_until(lambda n=node: not n.status()["connections"], PATIENCE, "all have left")
+            assert "supervisor cannot" not in node.log
+            assert "supervisor has failed" not in node.log
+            assert "connected to" not in node.log
+            assert node.terminate() == 0
+
+
+def test_a_new_leader_waits_for_a_home_that_is_down_and_says_so(tmp_path):
+    """The path stays locked until the home is back, and then has the committed value."""
+    with Groups(tmp_path, size=3) as groups:
+        groups.start()
+        with quorate.connect_sync(groups.servers) as client:
+            place_accounts(client)
+        die_before("finish", groups.servers, *groups[1].nodes.values())
+        groups[1].kill_all()
+        groups[2].leader().kill()
+        leader = groups[2].leader()
+        leader.wait_logged("the supervisor cannot settle transaction 1-")
+        assert "Connection refused" in leader.log
+        assert leader.status()["group"]["transactions_prepared"] == 1
+        groups.start()
+        with quorate.connect_sync(groups.servers) as client:
+            assert accounts(client) == (b"new", b"new")
+        wait_settled(groups)
+
+
+def test_a_supervisor_names_a_wrong_secret_and_goes_on_once_it_is_mended(tmp_path):
+    """Only the node with the wrong file is restarted."""
+    with Groups(tmp_path) as groups:
+        groups.start()
+        with quorate.connect_sync(groups.servers) as client:
+            place_accounts(client)
+        home = groups[1].leader()
+        for secret in (secrets.token_hex(32), groups.secret):
+            home.kill()
+            groups.secret_file.write_text(secret)
+            groups.start()
+            if secret != groups.secret:
+                die_before("decide", groups.servers)
+                groups[2].leader().wait_logged("need the same --groups-secret-file")
+        groups[2].leader().wait_logged("-1: aborted")
+
+
+@pytest.mark.parametrize(("mode", "scheme"), [("mutual", "x509"), ("on", "digest")])
+def test_supervisors_work_with_tls_and_required_authentication(tmp_path, mode, scheme):
+    """They show the node's certificate and trust its CA; the secret is their only credential."""
+    authority = DevAuthority(tmp_path / "certs")
+    own, user = authority.node(1, HOST), authority.client()
+    servers = [f"{HOST}:{port}" for port in free_ports(2)]
+    with Groups(tmp_path) as groups:
+        for node, server in zip(groups.nodes, servers, strict=True):
+            node.options += ["--groups", ";".join(servers), "--client-tls-listen", server]
+            node.options += ["--tls-cert", str(own.cert), "--tls-key", str(own.key)]
+            node.options += ["--tls-ca", str(authority.own.cert), "--client-tls", mode]
+            node.options += ["--require-auth", scheme]
+        groups.start()
+        tls = client_context(authority, user)
+        with quorate.connect_sync(servers[0], tls=tls, auth=("ann", "secret")) as client:
+            place_accounts(client)
+            files = {"CA": authority.own.cert, "CERT": user.cert, "KEY": user.key}
+            variables = {f"QUORATE_TLS_{name}": str(path) for name, path in files.items()}
+            die_before("decide", servers[0], QUORATE_AUTH="ann:secret", **variables)
+            assert accounts(client) == (b"old", b"old")
+
+
+def test_a_deposed_supervisor_ends_and_leaves_no_cycles(tmp_path):
+    """A node never collects old cycles, and makes a client for each spell of work."""
+    with Groups(tmp_path) as groups:
+        groups.start()
+        settings = SimpleNamespace(
+            group=1,
+            groups=(groups[1].servers, groups[2].servers),
+            groups_secret_file=SimpleNamespace(secret=groups.secret.encode()),
+            tls=TlsSettings(),
+            listen=(),
+        )
+        work = Pending([OpenTransaction(TransactionId(2, 1, 1), 9_999, b"", 1)], {})
+        post = SimpleNamespace(work=work, is_wanted=True, settings=lambda: settings)
+
+        async def lead_briefly():
+            task = asyncio.create_task(supervisor_client.supervise(post))
+            async with asyncio.timeout(PATIENCE):
+                while not groups[2].leader().status()["connections"]:  # noqa: ASYNC110
+                    await asyncio.sleep(0.01)
+                post.is_wanted = False
+                await task
+
+        with leaving_no_cycles():
+            asyncio.run(lead_briefly())
