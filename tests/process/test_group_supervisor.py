@@ -164,7 +164,7 @@ def test_a_deposed_supervisor_ends_and_leaves_no_cycles(tmp_path):
         async def lead_briefly():
             task = asyncio.create_task(supervisor_client.supervise(post))
             async with asyncio.timeout(PATIENCE):
-                while not groups[2].leader().status()["connections"]:  # noqa: ASYNC110
+                while not groups[2].leader().status()["connections"]:
                     await asyncio.sleep(0.01)
                 post.is_wanted = False
                 await task

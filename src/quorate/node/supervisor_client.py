@@ -80,6 +80,10 @@ async def supervise(post: Post) -> None:
 class _Engine(Engine):
     """An engine without callers, in a process that never collects old cycles (``memory.py``)."""
 
+    def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> None:
+        super().__init__(settings, tls)
+        self._unused = self.core  # ``start`` replaces it
+
     def flush(self) -> None:
         """Send what new procedures have asked for."""
         self._turn()
@@ -90,7 +94,7 @@ class _Engine(Engine):
             await self.stop()
         await asyncio.sleep(POLL_SECONDS)  # the transports report their end
         parts: list[object] = [self.router, self]
-        for core in self.cores:
+        for core in (self._unused, *self.cores):
             parts += (core.alarms, core.lease_keeper, core.participants, core.made_paths)
             parts.append(core.sibling)
         for part in parts:
@@ -138,7 +142,7 @@ class _Shift:
 
 
 def _explain(error: QuorateError) -> str:
-    hint = "; all groups need the same --groups-secret-file"
+    hint = "; all groups need the same --groups-secret-file and --groups"
     return f"{error}{hint if isinstance(error, AuthFailed) else ''}"
 
 

@@ -122,8 +122,7 @@ def test_one_address_is_enough_to_survive_its_node():
 )
 def test_a_node_of_other_groups_is_not_used(claim, words):
     """It gets no request, its session is forgotten, and the error says why."""
-    story = GroupStory(connect=False, credentials=(("supervisor", b"secret"),))
-    story[1].accept().answer()
+    story = GroupStory()
     request = story.submit(write("/two/a"))
     right = story[2].layout
     story[2].layout, story[2].zxid = claim and right._replace(**claim), 99
@@ -174,7 +173,7 @@ def test_an_identity_reaches_present_and_future_sessions():
     story.submit(write("/two"))
     story.submit(write("/three"))
     assert story[2].opcodes == ["AUTH", "SET_DATA"]
-    assert story[3].accept().opcodes == ["AUTH"]
+    assert story[3].accept().opcodes == ["AUTH", "NEGOTIATE"]
 
 
 def test_a_group_that_refuses_the_credentials_fails_alone():

@@ -576,14 +576,12 @@ class SessionCore:
             self._take_layout(None)
         self._pending_replies = len(traffic.credentials)
         self.alarms.reconnected()
-        if self.sibling is not None:  # a node of other groups would refuse the credentials
-            self._negotiate()
         for request in chain(
             claims(traffic.credentials, self._on_auth_reply),
             watches(self.watching, self._seen_zxid),
         ):
             traffic.send(request)
-        if not self._knows_limits and self.sibling is None:
+        if not self._knows_limits:  # after the credentials, without which a node may deny it
             self._negotiate()
         traffic.resolve_in_doubt(self.last_failure)
         self._connect_if_restored()
