@@ -31,6 +31,7 @@ from quorate.recording.recorded_server import RecordedServer
 from quorate.recording.tape import ANSWER, FOLD, Tape
 from quorate.service.authenticator import Credentials
 from quorate.service.client import Client
+from quorate.service.group_client import GroupClient
 from quorate.service.server import CoordinationServer
 from quorate.service.settings import ServiceSettings
 
@@ -129,13 +130,13 @@ def _without_secrets(fields: Fields) -> type:
     return ServiceSettings
 
 
-def _without_waiting_credentials(fields: Fields) -> type:
+def _without_waiting_credentials(kind: type, fields: Fields) -> type:
     for queue in ("pending", "held"):
         fields[queue] = deque(
             tuple(without_credentials(part) if type(part) is bytes else part for part in request)
             for request in fields[queue]
         )
-    return Client
+    return kind
 
 
 def _without_partial_credentials(fields: Fields) -> type:
@@ -149,7 +150,7 @@ _EDITS: dict[type, Callable[[Fields], type]] = {
     **{kind: partial(_without_transient, kind) for kind in TRANSIENT},
     View: _plain_view,
     ServiceSettings: _without_secrets,
-    Client: _without_waiting_credentials,
+    **{kind: partial(_without_waiting_credentials, kind) for kind in (Client, GroupClient)},
     ClientConnection: _without_partial_credentials,
 }
 

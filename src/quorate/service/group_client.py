@@ -98,6 +98,8 @@ class GroupClient(Client):
         awaited: what was prepared when the read at the head of ``pending`` began to wait.
     """
 
+    __slots__ = ("_waits", "awaited", "has_layout", "has_pings", "is_parked")
+
     def join(self, waits: LockWaits) -> None:
         """Set what a plain ``Client`` does not have."""
         self._waits = waits

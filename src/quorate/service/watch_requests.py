@@ -91,10 +91,11 @@ def _set_watches(
     for path in request.children:
         event = tree.needs_children_event(path, since)
         _tell_or_arm(client, path, Kind.CHILDREN, event, tree, watches, deleted)
-    for path in request.persistent:
-        watches.arm(Kind.PERSISTENT, path, client)
-    for path in request.recursive:
-        watches.arm(Kind.RECURSIVE, path, client)
+    for kind, paths in ((Kind.PERSISTENT, request.persistent), (Kind.RECURSIVE, request.recursive)):
+        for path in paths:
+            watches.arm(kind, path, client)
+            if not _may_watch(client, path, kind, tree):  # its shard has moved; a read says so
+                client.notify(encode_event(EventType.DATA_CHANGED, path))
 
 
 def _tell_or_arm(

@@ -28,14 +28,15 @@ from support.server_trio import HANDSHAKE
 class Recorded:
     """A cluster of one that is recorded, with a checkpoint after each chunk of its client."""
 
-    def __init__(self):
+    def __init__(self, **settings):
+        service = ServiceSettings(super_digest="super:hash-of-root", **settings)
         self.source = Source(
             node_id=1,
             incarnation=1,
             configuration=Configuration.of((1,)),
             recovered=Recovered(),
             restore=lambda _: (),
-            settings=ServerSettings(service=ServiceSettings(super_digest="super:hash-of-root")),
+            settings=ServerSettings(service=service),
             draw=random.randrange,
             random_bytes=os.urandom,
             now_ms=0,
@@ -111,6 +112,23 @@ def test_credentials_are_left_out():
     for first in range(len(node.parts)):
         (session,) = play(node.parts[first:]).server.service.tree.sessions.values()
         assert [scheme for scheme, _ in session.identities] == ["ip", "digest", "sasl"]
+
+
+def test_the_secret_of_the_groups_is_left_out():
+    """The founding and a supervisor's login replay from any checkpoint without it."""
+    node = Recorded(group=1, group_servers=("a:1", "b:1"), groups_secret=b"swordfish!")
+    for now_ms in range(2_100, 3_000, 100):
+        node.server.tick(now_ms, now_ms)
+        node.settle()
+    node.send(HANDSHAKE + zk.auth("supervisor", b"swordfish!").frame(-4))
+    assert b"swordfish" not in b"".join(data for part in node.parts for data in part)
+    assert "swordfish" not in repr(node.server.settings)
+    for first in range(len(node.parts)):
+        tree = play(node.parts[first:]).server.service.tree
+        assert tree.digest() == node.server.service.tree.digest()
+        assert [session.identities[-1] for session in tree.sessions.values()] == [
+            ("supervisor", "")
+        ]
 
 
 @given(

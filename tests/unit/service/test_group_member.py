@@ -1,4 +1,4 @@
-"""Whole servers as a group: founding, settings that do not fit, status, and work for supervisors."""
+"""Whole servers as a group: founding, settings that do not fit, status, work for supervisors."""
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.groups import TransactionId, encode_id

@@ -54,7 +54,8 @@ ROWS = [
     (OpCode.CLOSE_SESSION, b"", 0, 0),
 ]
 ELSEWHERE = {OpCode.CHECK, OpCode.AUTH, OpCode.SASL, OpCode.ONCE, OpCode.CALL, OpCode.ASK}
-"""Tested with what they are about: closing, identities, exactly-once writes, objects."""
+ELSEWHERE |= {opcode for opcode in OpCode if opcode >= OpCode.PREPARE}
+"""Tested with what they are about: closing, identities, exactly-once writes, objects, groups."""
 INTERNAL = [OpCode.DELETE_CONTAINER, -1, 0, -10, 10, 99, 500, 507]
 """ZooKeeper's servers send these to each other, ClickHouse's clients to ClickHouse, or nobody."""
 
