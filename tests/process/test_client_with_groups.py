@@ -10,6 +10,7 @@ import asyncio
 import inspect
 import os
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 import sync_twin
@@ -28,7 +29,8 @@ NAMES = [f"name-{number:02}" for number in range(20)]
 
 @pytest.fixture(scope="module")
 def groups(tmp_path_factory):
-    with Groups(tmp_path_factory.mktemp("groups"), count=3) as started:
+    options = ["--objects", "quorate.objects.shipped:Counter,quorate.objects.shipped:Queue"]
+    with Groups(tmp_path_factory.mktemp("groups"), count=3, options=options) as started:
         started.start()
         yield started
 
@@ -237,6 +239,20 @@ async def test_locks_exclude_in_any_group(ann, bob):
     assert await hold.wait_over(timeout_ms=WAIT_MS)
     with pytest.raises(quorate.UsageError, match="spread"):
         await ann.lock("/wide").acquire(timeout_ms=WAIT_MS)
+
+
+@in_both_clients
+async def test_closing_within_a_block_frees_the_locks_of_all_groups(ann, bob):
+    """The block of a lock in another group than the entry ends, and then all sessions do."""
+    states = bob.states()
+    await bob.lock("/near").acquire()
+    with suppress(quorate.HoldLost):
+        async with bob.lock("/far/lock") as hold:
+            await bob.close()
+    assert not hold.is_sure
+    assert [state async for state in states][-1] is bob.state is State.CLOSED
+    for path in ("/near", "/far/lock"):
+        assert await ann.lock(path).acquire(timeout_ms=WAIT_MS)
 
 
 @in_both_clients
