@@ -132,8 +132,10 @@ class _Shift:
         if error is None:
             events.SUPERVISOR_SETTLED.log(subject=subject, result=result)
         elif not router.is_closing:
-            down = [core.last_failure for core in router.cores if core.state is State.SUSPENDED]
-            reason = "; ".join(dict.fromkeys([_explain(error), *down]))
+            reason = _explain(error)
+            for core in router.cores:
+                if core.state is State.SUSPENDED and core.last_failure not in reason:
+                    reason += f"; {core.last_failure}"
             events.SUPERVISOR_STUCK.log(subject=subject, reason=reason)
             if now_ms() >= self._retry_ms:  # an operator may have mended the cause
                 self._retry_ms = now_ms() + RETRY_MS

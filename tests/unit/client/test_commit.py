@@ -325,13 +325,14 @@ def test_an_unanswered_decide_is_left_to_the_supervisors(kind):
     assert script.story == ["prepare 2", "decide 1"]
 
 
-def test_a_node_that_refuses_a_resent_decide_does_not_cause_an_abort():
+@pytest.mark.parametrize("refusal", [ErrorCode.QUOTA_EXCEEDED, Refuse(0, ErrorCode.BAD_ARGUMENTS)])
+def test_a_node_that_refuses_a_resent_decide_does_not_cause_an_abort(refusal):
     """The first sending may have committed."""
     script = Script()
 
     def resent(sent):
         sent.request.sendings = 2
-        return ErrorCode.QUOTA_EXCEEDED
+        return refusal
 
     script.on(DECIDE, 1, resent)
     assert isinstance(error_of(script, guarded(put("/g2/a"))), OutcomeUnknown)

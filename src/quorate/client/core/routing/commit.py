@@ -37,7 +37,7 @@ from quorate.client.errors import (
 from quorate.client.values import Stat
 from quorate.errors import OutcomeUnknown, QuorateError, Refused, UsageError
 from quorate.protocol.groups import ANY_ZXID, TRANSACTION_AGE_MS_MAX, TransactionId
-from quorate.protocol.zookeeper import OpCode
+from quorate.protocol.zookeeper import ErrorCode, OpCode
 
 FORGET_AFTER_MS: Final = 200
 RIDERS_MAX: Final = 32
@@ -82,6 +82,13 @@ def are_all_finished(answers: Sequence[object]) -> bool:
 def is_in_doubt(answer: object) -> bool:
     """Whether the request with this answer may have been applied, or may yet be."""
     return isinstance(answer, OutcomeUnknown)
+
+
+def may_bypass_the_log(answer: object) -> bool:
+    """Whether a node may refuse so by its own limits, which says nothing of an earlier sending."""
+    if isinstance(answer, Rejected):
+        return answer.code in (ErrorCode.QUOTA_EXCEEDED, ErrorCode.BAD_ARGUMENTS)
+    return isinstance(answer, (Refused, UsageError))
 
 
 def end_ms_of(request: Request[Any]) -> int:
@@ -195,9 +202,10 @@ class Committer:
             assert shares.are_all_prepared()
         else:
             self._forget_later(txn, riders)
-        if request.sendings > 1 and isinstance(answer, (Refused, UsageError)):
-            # A node may have refused it by itself, without looking for the earlier sending.
-            answer = ConnectionLost(f"{answer}, when it was sent again; it may have happened")
+        if request.sendings > 1 and may_bypass_the_log(answer):
+            answer = ConnectionLost(
+                "transaction: it was refused when sent again, but may have happened"
+            )
         if isinstance(answer, QuorateError) and is_in_doubt(answer) and shares.are_all_prepared():
             if isinstance(answer, SessionExpired):  # not a session that the caller knows of
                 raise ConnectionLost(f"{answer} in group {txn.home}; it may have happened")
