@@ -24,8 +24,10 @@ from quorate.tree.tree import Tree
 
 # Enum member lookup is slow in Python 3.11, and every request uses these.
 _READ: Final = FrameKind.READ
-_PING: Final = FrameKind.PING
 _AUTH: Final = FrameKind.AUTH
+
+PING_DELAY_MS: Final = 50
+"""How often the queues of waiting clients are searched for pings."""
 
 
 class LockWaits:
@@ -39,6 +41,7 @@ class LockWaits:
         self.clients: dict[int, GroupClient] = {}
         self._tree = tree
         self._state = tree.state
+        self._pings_due_ms = 0
 
     @property
     def has_locks(self) -> bool:
@@ -79,11 +82,13 @@ class LockWaits:
 
     def answer_pings(self, handler: RequestHandler) -> None:
         """Let pings overtake; call on each tick."""
+        if handler.now_ms < self._pings_due_ms:
+            return
+        self._pings_due_ms = handler.now_ms + PING_DELAY_MS
         for client in list(self.clients.values()):
             if client.ended:
                 del self.clients[client.number]
-            elif client.has_pings and not client.full:
-                client.has_pings = False
+            elif not client.full:
                 client.answer_pings(handler)
                 client.advance(handler)
 
@@ -93,17 +98,16 @@ class GroupClient(Client):
 
     Attributes:
         is_parked: the write at the head of ``pending`` is parked.
-        has_pings: a ping may be queued.
         has_layout: it has negotiated, and so is told of every new map.
         awaited: what was prepared when the read at the head of ``pending`` began to wait.
     """
 
-    __slots__ = ("_waits", "awaited", "has_layout", "has_pings", "is_parked")
+    __slots__ = ("_waits", "awaited", "has_layout", "is_parked")
 
     def join(self, waits: LockWaits) -> None:
         """Set what a plain ``Client`` does not have."""
         self._waits = waits
-        self.is_parked = self.has_pings = self.has_layout = False
+        self.is_parked = self.has_layout = False
         self.awaited: list[TransactionId] = []
 
     @property
@@ -111,12 +115,6 @@ class GroupClient(Client):
         """Whether a read can be answered on arrival, without a look at its path."""
         is_busy = self.outstanding_bytes > 0 or self.full or self.is_fresh
         return not is_busy and self.session is not None and not self._waits.has_locks
-
-    def begin_apply(self, handler: RequestHandler) -> Pending | None:
-        """None behind a parked write: the request is parked too, and stays in ``pending``."""
-        if self.awaited:
-            self.awaited = []
-        return None if self.is_parked else super().begin_apply(handler)
 
     def park(self, request: Pending, at: int) -> None:
         """Put back a request from ``begin_apply``, whose frames were parked from ``at`` on."""
@@ -134,7 +132,6 @@ class GroupClient(Client):
                 break
             if kind is _READ and self._waits.keeps_waiting(self, frames):
                 return
-            self.awaited = []
             self._answer_head(handler)
         super().advance(handler)
 
@@ -151,11 +148,9 @@ class GroupClient(Client):
             return False  # it would overtake them if they were parked
         return super()._admit(kind, frames, handler)
 
-    def take_in(self, kind: FrameKind, frames: bytes, handler: RequestHandler) -> None:
-        """As a plain client, but note pings."""
-        if kind is _PING:
-            self.has_pings = True
-        super().take_in(kind, frames, handler)
+    def _answer_head(self, handler: RequestHandler) -> None:
+        self.awaited = []
+        super()._answer_head(handler)
 
     def has_read_that_may_wait(self) -> bool:
         """Whether a write must be held for one of the reads in ``pending``."""

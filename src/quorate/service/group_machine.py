@@ -9,40 +9,58 @@ Invariants:
 
 from __future__ import annotations
 
+from typing import Final
+
 from quorate.protocol.connection import FrameKind
+from quorate.replication.state_machine import ApplyContext
 from quorate.service.client import Client, Due, RequestHandler
 from quorate.service.connections import Connections
 from quorate.service.group_client import GroupClient
 from quorate.service.group_member import GroupMember
+from quorate.service.session_tracker import SessionTracker
+from quorate.service.submissions import Submissions
 from quorate.tree.group.group import Group
 from quorate.tree.tree import Tree
+
+_CLOSE: Final = FrameKind.CLOSE  # enum member lookup is slow in Python 3.11
 
 
 class GroupMachine:
     """The part of ``TreeMachine`` for groups."""
 
     def __init__(
-        self, handler: RequestHandler, tree: Tree, connections: Connections, member: GroupMember
+        self,
+        handler: RequestHandler,
+        tree: Tree,
+        connections: Connections,
+        submissions: Submissions,
+        tracker: SessionTracker,
+        member: GroupMember,
     ) -> None:
         self._handler = handler
         self._tree = tree
         self._state = tree.state
         self._connections = connections
+        self._submissions = submissions
+        self._tracker = tracker
         self._member = member
 
     def apply_frames(
-        self,
-        session_id: int,
-        owner: tuple[int, int, int],
-        frames: bytes,
-        date_ms: int,
-        client: Client | None,
+        self, session_id: int, number: int, frames: bytes, context: ApplyContext
     ) -> None:
-        """Apply a run from the log, then what it has freed; ``client`` has sent it."""
-        group = self._state.group
+        """Apply a run from the log, and then what it has freed."""
+        group, date_ms = self._state.group, context.date_ms
         assert group is not None
-        local = client if isinstance(client, GroupClient) else None
-        self._apply(group, session_id, owner, frames, date_ms, local)
+        self._tracker.applied(session_id)
+        client: GroupClient | None = None
+        if context.local:  # parked bytes do not count, or they could keep a finish out of the log
+            submissions = self._submissions
+            submissions.in_log_bytes = max(0, submissions.in_log_bytes - len(frames))
+            submissions.in_log_runs = max(0, submissions.in_log_runs - 1)
+            sender = self._connections.clients.get(number)
+            client = sender if isinstance(sender, GroupClient) else None
+        owner = (context.node, context.incarnation, number)
+        self._apply(group, session_id, owner, frames, date_ms, client)
         while group.is_freed:
             group.is_freed = False
             self._connections.lock_waits.wake_reads(self._handler)
@@ -63,10 +81,12 @@ class GroupMachine:
             self._close_if_dropped(group, session_id, client)
             return
         request = client.begin_apply(self._handler) if client is not None else None
-        out = client.out if client is not None and request is not None else None
-        before = len(out) if out is not None else 0
-        if client is not None and out is not None and not before:
-            self._connections.dirty.append(client)
+        out: list[bytes] | None = None
+        before = 0
+        if client is not None and request is not None:
+            out, before = client.out, len(client.out)
+            if not before:
+                self._connections.dirty.append(client)
         blocked = self._tree.apply_frames(session_id, owner, frames, date_ms, out)
         if blocked is not None:
             parking.park(session_id, frames[blocked[0] :], blocked[1])
@@ -80,7 +100,7 @@ class GroupMachine:
         if blocked is not None:
             client.park(request, blocked[0])
             self._close_if_dropped(group, session_id, client)
-        elif request[1] is FrameKind.CLOSE:
+        elif request[1] is _CLOSE:
             self._connections.close(client, "the client closed its session")
         elif client.outstanding_bytes:
             client.advance(self._handler)

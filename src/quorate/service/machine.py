@@ -77,7 +77,9 @@ class TreeMachine:
         self._expiry = expiry
         self._members = members
         self._member = member
-        self._in_group = GroupMachine(handler, tree, connections, member)
+        self._in_group = GroupMachine(
+            handler, tree, connections, submissions, expiry.tracker, member
+        )
         self._state = tree.state
         self._clients = connections.clients
         self._tracker = expiry.tracker
@@ -100,7 +102,7 @@ class TreeMachine:
                 if self._state.group is None:
                     self._apply_frames(session_id, number, frames, context)
                 else:
-                    self._apply_in_group(session_id, number, frames, context)
+                    self._in_group.apply_frames(session_id, number, frames, context)
             else:
                 run, position = read_run(payload, position)
                 self._apply_run(run, context)
@@ -159,19 +161,6 @@ class TreeMachine:
             self._connections.close(client, "the client closed its session")
         elif client.outstanding_bytes:
             client.advance(self._handler)
-
-    def _apply_in_group(
-        self, session_id: int, number: int, frames: bytes, context: ApplyContext
-    ) -> None:
-        self._tracker.applied(session_id)
-        client = None
-        if context.local:  # parked bytes do not count, or they could keep a finish out of the log
-            submissions = self._submissions
-            submissions.in_log_bytes = max(0, submissions.in_log_bytes - len(frames))
-            submissions.in_log_runs = max(0, submissions.in_log_runs - 1)
-            client = self._clients.get(number)
-        owner = (context.node, context.incarnation, number)
-        self._in_group.apply_frames(session_id, owner, frames, context.date_ms, client)
 
     def _apply_run(self, run: Run, context: ApplyContext) -> None:
         match run:
