@@ -339,6 +339,11 @@ MACHINES_SHARE = 0.25
 SPARED_SHARE = 0.3
 """In the other runs, share of the groups without a fault."""
 
+EARLY_SHARE = 0.1
+"""Share of the runs of groups whose faults do not wait for ``SETUP_US``."""
+
+SETUP_US = 800 * MS
+
 DRAWN_APART = (MEMBERSHIP, REPAIR, WALL_CLOCKS, LOAD, IDENTITY)
 """Kinds with their own random stream: enabling them leaves a seed's other faults unchanged."""
 
@@ -426,13 +431,17 @@ def draw_scenario(
 def _with_faults_of_groups(rng: Rng, scenario: Scenario, allowed: list[str]) -> Scenario:
     """Draw one schedule for all groups, or one for each. Groups are not founded in a run."""
     allowed = [kind for kind in allowed if kind != IDENTITY]
-    if rng.chance(MACHINES_SHARE):
-        return _with_faults(rng, scenario, allowed)
+    # Runs are short. A long election, or a fault during the setup, leaves little time for commits.
+    settings = replace(scenario.settings, election_timeout_ms=rng.pick((150, 150, 300)))
+    scenario = replace(scenario, settings=settings)
+    first_us = 0 if rng.chance(EARLY_SHARE) else min(SETUP_US, scenario.duration_us // 2)
+    left_us = scenario.duration_us - first_us
     actions: list[Action] = []
-    for group in range(1, scenario.groups + 1):
-        if not rng.chance(SPARED_SHARE):
-            own = _with_faults(rng, replace(scenario, seed=rng.draw(1 << 48)), allowed)
-            actions += [action._replace(group=group) for action in own.actions]
+    for group in (0,) if rng.chance(MACHINES_SHARE) else range(1, scenario.groups + 1):
+        if not (group and rng.chance(SPARED_SHARE)):
+            own = replace(scenario, seed=rng.draw(1 << 48), duration_us=left_us)
+            own = _with_faults(rng, own, allowed)
+            actions += [it._replace(at_us=first_us + it.at_us, group=group) for it in own.actions]
             spares = max(scenario.spares, own.spares)
             scenario = replace(scenario, settings=own.settings, spares=spares)
     return replace(scenario, actions=tuple(_by_time(actions)))

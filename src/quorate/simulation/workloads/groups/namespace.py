@@ -41,7 +41,7 @@ class Namespace:
         self, clusters: Sequence[VirtualCluster], sockets: Sockets, counts: Counter[str]
     ) -> None:
         self.world, self.sockets, self.counts = sockets.world, sockets, counts
-        self.groups = len(clusters)
+        self.clusters, self.groups = clusters, len(clusters)
         self.endpoints = {
             each.group: tuple(
                 Endpoint(str(address_of(each.group, node)), CLIENT_PORT) for node in each.hosts

@@ -13,7 +13,13 @@ from typing import Final
 
 from quorate.simulation.faults.draft import MS
 from quorate.simulation.scenario import Scenario, Step
-from quorate.simulation.workloads.groups.steps import FAULTS, FOLDERS, POINTS, names_of
+from quorate.simulation.workloads.groups.steps import (
+    CLIENT_FAULTS,
+    FAULTS,
+    FOLDERS,
+    POINTS,
+    names_of,
+)
 from quorate.simulation.workloads.lock_plan import StepPlan
 from quorate.simulation.world import Rng
 
@@ -44,6 +50,7 @@ class _Plan(StepPlan):
         self._accounts = rng.some(names_of("ab", groups), rng.between(3, 6))
         self._lock = rng.pick(names_of("l", groups))
         self._parent = "cells"
+        self._faults = FAULTS if scenario.actions else CLIENT_FAULTS
         self._fault_share = rng.pick((0.0, 0.02, 0.06))
 
     def draw(self) -> list[Step]:
@@ -114,7 +121,7 @@ class _Plan(StepPlan):
     def _fault(self) -> str:
         rng = self._rng
         when = f"when={rng.pick(POINTS)}" if rng.chance(0.7) else f"in={rng.draw(5 * MS)}us"
-        return f"{rng.pick(FAULTS)} {when} for={self._span(20, 200, 1_800)}"
+        return f"{rng.pick(self._faults)} {when} for={self._span(20, 200, 1_800)}"
 
     # ---- plots ---------------------------------------------------------------------------------
 
@@ -141,8 +148,10 @@ class _Plan(StepPlan):
             self._add(at_us + rng.draw(100 * MS), rng.pick((other, self._client())), text)
 
     def _stall(self, at_us: int, client: int) -> None:
-        span = self._span(30, 600, 2_500)
-        self._add(at_us, client, f"pause when={self._rng.pick(POINTS)} for={span}")
+        rng = self._rng
+        verb = rng.pick(("pause", rng.pick(self._faults)))
+        span = rng.pick((self._span(30, 600), self._span(600), f"{rng.between(1_100, 2_400)}ms"))
+        self._add(at_us, client, f"{verb} when={rng.pick(POINTS)} for={span}")
 
     def _expiry(self, at_us: int) -> None:
         """End a session while a transaction holds its ephemeral znode."""

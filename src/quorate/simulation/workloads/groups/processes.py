@@ -18,10 +18,13 @@ from quorate.simulation.model.host import Host
 from quorate.simulation.model.sockets import Route, Socket
 from quorate.simulation.workloads.groups.namespace import SECRET, Namespace
 from quorate.simulation.workloads.groups.programs import Program
-from quorate.simulation.workloads.groups.steps import POINTS, GroupStep, group_among
+from quorate.simulation.workloads.groups.steps import NODE_FAULTS, POINTS, GroupStep, group_among
 
 SAMPLE_US: Final = 20 * MS
 ATTEND_US: Final = 100 * MS
+IDLE_US: Final = 300 * MS
+"""A supervisor then closes its sessions; sooner than on a real node, so that runs show it."""
+
 _BEFORE: Final = {"prepared": OpCode.DECIDE, "decided": OpCode.FINISH}
 _AFTER: Final = {"prepare": OpCode.PREPARE, "decide": OpCode.DECIDE, "finish": OpCode.FINISH}
 
@@ -78,7 +81,7 @@ class Client:
         """Let a fault strike this process after a time, or at a point of its next commit."""
         process, strike = program.process, partial(self._strike, step, program)
         if "when" not in step.options:
-            self._world.after(step.options.get("in", 0), strike)
+            self._world.after(step.options.get("in", 0), partial(strike, 0))
             return
         point = POINTS[step.options["when"]]
 
@@ -88,15 +91,15 @@ class Client:
                 return
             process.send = Socket.send
             if point in _BEFORE:
-                strike()
+                strike(socket.host.group)
             if process.died_us is None:
                 socket.send(data)
             if point in _AFTER:
-                strike()
+                strike(socket.host.group)
 
         process.send = send
 
-    def _strike(self, step: GroupStep, program: Program) -> None:
+    def _strike(self, step: GroupStep, program: Program, group: int) -> None:
         process, verb, now_us = program.process, step.verb, self._world.now_us
         if process.died_us is not None or now_us >= self._faults_end_us:
             return
@@ -104,7 +107,14 @@ class Client:
         self._space.counts["client_faults"] += 1
         self._space.report(process.name, f"fault: {verb}")
         until_us = min(now_us + step.options.get("for", 0), self._faults_end_us)
-        if verb in ("kill", "crash"):
+        if verb in NODE_FAULTS:
+            cluster = self._space.clusters[(group or self._rng.between(1, self._space.groups)) - 1]
+            if verb == "unseat":
+                cluster.strike_leader(self._rng.pick(("crash", "isolate")), until_us - now_us)
+            for node in [host.number for host in cluster.living() if verb == "outage"]:
+                cluster.crash(node)
+                self._world.at(until_us, partial(cluster.restart, node))
+        elif verb in ("kill", "crash"):
             self._end(program, until_us, hangs_up=verb == "kill")
         elif verb == "close":
             process.after(0, partial(self.close, program, until_us))
@@ -164,27 +174,35 @@ class NodeSupervisor:
             request_timeout_ms=3_000,
             credentials=((SUPERVISOR_SCHEME, SECRET),),
         )
-        route = Route(f"10.0.0.{host.number}", space.world.rng(f"{name}/{host.life}"))
+        route = Route(f"10.0.0.{host.number}", space.world.rng(f"{name} at {space.world.now_us}"))
         self.process = ClientProcess(name, settings, space.sockets, route)
         self._supervisor: Supervisor | None = None
-        self._attended_us = -ATTEND_US
+        self._attended_us, self._busy_us = -ATTEND_US, space.world.now_us
+
+    @property
+    def is_over(self) -> bool:
+        """Whether its client is closed."""
+        return self.process.client.state is State.CLOSED
 
     def sample(self) -> None:
         """Follow the node's pauses, and attend to its work."""
         now_us = self._space.world.now_us
         if self._host.paused:
             self.process.pause(now_us + SAMPLE_US + 1)
-        elif self.process.router is not None and now_us >= self._attended_us + ATTEND_US:
-            self._attended_us = now_us
+        elif now_us >= self._attended_us + ATTEND_US and not self.process.client.is_closing:
             self.process.after(0, self._attend)
 
     def _attend(self) -> None:
-        router, server = self.process.router, self._host.core
-        assert router is not None
-        if server.has_supervisor_work():
-            router.now_ms = self._space.world.now_ms
+        router, server, world = self.process.router, self._host.core, self._space.world
+        if router is not None and server.has_supervisor_work():
+            self._attended_us = self._busy_us = world.now_us
+            router.now_ms = world.now_ms
             self._supervisor = self._supervisor or Supervisor(router, self._host.group, self._tell)
             self._supervisor.attend(server.pending())
+        elif router is None or not (self._supervisor is None or self._supervisor.is_idle):
+            self._busy_us = world.now_us
+        if world.now_us - self._busy_us >= IDLE_US or not server.replica.leadership.established:
+            self.process.client.close(world.now_ms)
 
     def _tell(self, subject: str, result: str, error: Exception | None) -> None:
         self._space.report(self.process.name, f"settles {subject}: {error or result}")

@@ -22,7 +22,9 @@ SPREAD_PATHS: Final = (BANK, CELLS, LOCKS)
 FOLDERS: Final = ("d1", "d2")
 """Steps place or spread them during the run."""
 
-FAULTS: Final = ("kill", "crash", "close", "pause", "cut", "deafen", "reset")
+NODE_FAULTS: Final = ("unseat", "outage")
+CLIENT_FAULTS: Final = ("kill", "crash", "close", "pause", "cut", "deafen", "reset")
+FAULTS: Final = (*CLIENT_FAULTS, *NODE_FAULTS)
 POINTS: Final = ("prepare", "prepared", "decide", "decided", "finish")
 """Of a commit: a request has just been sent, or has been answered and the next is about to be."""
 

@@ -126,8 +126,10 @@ class GroupsWorkload(ServerWorkload):
             for host in cluster.living():
                 if host not in self._supervisors and host.core.has_supervisor_work():
                     self._supervisors[host] = NodeSupervisor(host, self._space, self._on_settled)
-        for supervisor in self._supervisors.values():
+        for host, supervisor in list(self._supervisors.items()):
             supervisor.sample()
+            if supervisor.is_over:
+                self._supervisors.pop(host).process.die(hangs_up=True)
         self._world.after(SAMPLE_US, self._sample)
 
     def _on_settled(self, subject: str, result: str) -> None:
