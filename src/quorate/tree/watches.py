@@ -297,7 +297,8 @@ class ClientWatches(Watches):
         """
         changed = int(EventType.DATA_CHANGED)
         for path in [each for each in self.data if is_within(each, top) and not owns(each)]:
-            self._tell_moved(self._take(self.data, path, in_data=True), changed, path, zxid, acl)
+            holders = self._take(self.data, path, in_data=True)
+            self._tell_moved(holders, changed, path, zxid, acl if path == top else OPEN_ACL)
         if top in self.children:
             holders = self._take(self.children, top, in_data=False)
             self._tell_moved(holders, int(EventType.CHILDREN_CHANGED), top, zxid, acl)
@@ -305,16 +306,18 @@ class ClientWatches(Watches):
             if is_within(top, path):
                 self._tell_moved(holders, changed, top, zxid, acl)
             elif is_within(path, top) and not owns(path):
-                self._tell_moved(holders, changed, path, zxid, acl)
+                self._tell_moved(holders, changed, path, zxid, OPEN_ACL)
 
     def _tell_moved(
         self, holders: dict[Any, int], event_type: int, path: bytes, zxid: int, acl: Acl
     ) -> None:
         for watcher, bits in list(holders.items()):
-            if watcher not in self.unswept and acl.permits(READ, watcher.session.identities):
-                is_covered = not bits & _ONE_SHOT and is_own_session(watcher.session.password)
-                if not is_covered:
-                    watcher.notify(encode_event(event_type, path, zxid))
+            if (
+                watcher not in self.unswept
+                and acl.permits(READ, watcher.session.identities)
+                and (bits & _ONE_SHOT or not is_own_session(watcher.session.password))
+            ):
+                watcher.notify(encode_event(event_type, path, zxid))
 
     def _take(self, table: Table, path: bytes, *, in_data: bool) -> dict[Watcher, int]:
         """Return the watchers of a path and remove their one-shot watches."""

@@ -10,11 +10,12 @@ from quorate.tree.acl import READ_ONLY_ACL
 from quorate.tree.sessions import Owner
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
+from quorate.tree.watch_events import Watches
 
 PASSWORD = bytes(range(16))
 
 
-class RecordingWatches:
+class RecordingWatches(Watches):
     """One-shot watches, and a list of what they were told: (kind, event type, path, zxid)."""
 
     def __init__(self):

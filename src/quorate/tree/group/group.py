@@ -19,7 +19,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.extensions import is_own_session
 from quorate.protocol.groups import SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX, Pending
 from quorate.protocol.jute import INT, Reader, encode_buffer
-from quorate.protocol.shards import OWN_GROUP, ShardMap, encode_map, is_within, read_map
+from quorate.protocol.shards import OWN_GROUP, ShardMap, encode_map, is_within, range_of, read_map
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.group.ledger import EXCLUSIVE, Ledger
 from quorate.tree.group.listings import Listings
@@ -175,11 +175,16 @@ class Group:
 
     def admit_create(self, session: Session, parent: bytes, path: bytes, is_numbered: bool) -> None:
         """Admit a create. The caller waits for a sequential name once it is known."""
+        ranges = self.shards.spread.get(parent)
+        if ranges is None:
+            is_owned = parent in self._loose and parent not in self.shells
+        elif is_numbered:
+            raise across_shards(session)
+        else:
+            is_owned = ranges[range_of(path[len(parent) + 1 :])] == self.number
         if is_numbered:
-            if parent in self.shards.spread:
-                raise across_shards(session)
             path += _ANY_NUMBER
-        if parent in self.borders or path in self.shells or parent not in self._loose:
+        if not is_owned or path in self.shells:
             self.require_owned(session, path)
         if self.locks:
             self.wait_for(path)

@@ -1,0 +1,278 @@
+"""Random work in three groups, with transactions and hand-overs that stay prepared for a while."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+
+import pytest
+
+from quorate.errors import InvariantBroken
+from quorate.mutants.mutant import Patches
+from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.extensions import COUNTER_MODE, RECIPE_MODE
+from quorate.protocol.groups import ABSENT_ZXID, SPREAD, TransactionId
+from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.tree import snapshot
+from quorate.tree.group import commit
+from quorate.tree.group.group import Group
+from quorate.tree.quotas import Quotas
+from quorate.tree.state import State, check_state
+from quorate.tree.table import Packing
+from quorate.tree.tree import Tree
+from support import group_trees as ask
+from support.group_trees import OWNER, ROUTING, SUPERVISOR, Waits, code_of, records
+
+ANN = ("digest", "ann:hash")
+ACLS = [wire.OPEN_ACL_WIRE] * 5 + [wire.encode_acl((31, *ANN)), wire.encode_acl((31, "auth", ""))]
+NAMES = [b"a", b"b", b"c", b"d", b"n0000000001"]
+PACKINGS = [Packing(), Packing(4, 2, 1, 2)]
+
+
+class Copies:
+    """A group's tree, and one that is restored from snapshots which run while writes go on."""
+
+    def __init__(self, number: int, rng: random.Random) -> None:
+        self.tree, self.twin = (Tree(packing=rng.choice(PACKINGS)) for _ in range(2))
+        self.capture = None
+        self.since: list = []
+        self.both(lambda tree: tree.begin_batch(0, 2))
+        self.both(lambda tree: tree.found_group(number, 3, b"name"))
+        self.group = self.tree.state.group
+        self.supervisor = self.open(SUPERVISOR, ("super", ""))
+        self.sessions = [self.open(), self.open(ANN), self.open(ANN)]
+
+    def both(self, step):
+        self.since.append(step)
+        if self.capture is not None:
+            self.chunks.append(next(self.capture, b""))
+        result = step(self.tree)
+        assert step(self.twin) == result
+        return result
+
+    def open(self, *identities) -> int:
+        return self.both(lambda tree: tree.open_session(ROUTING, 9, OWNER, identities).session_id)
+
+    def send(self, session: int, part: wire.Part):
+        def step(tree: Tree):
+            out: list[bytes] = []
+            blocked = tree.apply_frames(session, OWNER, part.frame(1), 5, out)
+            return Waits(blocked[1]) if blocked else wire.decode_reply(out[0])
+
+        return self.both(step)
+
+    def read(self, part: wire.Part) -> wire.Reply:
+        out: list[bytes] = []
+        self.tree.read(self.tree.sessions[self.supervisor], part.frame(1), None, out)
+        return wire.decode_reply(out[0])
+
+    def snapshot(self) -> None:
+        """Begin one, or complete it and have the twin catch up from there."""
+        if self.capture is None:
+            self.capture, self.since, self.time_ms = self.tree.snapshot(), [], self.tree.time_ms
+            self.chunks: list[bytes] = []
+            return
+        self.twin.restore([*self.chunks, *self.capture])
+        self.twin.begin_batch(self.time_ms, 2)
+        self.capture = None
+        for step in self.since:
+            step(self.twin)
+        self.check()
+
+    def check(self) -> None:
+        assert self.tree.digest() == self.twin.digest()
+        for tree in (self.tree, self.twin):
+            tree.fold_changes()
+            check_state(tree.state)
+
+
+class Work:
+    """``prepared`` has for each transaction its group, session, results, and what it depends on."""
+
+    def __init__(self, seed: int) -> None:
+        self.rng = random.Random(seed)
+        self.groups = {number: Copies(number, self.rng) for number in (1, 2, 3)}
+        self.prepared: dict[TransactionId, tuple] = {}
+        self.finishes: list[tuple[Copies, wire.Part]] = []
+        self.seen: Counter[str] = Counter()
+        self.number = 0
+        root = self.groups[1]
+        for name in NAMES[:3]:
+            root.send(root.supervisor, wire.create(b"/" + name))
+
+    def run(self, steps: int) -> None:
+        kinds = [self.write] * 10 + [self.prepare] * 6 + [self.finish, self.hand_over] * 2
+        kinds += [self.expire, self.reap, self.quota, self.damage, Copies.snapshot, Copies.check]
+        for self.number in range(steps):
+            self.rng.choice(kinds)(self.groups[self.rng.choice([1, 1, 2, 3])])
+        for copies in self.groups.values():
+            copies.check()
+
+    def path(self, copies: Copies) -> bytes:
+        known = sorted(path for path in copies.tree.znodes if not path.startswith(b"/zookeeper"))
+        path = self.rng.choice(known)
+        if path == b"/" or (path.count(b"/") < 3 and self.rng.random() < 0.4):
+            return path.rstrip(b"/") + b"/" + self.rng.choice(NAMES)
+        return path
+
+    def part(self, copies: Copies, path: bytes) -> wire.Part:
+        rng, znode = self.rng, copies.tree.znodes.get(path)
+        data, acl = bytes(rng.randrange(9)), rng.choice(ACLS)
+        choices = [wire.create(path + b"/n", data, 2), wire.create(path, data, 0, acl)]
+        if znode is None:
+            choices += [wire.create(path, data, mode) for mode in (0, 1, 4, RECIPE_MODE)]
+            choices += [wire.create(path, data, 5, ttl_ms=1), ask.unchanged(path, ABSENT_ZXID)]
+        else:
+            choices += [wire.delete(path), wire.set_data(path, data, znode.version)] * 2
+            choices += [ask.unchanged(path, znode.mzxid, znode.pzxid), wire.check(path, -1)]
+        return rng.choice(choices)
+
+    def write(self, copies: Copies) -> None:
+        rng, path = self.rng, self.path(copies)
+        parts = [self.part(copies, each) for each in (path, self.path(copies))]
+        others = [wire.multi(parts), wire.set_acl(path, rng.choice(ACLS))]
+        others.append(wire.create(path, flags=COUNTER_MODE, ttl_ms=rng.randrange(3)))
+        reply = copies.send(rng.choice(copies.sessions), rng.choice([parts[0]] * 5 + others))
+        self.seen["waits"] += isinstance(reply, Waits)
+
+    def prepare(self, copies: Copies) -> None:
+        paths = [self.path(copies) for _ in range(self.rng.randint(1, 2))]
+        txn = TransactionId(copies.group.number % 3 + 1, 1, self.number)
+        session, before = self.rng.choice(copies.sessions), records(copies.tree)
+        reply = copies.send(session, ask.prepare(txn, *[self.part(copies, p) for p in paths]))
+        assert records(copies.tree) == before
+        if not code_of(reply):
+            read = {path: self.state_of(copies, path) for path in paths}
+            self.prepared[txn] = (copies, reply.results(), read)
+
+    def state_of(self, copies: Copies, path: bytes):
+        znode = copies.tree.znodes.get(path)
+        return znode and (znode.mzxid, znode.pzxid, znode.aversion)
+
+    def finish(self, _: Copies) -> None:
+        if not self.prepared:
+            return
+        txn, is_commit = self.rng.choice(list(self.prepared)), self.rng.random() < 0.8
+        copies, tried, read = self.prepared.pop(txn)
+        assert read == {path: self.state_of(copies, path) for path in read}
+        reply = copies.send(copies.supervisor, ask.finish(txn, commit=is_commit))
+        assert reply.error == 0
+        if is_commit:
+            assert list(map(without_zxids, reply.results())) == list(map(without_zxids, tried))
+            self.seen["commits"] += 1
+
+    def hand_over(self, home: Copies) -> None:
+        """Decide one, or finish the last in one more group."""
+        if self.finishes:
+            copies, part = self.finishes.pop()
+            assert copies.send(copies.supervisor, part).error == 0
+            return
+        self.check_namespace()
+        paths = [self.path(home) for _ in range(3)]
+        path = next((path for path in paths if path in home.group.shards.placed), paths[0])
+        path = next((each for each in [path, *paths] if is_leaf(home, each)), path)
+        target = self.rng.choice([SPREAD, *[1, 2, 3] * 3])
+        home.send(home.supervisor, ask.reshard(path, target))
+        exported = home.read(wire.get(OpCode.EXPORT, path))
+        if exported.error:
+            return
+        part = ask.hand_over(path, home.group.reshards[path], exported.body)
+        txn = TransactionId(home.group.number, home.supervisor, self.number)
+        others = {number: each for number, each in self.groups.items() if each is not home}
+        for copies in others.values():
+            assert code_of(copies.send(copies.supervisor, ask.prepare(txn, part))) == 0
+        code = code_of(home.send(home.supervisor, ask.decide(txn, list(others), part)))
+        assert code in (0, ErrorCode.CONFLICT)
+        self.seen["hand-overs"] += not code
+        self.finishes = [(each, ask.finish(txn, commit=not code)) for each in others.values()]
+
+    def check_namespace(self) -> None:
+        """The owned znodes form one tree, which the groups' counts add up to."""
+        owned = [
+            path
+            for number, copies in self.groups.items()
+            for path in copies.tree.znodes
+            if (copies.group.shards.owner_of(path) or 1) == number
+        ]
+        assert all((path.rpartition(b"/")[0] or b"/") in owned for path in owned)
+        counts = [each.read(wire.get(OpCode.COUNT, b"/")).body[8:] for each in self.groups.values()]
+        assert sum(map(int.from_bytes, counts)) == len(set(owned)) - 1
+
+    def expire(self, copies: Copies) -> None:
+        def step(tree: Tree) -> bool:
+            tree.expire_session(session)
+            return tree.state.group.parking.drop(session) is None
+
+        session = self.rng.choice(copies.sessions)
+        identities = copies.tree.sessions[session].identities
+        if copies.both(step):
+            copies.sessions[copies.sessions.index(session)] = copies.open(*identities)
+
+    def reap(self, copies: Copies) -> None:
+        time_ms = self.number
+        copies.both(lambda tree: tree.begin_batch(time_ms, 2))
+        copies.both(lambda tree: [tree.reap(path, time_ms) for path in tree.reapable(time_ms)])
+
+    def quota(self, copies: Copies) -> None:
+        top = b"/zookeeper/quota/" + self.rng.choice(NAMES[:3])
+        limits = b"countHardLimit=%d,byteHardLimit=%d" % (self.rng.randrange(6), self.number % 20)
+        path = top + b"/zookeeper_limits"
+        for part in self.rng.choice(
+            [[wire.create(top), wire.create(path, limits)], [wire.delete(path), wire.delete(top)]]
+        ):
+            copies.send(copies.supervisor, part)
+
+    def damage(self, copies: Copies) -> None:
+        """A request of groups with one wrong byte is answered."""
+        path = self.path(copies)
+        txn = TransactionId(copies.group.number, copies.supervisor, -self.number)
+        decide = ask.decide(txn, [txn.home % 3 + 1], self.part(copies, path))
+        opcode, body = self.rng.choice([decide, ask.outcome(txn), ask.forget(txn), ask.page(path)])
+        at = self.rng.randrange(len(body))
+        part = wire.Part(opcode, body[:at] + self.rng.randbytes(1) + body[at + 1 :])
+        reply = copies.read(part) if opcode == OpCode.LIST else copies.send(copies.supervisor, part)
+        assert isinstance(reply, wire.Reply)
+
+
+def is_leaf(copies: Copies, path: bytes) -> bool:
+    znode = copies.tree.znodes.get(path)
+    return znode is not None and not znode.children and copies.group.owns(path)
+
+
+def without_zxids(result: tuple) -> tuple:
+    kind, code, value = result
+    return kind, code, (value.version, value.data_length) if isinstance(value, tuple) else value
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_no_prepared_transaction_fails(seed: int, monkeypatch) -> None:
+    """What it has read stays, it gives the results of its trial, and restored replicas agree."""
+    monkeypatch.setattr(snapshot, "CHUNK_SIZE", 200)
+    work = Work(seed)
+    work.run(1_000)
+    assert min(work.seen[each] for each in ("waits", "commits", "hand-overs")) > 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("holder", "name", "instead"),
+    [
+        (commit, "checked_paths", lambda _: {}),
+        (commit, "changed_parents", lambda _: {}),
+        (Group, "wait_for", lambda *_: None),
+        (Group, "admit_end", lambda *_: None),
+        (State, "is_pinned", lambda *_: False),
+        (Quotas, "is_enforced", property(lambda _: True, lambda *_: None)),
+    ],
+)
+def test_the_work_needs_each_guard(holder, name: str, instead) -> None:
+    """Without it, some seed fails."""
+
+    def sweep() -> None:
+        for seed in range(60):
+            Work(seed).run(1_000)
+
+    with Patches() as patches:
+        patches.put(holder, name, instead)
+        with pytest.raises((AssertionError, InvariantBroken)):
+            sweep()
