@@ -138,7 +138,10 @@ class _Plan(StepPlan):
             self._add(at_us, one, f"delete {child}")
         text = f"spread {folder}" if rng.chance(0.3) else f"place {folder} {self._group()}"
         self._add(at_us, one, text)
-        if rng.chance(0.6):
+        if rng.chance(0.4):  # a write is applied before the hand-over, and its reply is lost
+            for text in ("both k1 k2", "deafen for=200ms", "reset in=190ms", f"set {folder}"):
+                self._add(max(0, at_us - 20 * MS), other, text)
+        elif rng.chance(0.7):
             verb = rng.pick(("deafen", "cut", "pause"))
             self._add(at_us, other, f"{verb} for={self._span(60, 200)}")
         for _ in range(rng.between(2, 6)):
