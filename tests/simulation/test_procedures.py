@@ -8,6 +8,7 @@ from quorate.client.core import requests
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.requests import Multi
 from quorate.client.core.routing import commit, messages
+from quorate.client.core.routing.supervisor import Supervisor
 from quorate.client.errors import BadVersion, Conflict, NoAuth, NoNode, NotEmpty
 from quorate.client.values import OPEN_ACL, READ_ACL
 from quorate.errors import OutcomeUnknown, UsageError
@@ -170,6 +171,20 @@ def test_the_acl_of_a_spread_path_holds_in_all_groups(groups):
     assert {type(error) for error in groups.all(deletes)} == {NoAuth}
 
 
+def test_a_client_with_an_old_map_cannot_treat_a_spread_path_as_one_group(groups):
+    """Neither its set_acl nor the check of its earlier listing stops at the owner."""
+    groups.call(create("/p"))
+    checks = groups.call(requests.listing(b"/p", "/p")).checks
+    for socket in groups.client.open_sockets():
+        socket.stall(groups.run.world.now_us + 900_000, only_replies=True)
+    spread = groups.start(messages.reshard(b"/p", "/p", SPREAD), groups.connect("other"))
+    groups.until(lambda: spread)
+    assert b"/p" not in groups.client.router.shards.spread
+    stale, _ = groups.all([Multi(checks), requests.set_acl(b"/p", "/p", READ_ACL, None)])
+    assert isinstance(stale, BadVersion)
+    assert {type(error) for error in groups.all([create(f"/p/{n}") for n in range(6)])} == {NoAuth}
+
+
 def test_reshards_of_several_groups_at_once_all_happen(groups):
     """Their supervisors conflict, and take turns."""
     wanted = {f"/g{owner}/{n}": (owner + n) % 3 + 1 for owner in (1, 2, 3) for n in (0, 1)}
@@ -238,6 +253,25 @@ def test_a_decide_that_outlasts_its_timeout_is_finished_by_the_supervisor(groups
     with pytest.raises(OutcomeUnknown):
         groups.call(multi)
     assert groups.versions("/g2", "/g1") == [2, 1]
+
+
+def test_an_old_leaders_supervisor_does_no_harm(groups):
+    """It repeats a hand-over that was reversed, and settles a commit that is forgotten."""
+    groups.call(create("/p"))
+    for group in (2, 1):
+        groups.call(messages.reshard(b"/p", "/p", group))
+    groups.start(guarded("/g2", put("/g1"), put("/g2")))
+    groups.until(lambda: groups.group(1).ledger.prepared)
+    stale = groups.group(1).pending(2**60)._replace(reshards={b"/p": 2})
+    groups.until(groups.is_clean)
+    process = next(iter(groups.workload._supervisors.values())).process
+    reports = []
+    old = Supervisor(process.router, 1, lambda *report: reports.append(report))
+    process.after(0, lambda: old.attend(stale))
+    groups.until(lambda: reports and old.is_idle)
+    assert [error for _, _, error in reports] == [None] * len(stale.transactions)
+    assert groups.versions("/g1", "/g2") == [1, 1]
+    assert groups.group(1).shards.owner_of(b"/p") == 1
 
 
 def test_closing_forgets_what_was_committed(groups):

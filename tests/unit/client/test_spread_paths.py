@@ -182,5 +182,5 @@ def test_a_recorded_reshard_may_happen_after_its_timeout():
     script = Script()
     request = messages.reshard(b"/p", "/p", 2)
     request.due_ms = 1_000
-    with pytest.raises(OutcomeUnknown, match="safe to repeat"):
+    with pytest.raises(OutcomeUnknown, match=r"all groups must be up.*safe to repeat"):
         script.call(request)

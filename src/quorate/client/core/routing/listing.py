@@ -25,6 +25,7 @@ from quorate.protocol.shards import RANGES
 from quorate.protocol.zookeeper import OpCode
 
 RETRY_MS: Final = 20
+_DISAGREE: Final = "not all groups have the new shard map; see `quorate groups show`"
 
 
 def covers_each_range_once(ranges: Iterable[bytes]) -> bool:
@@ -137,7 +138,9 @@ def count(context: Context, caller: Request[Any]) -> Procedure[int]:
         yield from await_map(context, caller)
 
 
-def await_map(context: Context, caller: Request[Any], pause_ms: int = RETRY_MS) -> Procedure[None]:
+def await_map(
+    context: Context, caller: Request[Any], pause_ms: int = RETRY_MS, reason: str = _DISAGREE
+) -> Procedure[None]:
     """Pause while the groups' maps disagree; raise if the caller cannot wait any longer."""
     where = f"{caller.name} {shown_path(caller.path)}"
     if context.is_closing or caller.is_settled:
@@ -145,7 +148,7 @@ def await_map(context: Context, caller: Request[Any], pause_ms: int = RETRY_MS) 
     left_ms = end_ms_of(caller) - context.now_ms
     if left_ms <= 0:
         kind = TimedOutBefore if end_ms_of(caller) == caller.due_ms else Unreachable
-        raise kind(f"{where}: not all groups have the new shard map; see `quorate groups show`")
+        raise kind(f"{where}: {reason}")
     yield Pause(min(pause_ms, left_ms))
 
 

@@ -29,6 +29,10 @@ from quorate.protocol.shards import SHARDS_MAX, TOP_BYTES_MAX, TOP_LEVELS_MAX, S
 
 _POLL_MS_MIN: Final = 10
 _POLL_MS_MAX: Final = 200
+_NOT_DONE: Final = (
+    "it was not done in time; all groups must be up, and writes to the znode must pause "
+    "(the leader of its group logs the cause)"
+)
 
 
 def reshard(context: Context, caller: Request[Any]) -> Procedure[None]:
@@ -47,7 +51,7 @@ def reshard(context: Context, caller: Request[Any]) -> Procedure[None]:
                     break
             elif not isinstance(error, (Moved, Conflict, Overloaded, SessionExpired)):
                 raise _explained(context, caller, error, group)
-            yield from await_map(context, caller, pause_ms)
+            yield from await_map(context, caller, pause_ms, _NOT_DONE)
             pause_ms = min(pause_ms * 3 // 2, _POLL_MS_MAX)
         yield from _await_all(context, caller)
     except QuorateError as error:
