@@ -18,6 +18,7 @@ COMMANDS = {
     "mixed-faults": "60 min    clients of ten kinds, nodes killed and stopped, checked",
     "lock-faults": "30 min    20 contenders for a lock and an election under faults, checked",
     "object-faults": "5 min     replicated objects while each member in turn is killed, checked",
+    "group-faults": "20 min    transfers across groups while nodes and programs fail, checked",
     "takeover": "1 min     time to the next holder after a kill, pause, cut-off or release",
     "soak": "30 min    saturating load, every answer checked, memory watched",
     "overload": "2 min     up to ten times more writes than can be served",
