@@ -11,6 +11,7 @@ import sys
 import compare
 import cores
 import footprint
+import groups
 import growth
 import inserts
 import large_tree
@@ -27,6 +28,7 @@ PARTS = {  # and the options of a quick run
     large_tree: "--passes 2",
     tenfold: "--rotations 1",
     cores: "--rotations 1",
+    groups: "--rotations 2",
     leader_loss: "--times 2",
     footprint: "--rotations 1",
     growth: "--quick",

@@ -1,4 +1,4 @@
-"""Updates docs/performance.md, cores.md and README.md from ``bench/results``.
+"""Updates docs/performance.md, cores.md, groups.md and README.md from ``bench/results``.
 
     python bench page
 
@@ -20,7 +20,10 @@ import report
 from results import DIRECTORY, Results, median
 from systems import ROOT, SYSTEMS
 
-PAGES = (ROOT / "README.md", ROOT / "docs" / "performance.md", ROOT / "docs" / "cores.md")
+PAGES = (
+    ROOT / "README.md",
+    *(ROOT / "docs" / f"{name}.md" for name in ("performance", "cores", "groups")),
+)
 IMAGES = ROOT / "docs" / "images"
 NO_RESULTS = "No results are saved."
 COLUMNS = 3

@@ -138,6 +138,16 @@ LAYOUTS = {
         {"title": ""},
         (Column("median", "value", ",.1f"),),
     ),
+    "groups": Layout(
+        "Groups of three nodes",
+        {"title": ""},
+        (
+            Column("median", "value", ",.2f"),
+            Column("min", "value", ",.2f", min),
+            Column("max", "value", ",.2f", max),
+            Column("runs", "value", "d", len),
+        ),
+    ),
     "failover": Layout(
         "The longest time in which no client's write was acknowledged",
         {"way": "the leader gets", "system": ""},

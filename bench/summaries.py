@@ -23,6 +23,8 @@ LARGE_TREE_CPU_MAX = 1.5
 """Of a write, divided by that on the small tree."""
 ZNODE_BYTES_MAX = 350
 FAILOVER_MS_MAX = {"kill": 35, "stop": 1_000, "term": 10, "transfer": 5}
+GROUP_GOALS = {"ready": 5, "idle": 20, "share": 30, "cpu": 1.1, "commit": 3.5, "freed": 2}
+"""Upper bounds on the medians of ``groups``, by kind of row."""
 PROJECTED_WRITES_S = 10_000
 
 
@@ -219,6 +221,16 @@ def tenfold_goals(results: Results) -> list[Summary]:
     return [("Goals", ["", "goal", ""], rows, 2)]
 
 
+def group_goals(results: Results) -> list[Summary]:
+    """Groups start quickly, and cost little."""
+    rows = []
+    for title in results.values("title"):
+        found = results.where(title=title)
+        if bound := GROUP_GOALS.get(found[0]["kind"]):
+            rows.append([title, f"at most {bound}", verdict(median(found, "value") <= bound)])
+    return [("Goals", ["", "goal", ""], rows, 2)]
+
+
 def growth(results: Results) -> list[Summary]:
     """The throughput of quorate at each amount, divided by that at the smallest."""
     loads, rows = sorted(results.values("load")), []
@@ -268,4 +280,5 @@ GOAL_TABLES: Summaries = {
     "snapshot": pause,
     "installed": installed,
     "tenfold": tenfold_goals,
+    "groups": group_goals,
 }

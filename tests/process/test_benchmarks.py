@@ -69,3 +69,10 @@ def test_the_large_tree_is_deleted_to_the_last_znode(tmp_path: Path) -> None:
     """Deleting the parents succeeds only if Python and C agree on every path."""
     line = "large-tree --nodes 1 --znodes 2500 --passes 1 --seconds 0.3 --rest 0.01"
     assert run(line, tmp_path).values("left") == [2_500, 250, 0]
+
+
+def test_groups_are_measured_in_every_respect(tmp_path: Path) -> None:
+    """The killed client has left a lock, and each of four groups holds a part of a spread path."""
+    results = run("groups --rotations 1 --seconds 0.05 --keys 5000", tmp_path)
+    assert {"ready", "idle", "share", "cpu", "commit", "freed"} <= set(results.values("kind"))
+    assert 20 < results.where(kind="share")[0]["value"] < 30
