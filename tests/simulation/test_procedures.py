@@ -12,11 +12,12 @@ from quorate.client.core.routing.supervisor import Supervisor
 from quorate.client.errors import BadVersion, Conflict, NoAuth, NoNode, NotEmpty
 from quorate.client.values import OPEN_ACL, READ_ACL
 from quorate.errors import OutcomeUnknown, UsageError
-from quorate.protocol.groups import SPREAD, TRANSACTION_AGE_MS_MAX
+from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX
 from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.model.sockets import Route
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import parse_scenario
+from quorate.simulation.workloads.groups.namespace import SECRET
 from quorate.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.tree.group import listings
 
@@ -48,10 +49,12 @@ class Groups:
             self.call(messages.reshard(path.encode(), path, group))
         self.until(self.is_clean)
 
-    def connect(self, name):
+    def connect(self, name, **settings):
         space = self.workload._space
         route = Route("10.1.0.9", self.run.world.rng(name))
-        return ClientProcess(name, SessionSettings(space.endpoints[1]), space.sockets, route)
+        return ClientProcess(
+            name, SessionSettings(space.endpoints[1], **settings), space.sockets, route
+        )
 
     def start(self, request, client=None):
         """Returns a list that gets the value or the error."""
@@ -264,7 +267,8 @@ def test_an_old_leaders_supervisor_does_no_harm(groups):
     groups.until(lambda: groups.group(1).ledger.prepared)
     stale = groups.group(1).pending(2**60)._replace(reshards={b"/p": 2})
     groups.until(groups.is_clean)
-    process = next(iter(groups.workload._supervisors.values())).process
+    process = groups.connect("old", credentials=((SUPERVISOR_SCHEME, SECRET),))
+    groups.until(lambda: process.router is not None)
     reports = []
     old = Supervisor(process.router, 1, lambda *report: reports.append(report))
     process.after(0, lambda: old.attend(stale))
