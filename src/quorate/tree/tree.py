@@ -202,7 +202,7 @@ class Tree:
     def may_become_group(self, number: int) -> bool:
         """False if this tree is a group already, or has data and would not be the root group."""
         state, root = self._state, self.znodes[ROOT]
-        has_data = root.data or len(root.children or ()) > 1 or self.znodes[QUOTA].children
+        has_data = bool(root.data or self.znodes[QUOTA].children) or len(root.children or ()) > 1
         return state.group is None and (number == ROOT_GROUP or not has_data)
 
     def found_group(self, number: int, count: int, namespace: bytes) -> bool:

@@ -32,9 +32,12 @@ class Servers(Trio):
                 server.announce()
             self.settle()
 
-    def prepare(self, *parts):
+    def prepare(self, *parts, number=9):
         (client,) = self.connect(1)
-        body = encode_id(TransactionId(1, 7, 9)) + wire.multi(parts).body
+        body = (
+            encode_id(TransactionId(3 - self.first.settings.service.group, 7, number))
+            + wire.multi(parts).body
+        )
         self.ask(client, wire.Part(OpCode.PREPARE, body))
 
 
@@ -94,3 +97,13 @@ def test_a_transaction_becomes_overdue_on_an_idle_leader():
         (shown,) = server.status()["group"]["transactions"]
         assert (shown["home"], shown["number"], shown["state"]) == (1, 9, "prepared")
     assert servers.first.pending().transactions[0].age_ms >= 1_000
+
+
+def test_what_is_prepared_counts_towards_the_cap_on_data():
+    """Of two prepares that each fit, the second is refused."""
+    servers = Servers(group=1, data_bytes_max=100_000)
+    servers.pass_ms(1_500)
+    for number in (1, 2):
+        servers.prepare(wire.create(b"/large", bytes(60_000)), number=number)
+        servers.pass_ms(40)
+        assert servers.first.health()["writes_over_data_max"] == number - 1

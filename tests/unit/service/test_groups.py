@@ -13,8 +13,11 @@ from quorate.protocol.shards import LAYOUT_EVENT, read_layout
 from quorate.protocol.zookeeper import ErrorCode, EventType, OpCode
 from quorate.service.audit_trail import take_records
 from quorate.service.batch import Found
+from quorate.service.group_client import GroupClient, LockWaits
+from quorate.service.group_member import GroupMember
 from quorate.tree.group import parking
 from quorate.tree.state import check_state
+from support.mutants import catches
 
 from .conftest import Cluster, Frames
 
@@ -92,10 +95,34 @@ def group():
     group.check()
 
 
+# ---- rules that no seed reaches ------------------------------------------------------------------
+
+
+def forgets_earlier_locks(patches):
+    patches.put(parking.Parking, "keep_waits", lambda *_: None)
+
+
+def revives_an_ending_session(patches):
+    patches.put(parking.Parking, "is_ending", lambda *_: False)
+
+
+def write_passes_a_waiting_read(patches):
+    patches.put(GroupClient, "has_read_that_may_wait", lambda _: False)
+
+
+def waits_for_every_lock(patches):
+    patches.put(LockWaits, "keeps_waiting", LockWaits.meets_lock)
+
+
+def tells_no_layout(patches):
+    patches.put(GroupMember, "tell_layout", lambda *_: None)
+
+
 # ---- parked writes -------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("audit", ["", "data"])
+@catches("parked-write-overtaken")
 def test_a_write_waits_with_all_that_follows_it(audit):
     """The run's beginning is answered, pings overtake, and each read sees the writes before it."""
     group = Group(audit=audit)
@@ -156,8 +183,10 @@ def test_a_snapshot_has_the_parked_writes(group):
     assert group.service(2).tree.znodes[b"/a"].data == b"%d" % clients[0].number
 
 
-def test_transactions_cannot_starve_a_parked_write(group):
+@catches(forgets_earlier_locks)
+def test_transactions_cannot_starve_a_parked_write():
     """Neither shared locks that overlap, nor locks of its two paths in turn."""
+    group = Group()
     client = group.connected(2)
     group.do(prepare(1, SHARED))
     client.ask(zk.multi([zk.set_data(b"/a", b"new"), zk.set_data(b"/b", b"new")]).frame(1))
@@ -203,8 +232,10 @@ def test_a_finish_passes_parked_writes_that_fill_the_node():
 
 
 @pytest.mark.parametrize("is_closed", [False, True])
-def test_the_end_of_a_session_waits_but_is_final(group, is_closed):
+@catches("expiry-ignores-locks", revives_an_ending_session)
+def test_the_end_of_a_session_waits_but_is_final(is_closed):
     """Its ephemerals stay until the finish; it cannot come back, and the log is quiet."""
+    group = Group()
     group.service().set_leading(True, group.now_ms)
     client = group.connected(2, timeout_ms=4_000)
     client.ask(run_of(zk.create(b"/a/held", flags=1), zk.create(b"/b/held", flags=1)))
@@ -227,6 +258,7 @@ def test_the_end_of_a_session_waits_but_is_final(group, is_closed):
     assert b"/b/held" not in group.service().tree.znodes
     assert group.data(b"/a") == b"old"
     assert [(reply.xid, reply.error) for reply in client.replies()] == [(3, 0)] * is_closed
+    group.check()
 
 
 # ---- waiting reads -------------------------------------------------------------------------------
@@ -236,6 +268,7 @@ def test_the_end_of_a_session_waits_but_is_final(group, is_closed):
 @pytest.mark.parametrize(
     "read", [get(b"/a"), zk.multi([get(b"/b"), get(b"/a")], OpCode.MULTI_READ)]
 )
+@catches("read-ignores-locks", write_passes_a_waiting_read)
 def test_a_read_waits_and_holds_back_later_writes(read, fresh_reads):
     """Only an exclusive lock delays it, and pings overtake."""
     group = Group(fresh_reads=fresh_reads)
@@ -252,6 +285,7 @@ def test_a_read_waits_and_holds_back_later_writes(read, fresh_reads):
 
 
 @pytest.mark.parametrize("fresh_reads", [False, True])
+@catches(write_passes_a_waiting_read)
 def test_a_read_after_a_barrier_meets_the_locks_before_it(fresh_reads):
     """Also if its node had not applied the prepare when it arrived, with writes around it."""
     group = Group(fresh_reads=fresh_reads)
@@ -267,11 +301,13 @@ def test_a_read_after_a_barrier_meets_the_locks_before_it(fresh_reads):
     group.run()
     group.committer.replies()
     group.do(finish(1))
-    assert client.replies()[-2].data == b"committed"
+    assert [reply.data for reply in client.replies()[-2:-1]] == [b"committed"]
 
 
-def test_transactions_cannot_starve_a_read(group):
+@catches(waits_for_every_lock)
+def test_transactions_cannot_starve_a_read():
     """It is ordered before those that were prepared while it waited; the next read is not."""
+    group = Group()
     client = group.connected(2)
     group.do(prepare(1, EXCLUSIVE))
     client.ask(run_of(get(b"/a"), get(b"/a")))
@@ -330,8 +366,10 @@ def hand_over(group, path):
     return decide(group.committer, zk.Part(OpCode.HAND_OVER, body))
 
 
-def test_a_new_map_comes_before_the_replies_that_depend_on_it(group):
+@catches(tells_no_layout)
+def test_a_new_map_comes_before_the_replies_that_depend_on_it():
     """To the sender and to others who have negotiated; a ZooKeeper client never sees one."""
+    group = Group()
     routing, plain = group.connected(2, password=OWN_CLIENT), group.connected(2)
     negotiate = zk.Part(OpCode.NEGOTIATE, encode_negotiate(0, ("", 0), ("", 0)))
     for client in (routing, group.committer):
@@ -342,8 +380,9 @@ def test_a_new_map_comes_before_the_replies_that_depend_on_it(group):
         client.send(zk.set_data(b"/a", b"new").frame(1))
     group.run()
     for client, error in ((group.committer, 0), (routing, ErrorCode.MOVED)):
-        event, reply = client.replies()
-        assert (event.event[0], reply.error) == (LAYOUT_EVENT, error)
+        event, *replies = client.replies()
+        assert [reply.error for reply in replies] == [error]
+        assert event.event[0] == LAYOUT_EVENT
         assert read_layout(Reader(event.event[1])).shards.placed == {b"/a": 2}
     assert [reply.error for reply in plain.replies()] == [ErrorCode.NO_AUTH]
 
