@@ -241,6 +241,17 @@ groups:
           summary: "{{ $labels.instance }} is restarting repeatedly"
           action: Read the last line before each start in its log.
 
+      # Supervisors settle a transaction after a second, if they can reach its other groups.
+      - alert: QuorateTransactionStuck
+        expr: max by (cluster) (quorate_transaction_oldest_seconds) > 30
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: A transaction has been open in {{ $labels.cluster }} for {{ $value | humanizeDuration }}
+          action: >-
+            Run quorate groups show, and start the group that is down. If all serve, the leader's
+            log says why it cannot reach the others.
+
       - alert: QuorateObjectFrozen
         expr: quorate_objects_frozen > 0
         for: 1m

@@ -136,6 +136,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateObjectFrozen"}', value: 1}
 
+  - name: a transaction that stays open pages, and many short ones do not
+    interval: 1m
+    input_series:
+      - {series: 'quorate_transaction_oldest_seconds{cluster="stuck",instance="a"}', values: '0+60x10'}
+      - {series: 'quorate_transaction_oldest_seconds{cluster="busy",instance="b"}', values: '1.5x10'}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="QuorateTransactionStuck",cluster="stuck"}', value: 1}
+
   - name: a lost cluster pages beside a healthy one, whether its targets fail or vanish
     interval: 1m
     input_series:

@@ -372,6 +372,13 @@ CLASS_SWITCHED = Event(
     "a replicated class was activated or upgraded; version 0 means retired",
     key="name",
 )
+GROUP_REFUSED = Event(
+    "group_refused",
+    ERROR,
+    "serves no client: {reason}",
+    "the settings group and groups do not fit the data, or the group cannot be founded",
+    key="reason",
+)
 CLASS_WAITS = Event(
     "class_waits",
     WARNING,

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-import signal
-import subprocess
-import sys
 from types import SimpleNamespace
 
 import pytest
@@ -17,42 +14,13 @@ from quorate.node import supervisor_client
 from quorate.node.security.settings import TlsSettings
 from quorate.protocol.groups import OpenTransaction, Pending, TransactionId
 from support.certificates import client_context
+from support.dying_client import die_before, place_accounts
 from support.groups import Groups
-from support.harness import PATIENCE, environment, wait_until
+from support.harness import PATIENCE, wait_until
 from support.no_cycles import leaving_no_cycles
 from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.process
-
-TRANSFER = """
-import os, signal, sys
-import quorate
-from quorate.client.core.routing import commit, messages
-
-def die(*_, **__):
-    for pid in [*sys.argv[2:], os.getpid()]:
-        os.kill(int(pid), signal.SIGKILL)
-
-setattr(messages, sys.argv[1], die)
-commit.Committer._home = lambda *_: 1
-with quorate.connect_sync() as client, client.transaction() as change:
-    change.set("/a", b"new")
-    change.set("/b", b"new")
-"""
-
-
-def place_accounts(client):
-    client.create("/a", b"old")
-    client.create("/b", b"old")
-    client.place("/b", group=2)
-
-
-def die_before(request, servers, *nodes, **variables):
-    """Run a transaction with home 1 in a client that dies, with these nodes, before a request."""
-    environ = environment() | {"QUORATE_SERVERS": servers, **variables}
-    command = [sys.executable, "-c", TRANSFER, request, *(str(n.process.pid) for n in nodes)]
-    ended = subprocess.run(command, env=environ, timeout=PATIENCE, check=False)
-    assert ended.returncode == -signal.SIGKILL
 
 
 def accounts(client):

@@ -170,3 +170,16 @@ def test_the_examples_on_the_page_pass(tmp_path):
     done = run_pytest(tmp_path, text)
     assert done.returncode == 0, done.stdout
     assert f"{text.count('def test_')} passed" in done.stdout
+
+
+@pytest.mark.quorate_server(groups=2)
+def test_a_fault_hits_one_of_several_groups(quorate_server):
+    """While group 2 is stopped, group 1 serves; afterwards group 2 has its data."""
+    with quorate.connect_sync(quorate_server.hosts) as client:
+        client.place("/far", group=2)
+        client.set("/far", b"kept")
+        with quorate_server.groups[2].stop():
+            client.create("/near")
+            with pytest.raises(quorate.errors.DidNotHappen):
+                client.get("/far", timeout_ms=200)
+        assert client.get("/far").data == b"kept"

@@ -160,3 +160,19 @@ def test_up_refuses_a_port_that_is_taken(tmp_path: Path) -> None:
         assert not (tmp_path / "second").exists()
         up.process.terminate()
         assert up.process.wait(SECONDS) == 0
+
+
+def test_up_starts_groups_and_continues_with_their_data(tmp_path: Path) -> None:
+    """The secret is made once and kept private; any group's port serves the whole namespace."""
+    base, secrets = free_base_port(2), set()
+    for is_new in (True, False):
+        with running(tmp_path, base, QUORATE_GROUPS="2", QUORATE_NODES="1") as up:
+            assert up.wait_for("ready:") == f"ready: {HOST}:{base}"
+            assert (tmp_path / "groups-secret").stat().st_mode & 0o777 == 0o600
+            secrets.add((tmp_path / "groups-secret").read_text())
+            words = ("create", "/kept", "yes") if is_new else ("get", "/kept")
+            done = run_quorate("shell", *words, QUORATE_SERVERS=f"{HOST}:{base + 10}")
+            assert done.stdout.strip() == ("/kept" if is_new else "yes")
+            up.process.terminate()
+            assert up.process.wait(SECONDS) == 0
+    assert len(secrets) == 1

@@ -23,6 +23,9 @@ _CONNECT_SECONDS_MAX = 5.0
 
 _STATE = {
     "quorate.cluster.id": "zk_quorate_cluster_id",
+    "quorate.group": "zk_quorate_group",
+    "quorate.group.refused": "zk_quorate_group_refused",
+    "quorate.groups": "zk_quorate_groups",
     "quorate.role": "zk_quorate_role",
     "quorate.leader": "zk_quorate_leader",
     "quorate.voters": "zk_quorate_voters",

@@ -50,6 +50,7 @@ _COMMANDS = {
         "quorate.cli.cluster.group",
         "Add, remove and replace nodes, transfer leadership, and show cluster status.",
     ),
+    "groups": ("quorate.cli.groups", "Show several groups; spread or place paths among them."),
     "compile": ("quorate.cli.compile", "Compile the request path, so that nodes need less CPU."),
     "certs": ("quorate.cli.certs", "Generate TLS certificates for development."),
     "check": ("quorate.cli.check", "Check whether recorded histories are linearizable."),
@@ -102,6 +103,7 @@ quorate shell                          read and change znodes
 quorate lock /backup -- ./backup.sh    run a command while holding a lock
 quorate import --from HOST:PORT        copy a running ZooKeeper's tree
 quorate cluster add 4=HOST:PORT        change membership without downtime
+quorate up --groups 4                  four clusters that share one namespace
 quorate serve --id 1 --data DIR ...    one node of a real cluster
 quorate check history.jsonl            check a history for linearizability
 quorate simulate run --seeds 100       test quorate under faults, in virtual time

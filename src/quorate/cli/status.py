@@ -31,7 +31,18 @@ def _parse_servers(text: str) -> list[Address]:
     return [Address(*endpoint) for endpoint in read_hosts(text).endpoints]
 
 
-def _ask_all(servers: list[Address], context: ssl.SSLContext | None) -> ClusterStatus:
+def status_context(hosts: str, tls: TlsFiles) -> ssl.SSLContext | None:
+    """The context for ``ask_all``, from the options or else from a URL."""
+    context = tls.context() or read_hosts(hosts).tls()
+    if context is not None:
+        context.check_hostname = False  # ``ask.py`` checks the name
+    return context
+
+
+def ask_all(hosts: str, context: ssl.SSLContext | None) -> ClusterStatus:
+    """Ask these servers at once, and combine their answers."""
+    servers = _parse_servers(hosts)
+
     def ask(server: Address) -> tuple[Metrics | None, str]:
         found = mntr(server, _TIMEOUT_SECONDS, context)
         return found, why_silent(server, _TIMEOUT_SECONDS, context) if found is None else ""
@@ -44,6 +55,8 @@ def _ask_all(servers: list[Address], context: ssl.SSLContext | None) -> ClusterS
 
 def _show(status: ClusterStatus) -> None:
     print_table(("server", "state", *_NUMBERS), map(_row, status.servers), _NUMBERS)
+    if status.group:
+        click.echo(f"group {status.group} of {len(status.groups)}; `quorate groups show` shows all")
     click.echo(status.verdict)
     for note in status.notes:
         click.echo(f"  {note}")
@@ -79,10 +92,7 @@ def command(servers: str, as_json: bool, strict: bool, tls: TlsFiles) -> None:
     Sends the four-letter words mntr and envi to the client ports; one is enough. Exits with 0 when
     a quorum serves, else with 1; with --strict, exits with 4 if one more failure could stop writes.
     """
-    context = tls.context() or read_hosts(servers).tls()
-    if context is not None:
-        context.check_hostname = False  # ``ask.py`` checks the name
-    status = _ask_all(_parse_servers(servers), context)
+    status = ask_all(servers, status_context(servers, tls))
     if as_json:
         shown = {**asdict(status), "quorum": status.has_quorum, "verdict": status.verdict}
         del shown["why_no_leader"]  # it is the verdict

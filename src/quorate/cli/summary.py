@@ -8,13 +8,14 @@ followers' full disks, or ZooKeeper (``zk_learners``, ``zk_synced_followers``).
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from quorate.cli import messages
 
 _LEADING = ("leader", "standalone")
 _FOLLOWING = ("follower", "observer")
 _TOLERATES = "zk_quorate_tolerates"
+_GROUP = "zk_quorate_group"
 SILENT = ("not serving", "no answer")
 
 Metrics = Mapping[str, str]
@@ -26,7 +27,7 @@ class ServerStatus:
 
     ``state``: leader, follower, observer, standalone, read-only, "not serving" or "no answer";
     numbers are 0 unless it serves. ``lag`` is in transactions behind the newest one that any server
-    has applied. ``reason`` says why there is no answer.
+    has applied. ``reason`` says why there is no answer. ``group`` is 0 in a single cluster.
     """
 
     server: str
@@ -41,6 +42,7 @@ class ServerStatus:
     cluster_id: str = ""
     disk_full: bool = False
     reason: str = ""
+    group: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +53,7 @@ class ClusterStatus:
     many failures, writes go on; None without a leader. ``voters`` likewise. ``notes``: warnings.
     ``tolerated_when_whole``: how many are tolerated when all is well.
     ``why_no_leader``: the verdict without a leader.
+    ``group``: the one that the verdict is about, or 0. ``groups``: the client addresses of each.
     """
 
     servers: list[ServerStatus]
@@ -60,6 +63,8 @@ class ClusterStatus:
     notes: list[str] = field(default_factory=list)
     tolerated_when_whole: int = 0
     why_no_leader: str = ""
+    group: int = 0
+    groups: list[str] = field(default_factory=list)
 
     @property
     def has_quorum(self) -> bool:
@@ -93,13 +98,26 @@ def summarise(
         answers: by server; None: there was none.
         reasons: why a server did not answer.
     """
-    newest = max(
-        (_number(found or {}, "zk_last_processed_zxid") for _, found in answers), default=0
-    )
+    numbers = [_number(found or {}, _GROUP) for _, found in answers]
+    zxids = [_number(found or {}, "zk_last_processed_zxid") for _, found in answers]
+    newest = dict(sorted(zip(numbers, zxids, strict=True)))  # each group has its own zxids
     servers = [
-        _server_status(server, found, newest, (reasons or {}).get(server, ""))
-        for server, found in answers
+        replace(
+            _server_status(server, found, newest[number], (reasons or {}).get(server, "")),
+            group=number,
+        )
+        for (server, found), number in zip(answers, numbers, strict=True)
     ]
+    group = next(filter(None, numbers), 0)
+    if not group:
+        return _judge(servers, answers)
+    own = [at for at, number in enumerate(numbers) if number in (group, 0)]
+    status = _judge([servers[at] for at in own], [answers[at] for at in own])
+    groups = (answers[numbers.index(group)][1] or {}).get("zk_quorate_groups", "").split(";")
+    return replace(status, servers=servers, group=group, groups=groups)
+
+
+def _judge(servers: list[ServerStatus], answers: list[tuple[str, Metrics | None]]) -> ClusterStatus:
     leading = [
         (server, found)
         for server, (_, found) in zip(servers, answers, strict=True)
@@ -109,6 +127,9 @@ def summarise(
     replies = [(server, found or {}) for server, (_, found) in zip(servers, answers, strict=True)]
     # A follower repeats its leader's last report, so the leader's own answer comes first.
     informed = [(server, found) for server, found in replies if _TOLERATES in found]
+    if informed and all("zk_quorate_group_refused" in found for _, found in informed):
+        verdict = "these servers give no client a session"
+        return ClusterStatus(servers, None, None, None, _notes(replies), why_no_leader=verdict)
     if not leading and not informed:
         notes += _notes(replies)
         return ClusterStatus(

@@ -1,13 +1,14 @@
 """``quorate up``: a local cluster until Ctrl-C.
 
-Starts the nodes, polls their admin pages a few times a second, and reports changes. Dead nodes are
-not restarted, so that users can observe a failure.
+Starts the nodes, polls their admin pages, and reports changes. Dead nodes are not restarted,
+so that users can observe a failure.
 """
 
 from __future__ import annotations
 
 import signal
 import threading
+import time
 import webbrowser
 from pathlib import Path
 from queue import Empty, SimpleQueue
@@ -24,6 +25,8 @@ from quorate.node.settings.object_settings import check_sources, parse_classes
 
 _POLL_SECONDS_STARTING = 0.05
 _POLL_SECONDS = 0.25
+_CALM_SECONDS = 4.0
+"""Between polls of several groups in which nothing changes; answers cost them CPU time."""
 _ASK_SECONDS = 0.5
 _NODES_MAX = 9
 _GROUPS_MAX = PEER_PORT_OFFSET // GROUP_PORT_STEP
@@ -43,10 +46,16 @@ class Watcher:
         self._leaders: dict[int, int] = {}
         self._waited: dict[str, int] = {}
         self._reasons: dict[str, str] = {}
+        self._state: list[object] = []
+        self._changed_seconds = self._due_seconds = 0.0
         self.is_ready = False
 
     def poll(self) -> bool:
         """Poll every node once and report changes; False when no node is left."""
+        running = sum(node.is_running for node in self._cluster.nodes)
+        has_died = running + len(self._dead) < len(self._cluster.nodes)
+        if time.monotonic() < self._due_seconds and not has_died:
+            return True
         pages: dict[int, dict[str, Any] | None] = {}
         for node in self._cluster.nodes:
             pages[node.key] = self._poll_node(node)
@@ -57,7 +66,17 @@ class Watcher:
             self._screen.report(f"live page: {self._cluster.page}")
             self._screen.report(f"ready: {self._cluster.servers}")
         self._screen.show(self._cluster, pages)
+        if self.is_ready and len(self._cluster.groups) > 1:
+            self._slow_down(pages)
         return len(self._dead) < len(self._cluster.nodes)
+
+    def _slow_down(self, pages: dict[int, dict[str, Any] | None]) -> None:
+        """Pause for as long as nothing has changed, up to a limit."""
+        now, keys = time.monotonic(), ("role", "serving", "applied_index")
+        state: list[object] = [page and [page.get(key) for key in keys] for page in pages.values()]
+        if state != self._state:
+            self._state, self._changed_seconds = state, now
+        self._due_seconds = now + min(max(now - self._changed_seconds, 0.5), _CALM_SECONDS)
 
     def _poll_node(self, node: LocalNode) -> dict[str, Any] | None:
         number = node.key
@@ -80,7 +99,8 @@ class Watcher:
             self._screen.report(f"{node.name} serves clients on {node.client} (pid {node.pid})")
         elif page is not None and not page.get("serving") and number in self._serving:
             self._serving.discard(number)
-            self._screen.report(f"{node.name} does not serve: it has no leader")
+            reason = page.get("group", {}).get("why_not_serving") or "it has no leader"
+            self._screen.report(f"{node.name} does not serve: {reason}")
         return page
 
     def _report_leader(
@@ -238,9 +258,9 @@ def _run(
             opens_page = False
             # In a thread, because some browsers return only when they are closed.
             threading.Thread(target=_open_page, args=(cluster, screen), daemon=True).start()
-        seconds = _POLL_SECONDS if watcher.is_ready else _POLL_SECONDS_STARTING
+        starting_seconds = _POLL_SECONDS_STARTING * len(cluster.groups)
         try:
-            signals.get(timeout=seconds * len(cluster.groups))  # each answer costs CPU time
+            signals.get(timeout=_POLL_SECONDS if watcher.is_ready else starting_seconds)
         except Empty:
             continue
         screen.report("stopping")

@@ -49,6 +49,7 @@ MOMENT_SECONDS: Final = 0.001
 MOMENT_SECONDS_MAX: Final = 0.005
 IDLE_TICK_SECONDS: Final = 0.020
 IDLE_TICKS_MAX: Final = 4
+UNUSED_TICK_SECONDS: Final = 0.050
 
 
 class Peers(Protocol):
@@ -81,6 +82,7 @@ class Driver:
         observes_clock: give the server the time before each turn, for leases.
         measures: records turns, batches and late ticks.
         log_turn: called with turns that have events to log.
+        is_unused: whether no client depends on this node's time, so that it may tick rarely.
     """
 
     def __init__(
@@ -92,6 +94,7 @@ class Driver:
         observes_clock: bool = False,
         measures: Measures | None = None,
         log_turn: Callable[[ServerTurn], None] = lambda _: None,
+        is_unused: Callable[[], bool] | None = None,
     ) -> None:
         self._server = server
         self._clock = clock
@@ -100,6 +103,7 @@ class Driver:
         self._batches = BatchTimer(self._measures.commit)
         self._woken_seconds = 0.0  # arrival of the next turn's first event
         self._log_turn = log_turn
+        self._is_unused = is_unused
         self._due_seconds = self._turn_started_seconds = 0.0
         self._idle_ticks = 0  # in a row, without a turn
         self._observes_clock = observes_clock
@@ -180,6 +184,9 @@ class Driver:
         if self._idle_ticks < IDLE_TICKS_MAX and self._server.is_idle():
             self._idle_ticks += 1  # skip the turn: it would dominate an idle node's CPU time
             seconds = IDLE_TICK_SECONDS
+            if self._is_unused is not None and self._is_unused():
+                self._idle_ticks += 1  # turns stay as frequent
+                seconds = UNUSED_TICK_SECONDS
         else:
             self._idle_ticks = 0
             # Quiet, but not idle: just pings to answer, of which thousands may come in a second.

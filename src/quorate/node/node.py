@@ -55,7 +55,7 @@ from quorate.node.disk.prepare_thread import PrepareThread
 from quorate.node.disk.scrub_thread import ScrubThread
 from quorate.node.disk.snapshot_thread import SnapshotThread
 from quorate.node.disk.space_watch import SpaceWatch
-from quorate.node.driver import Driver
+from quorate.node.driver import UNUSED_TICK_SECONDS, Driver
 from quorate.node.listeners.binding import BACKLOG, bind, serve
 from quorate.node.listeners.clients import ClientBounds, ClientListener
 from quorate.node.owner import Owner
@@ -143,6 +143,7 @@ class Node:
             observes_clock=settings.reads == "lease",
             measures=measures,
             log_turn=self._turn_logger.log,
+            is_unused=self._is_unused if _may_tick_rarely(settings) else None,
         )
         self._clients = ClientListener(server, driver.wake, _client_bounds(settings, owner))
         self._damage = recovered.damage
@@ -235,6 +236,9 @@ class Node:
             start=self._runner.spawn,
             audit=self._turn_logger.log_request,
         )
+
+    def _is_unused(self) -> bool:
+        return not len(self._clients) and not self._server.service.tree.sessions
 
     def _control(self, event: Control) -> None:
         self._server.control(event)
@@ -673,6 +677,11 @@ def _make_recorder(settings: NodeSettings, bootstrap: Bootstrap) -> Recorder | N
     from quorate.node.recorder import Recorder  # noqa: PLC0415 - rarely needed
 
     return Recorder(settings.record, settings.record_bytes, bootstrap.cluster_id.hex())
+
+
+def _may_tick_rarely(settings: NodeSettings) -> bool:
+    """A machine may run the nodes of many groups, and waking up is most of an idle node's cost."""
+    return bool(settings.group) and settings.heartbeat_ms >= 2 * UNUSED_TICK_SECONDS * 1000
 
 
 def _is_a_bug(error: BaseException) -> bool:

@@ -23,6 +23,7 @@ from quorate.errors import (
     CorruptData,
     DiskFailed,
     QuorateError,
+    WrongDirectory,
 )
 from quorate.events import DIRECTORY_FOREIGN, NODE_FAILED, PROFILED, SEAT_WAITS, SET_ASIDE
 from quorate.node.admin.tokens import read_tokens
@@ -141,7 +142,7 @@ def _find_id(settings: NodeSettings, owner: Owner) -> int:
                 str(settings.peer_address),
                 _texts(settings.cluster),
                 join_settings(settings),
-                was_member=has_been_member(path),
+                was_member=has_been_member(path) or bool(_why_no_new_group(settings, owner)),
             )
             work = _work(task, security, settings.peer_listen)
             identity = _run_loop(lambda: _waiting(work, owner, settings, security))
@@ -243,12 +244,23 @@ def _begin(
         work = _work(ask_permission(disk, node_id, address, join_settings(settings)), security)
     else:
         founders = _texts(founders_of(settings, identity))
+        is_empty = identity is None or not identity.is_restored
+        if is_empty and (reason := _why_no_new_group(settings, owner)):
+            raise WrongDirectory(reason)
         text = cluster_text(founders)
         identity = prepare_founder(disk, identity, node_id, text, secrets.token_bytes(16))
         bootstrap = begin_again(settings, identity)
         address, listen = str(bootstrap.peer_address or ""), bootstrap.peer_listen
         work = _work(found(disk, identity, founders, address, str(listen or "")), security, listen)
     return _run_loop(lambda: _waiting(work, owner, settings, security))
+
+
+def _why_no_new_group(settings: NodeSettings, owner: Owner) -> str:
+    if settings.group is None:
+        return ""
+    from quorate.node.checks.other_groups import why_not_founded_anew  # noqa: PLC0415 - in groups
+
+    return _run_loop(lambda: _unless_stopped(partial(why_not_founded_anew, settings), owner))
 
 
 def _work(

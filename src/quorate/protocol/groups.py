@@ -79,6 +79,11 @@ class TransactionId(NamedTuple):
     number: int
 
 
+def name_of(txn: TransactionId) -> str:
+    """What logs and status pages call a transaction."""
+    return f"{txn.home}-{txn.session:x}-{txn.number}"
+
+
 def encode_id(txn: TransactionId) -> bytes:
     """Encode an id."""
     return _ID.pack(txn.home, txn.session, txn.number)

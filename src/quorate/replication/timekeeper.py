@@ -38,6 +38,7 @@ from quorate.replication.member_caps import MemberCaps
 ASK_EVERY_MS: Final = 2_000
 FRESH_MS: Final = 5 * ASK_EVERY_MS
 ROUND_TRIP_MS_MAX: Final = 500
+HURRIED_MS: Final = 100
 
 _ASKED, _ANSWERED = ~1, ~2
 _KIND: Final = Struct(">q")
@@ -100,6 +101,10 @@ class Timekeeper:
         self.level_offered = min(level_offered, self._level_max)
         self.caps.own_bytes = data_bytes_max
         self._ask_due_ms = self._note_due_ms = self.clock.now_ms
+
+    def hurry(self) -> None:
+        """Poll again soon: clients wait for the level, and a member may have missed a poll."""
+        self._ask_due_ms = min(self._ask_due_ms, self.clock.now_ms + HURRIED_MS)
 
     # ---- time and leadership -------------------------------------------------------------------
 

@@ -221,6 +221,8 @@ class CoordinationServer:
 
     def _keep_group(self) -> None:
         member, replica = self.service.group, self.replica
+        if self._state.group is None:
+            replica.timekeeper.hurry()
         reason = member.why_not_serving()
         if reason and replica.leadership.established and not self._is_disk_full:
             run = member.founding(replica.log_state.level, self._now_ms)

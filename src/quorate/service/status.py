@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from quorate.protocol.groups import name_of
 from quorate.protocol.shards import first_map
 from quorate.replication.counters import ReplicaStatistics
 from quorate.replication.replica import Replica
@@ -53,6 +54,7 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
     transactions = [
         {
             **each.txn._asdict(),
+            "id": name_of(each.txn),
             "age_ms": max(0, each.age_ms),
             "state": "committed" if each.others else "prepared",
             "locks": each.locks,
@@ -65,6 +67,7 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
         "number": group.number,
         "count": group.count,
         "founded": is_founded,
+        "why_not_serving": service.group.why_not_serving(),
         "map_version": group.shards.version,
         "shards": len(group.shards.placed) + len(group.shards.spread),
         "transactions": transactions,

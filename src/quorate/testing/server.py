@@ -9,6 +9,7 @@ Invariant: the node does not outlive this process; it stops when its standard in
 from __future__ import annotations
 
 import os
+import secrets
 import signal
 import socket
 import subprocess
@@ -26,6 +27,7 @@ from quorate.compiling.sources import VARIABLE
 from quorate.errors import QuorateError, UsageError
 from quorate.platforms import require_posix
 from quorate.protocol.handshake import encode_connect, parse_connected
+from quorate.protocol.shards import GROUPS_MAX
 from quorate.protocol.zookeeper import OpCode, encode_request
 from quorate.testing.client_link import ClientLink
 from quorate.testing.relay import HOST, Link, Relay, Selector
@@ -65,42 +67,65 @@ class QuorateServer:
     Where a method takes a client, pass a quorate client, a ``KazooClient`` or a session id.
 
     Args:
+        groups: start this many groups of one node each, which share a namespace.
         **settings: of ``quorate serve``, named as in its settings file.
 
     Attributes:
         hosts: the connection string for clients; it stays the same across restarts.
         port: the port in it.
+        groups: each group's server by its number. Faults hit one group, and this is group 1.
 
     Raises:
         QuorateError: the node did not start; the message has its log.
     """
 
-    def __init__(self, **settings: object) -> None:
+    def __init__(self, *, groups: int = 1, **settings: object) -> None:
         require_posix("a test server")
         if taken := [key for key in _OWN_SETTINGS if key in settings]:
             raise UsageError(f"a test server chooses {taken[0]} itself; leave this setting out")
+        if not isinstance(groups, int) or not 1 <= groups <= GROUPS_MAX:
+            raise UsageError(f"groups must be a number from 1 to {GROUPS_MAX}, not {groups!r}")
+        servers = [self, *(object.__new__(QuorateServer) for _ in range(groups - 1))]
+        self.groups = dict(enumerate(servers, 1))
+        with ExitStack() as stack:
+            for server in servers:
+                server._prepare(stack, settings)  # noqa: SLF001
+            if groups > 1:
+                self._make_groups()
+            for server in servers:
+                server._start()  # noqa: SLF001
+            self._resources = stack.pop_all()
+
+    def _prepare(self, stack: ExitStack, settings: dict[str, object]) -> None:
+        """Choose directory and ports: every group must know the others' before it starts."""
+        self._resources = ExitStack()
         self._process: subprocess.Popen[bytes] | None = None
         self._pauses = 0
         self._is_closed = False
         self._passwords: dict[int, bytes] = {}
         self._last_sessions: WeakKeyDictionary[object, int] = WeakKeyDictionary()
-        with ExitStack() as stack:
-            directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-")))
-            self._log = directory / "log"
-            self._node_port = _reserve_port(stack)
-            self._relay = Relay()
-            stack.callback(self._relay.close)
-            self.port = self._relay.forward(self._node_port, partial(ClientLink, self._passwords))
-            self.hosts = f"{HOST}:{self.port}"
-            own = (1, directory / "data", f"{HOST}:{self._node_port}", self.hosts)
-            self._settings = {**SETTINGS, **settings, **dict(zip(_OWN_SETTINGS, own, strict=True))}
-            stack.callback(self._kill)
-            self._start()
-            self._resources = stack.pop_all()
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-")))
+        self._log = directory / "log"
+        self._node_port = _reserve_port(stack)
+        self._relay = Relay()
+        stack.callback(self._relay.close)
+        self.port = self._relay.forward(self._node_port, partial(ClientLink, self._passwords))
+        self.hosts = f"{HOST}:{self.port}"
+        own = (1, directory / "data", f"{HOST}:{self._node_port}", self.hosts)
+        self._settings = {**SETTINGS, **settings, **dict(zip(_OWN_SETTINGS, own, strict=True))}
+        stack.callback(self._kill)
+        stack.callback(setattr, self, "_is_closed", True)
+
+    def _make_groups(self) -> None:
+        secret = self._log.with_name("groups-secret")
+        secret.touch(0o600)
+        secret.write_text(secrets.token_hex(32))
+        hosts = ";".join(server.hosts for server in self.groups.values())
+        for group, server in self.groups.items():
+            server._settings |= {"group": group, "groups": hosts, "groups_secret_file": secret}  # noqa: SLF001
 
     def close(self) -> None:
         """Stop the node and delete its data."""
-        self._is_closed = True
         self._resources.close()
 
     def __enter__(self) -> Self:

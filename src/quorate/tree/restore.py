@@ -124,17 +124,20 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
     state.update_accounting()
 
 
-def verify_blocks(chunks: Iterable[bytes]) -> None:
-    """Check a snapshot's checksums and its end, without building the tree.
+def verify_blocks(chunks: Iterable[bytes]) -> int:
+    """Check a snapshot's checksums and its end, without building the tree; return its group, or 0.
 
     Raises:
         CorruptData: the bytes are not a complete snapshot.
     """
-    end, kind = 0, 0
+    end, kind, group = 0, 0, 0
     for offset, payload in _read_blocks(chunks):
         end, kind = offset, payload[0]
+        if kind == KIND_GROUP and not group:
+            group = int.from_bytes(payload[1:5], "big")
     if kind != KIND_END:
         raise CorruptData(_NAME, end, "it is cut off; use another snapshot")
+    return group
 
 
 def _read_blocks(chunks: Iterable[bytes]) -> Iterator[tuple[int, bytes]]:

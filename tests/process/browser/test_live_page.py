@@ -6,6 +6,8 @@ from urllib.parse import urlsplit
 import pytest
 
 import quorate
+from support.dying_client import die_before, place_accounts
+from support.groups import Groups
 from support.harness import Cluster, wait_until
 from support.ports import HOST
 from support.services import SECONDS_MAX, STABLE_LEADER
@@ -44,6 +46,7 @@ def test_jobs_show_their_state_and_errors_as_text(browser, tmp_path):
         node = cluster.nodes[1]
         browser.open(f"http://{HOST}:{node.admin_port}/")
         shows(browser, "jobs-note", "There is no job.")
+        assert browser.evaluate("[...document.querySelectorAll('.grouped')].every(s => s.hidden)")
         with quorate.connect_sync(node.server, session_timeout_ms=60_000) as client:
             with client.job("/jobs/mail", work, every_ms=500, note=b"web-1"):
                 for expected in ("✕ failed", "every 500ms", "on web-1", "1 process", MARKUP):
@@ -92,3 +95,21 @@ def test_kill_nodes_and_watch(browser, tmp_path):
         browser.leave()
     # Chromium reports each request to a dead node.
     browser.errors[:] = [each for each in browser.errors if "Failed to load resource" not in each]
+
+
+def test_a_group_shows_its_shards_and_a_transaction_that_is_stuck(browser, tmp_path):
+    """Paths are text; the transaction names the group that is to decide it."""
+    with Groups(tmp_path) as groups:
+        groups.start()
+        with quorate.connect_sync(groups.servers) as client:
+            place_accounts(client)
+            client.spread(f"/{MARKUP}")
+        browser.open(f"http://{HOST}:{groups[2].nodes[1].admin_port}/")
+        shows(browser, "verdict", "Group 2 cannot lose another node.")
+        shows(browser, "groups", f"50% of /{MARKUP}/*, /b")
+        shows(browser, "transactions-note", "None is open")
+        die_before("decide", groups.servers, groups[1].nodes[1])
+        shows(browser, "transactions", "prepared; group 1 decides")
+        shows(browser, "transactions-note", "1 open · 1 locked path")
+        assert browser.errors == []
+        browser.leave()

@@ -21,6 +21,7 @@ from quorate.storage.identity import Identity, load_identity, save_identity
 from quorate.storage.real_disk import RealDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
+from quorate.tree.tree import Tree
 
 MEMBERS = "1=a:1,2=b:2"
 META = SnapshotMeta(5, 7, b"")
@@ -32,7 +33,7 @@ def snapshot(*incarnations: int) -> Iterator[bytes]:
     for node, incarnation in enumerate(incarnations, 1):
         applied.record(node, incarnation, 1)
     yield encode_header(LogState(1), applied)
-    yield b"the rest"
+    yield from Tree().snapshot()
 
 
 def batch(index: int, incarnation: int) -> Entry:

@@ -125,7 +125,7 @@ def test_exit_codes(
     def answer(*_: Any) -> ClusterStatus:
         return summarise([("a:1", found)], {"a:1": "" if found else "refused"})
 
-    monkeypatch.setattr(status, "_ask_all", answer)
+    monkeypatch.setattr(status, "ask_all", answer)
     for options, code in (([], plain), (["--strict"], strict), (["--strict", "--json"], strict)):
         assert CliRunner().invoke(cli, ["status", *options]).exit_code == code
 
@@ -134,7 +134,7 @@ def test_silence_has_a_reason_and_names_are_whole(monkeypatch: pytest.MonkeyPatc
     """Also in a pipe, where no terminal has a width."""
     name = f"quorate-1.{'x' * 150}.svc.cluster.local:2181"
     silent = summarise([(name, None)], {name: "it speaks TLS: give --tls-ca"})
-    monkeypatch.setattr(status, "_ask_all", lambda *_: silent)
+    monkeypatch.setattr(status, "ask_all", lambda *_: silent)
     output = CliRunner().invoke(cli, ["status"]).output
     assert f"{name}: it speaks TLS" in output
     assert "none of these servers answers" in output
@@ -151,3 +151,12 @@ def test_held_back_classes_and_frozen_objects_are_shown() -> None:
     held, frozen = summarise([("a:1", leader() | reported)]).notes
     assert held.startswith("the new code of Stock is held back; `objects` in /status")
     assert frozen.startswith("frozen objects: 1; `objects_frozen` in /status")
+
+
+def test_servers_of_several_groups_give_the_verdict_of_the_first() -> None:
+    """They are no stray clusters, and none lags behind another group's zxid."""
+    first = leader() | {"zk_quorate_group": "2", "zk_quorate_groups": "b:1;a:1"}
+    other = server("leader", TWO, group=1) | {"zk_last_processed_zxid": "900"}
+    found = summarise([("a:1", first | {"zk_last_processed_zxid": "5"}), ("b:1", other)])
+    assert (found.group, found.groups, found.leader, found.notes) == (2, ["b:1", "a:1"], "a:1", [])
+    assert [(each.group, each.lag) for each in found.servers] == [(2, 0), (1, 0)]

@@ -1,5 +1,7 @@
 """``quorate up --groups``: ports, folders, and directories that were made for something else."""
 
+from types import SimpleNamespace
+
 import pytest
 from click.testing import CliRunner
 
@@ -39,3 +41,22 @@ def test_a_directory_is_never_opened_as_if_empty(tmp_path, folders, count, group
     )
     assert words in str(result.exception)
     assert sorted(tmp_path.rglob("*")) == before
+
+
+def test_calm_groups_are_polled_rarely_and_a_death_is_noticed_at_once(tmp_path, monkeypatch):
+    """Answers cost the nodes CPU time; looking at their processes does not."""
+    cluster, lines, asked, now = LocalCluster(tmp_path, 1, 5000, groups=2), [], [], [0.0]
+    for node in cluster.nodes:
+        node.process = SimpleNamespace(pid=1, returncode=-9, poll=lambda: None)
+    page = {"role": "leader", "serving": True, "epoch": 1}
+    monkeypatch.setattr(up, "status_page", lambda address, *_: asked.append(address) or page)
+    monkeypatch.setattr(up, "time", SimpleNamespace(monotonic=lambda: now[0]))
+    watcher = up.Watcher(cluster, SimpleNamespace(report=lines.append, show=lambda *_: None))
+    for poll in range(240):
+        now[0] = poll / 4
+        watcher.poll()
+    assert len(asked) < 2 * 20
+    assert "node 1 of group 2 leads (epoch 1)" in lines
+    cluster.nodes[1].process.poll = lambda: -9
+    watcher.poll()
+    assert lines[-1].startswith("node 1 of group 2 died")

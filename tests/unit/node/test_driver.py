@@ -10,7 +10,13 @@ from quorate.consensus.entry import Persist, SnapshotMeta
 from quorate.errors import InvariantBroken
 from quorate.node.admin.measures import Measures
 from quorate.node.clock import Clock
-from quorate.node.driver import IDLE_TICK_SECONDS, IDLE_TICKS_MAX, TICK_SECONDS, Driver
+from quorate.node.driver import (
+    IDLE_TICK_SECONDS,
+    IDLE_TICKS_MAX,
+    TICK_SECONDS,
+    UNUSED_TICK_SECONDS,
+    Driver,
+)
 
 from .fakes import FakeServer, FakeTurn, eventually, run, settle
 
@@ -160,6 +166,24 @@ def test_an_idle_node_ticks_slower_and_takes_few_turns() -> None:
         await eventually(lambda: server.takes > before)
         assert len(server.named("tick")) == ticks + 1
         driver.stop()
+
+    run(story)
+
+
+def test_an_unused_node_ticks_rarely_until_it_is_used() -> None:
+    """A client that depends on its time brings the usual ticks back."""
+
+    async def story() -> None:
+        server, is_unused, waits = FakeServer(), [True, False], list[float]()
+        server.is_idle = lambda: True  # type: ignore[method-assign]
+        driver, _ = build(server, [])
+        driver._is_unused = lambda: is_unused.pop(0)
+        driver._loop = SimpleNamespace(  # type: ignore[assignment]
+            call_later=lambda seconds, _: waits.append(seconds)
+        )
+        driver.start()
+        driver.start()
+        assert waits == [UNUSED_TICK_SECONDS, IDLE_TICK_SECONDS]
 
     run(story)
 

@@ -9,7 +9,7 @@ import pytest
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
 from quorate.node.admin.measures import Histogram, Measures
-from quorate.node.admin.metric_catalogue import METRICS, MetricSources
+from quorate.node.admin.metric_catalogue import METRICS, SECTIONS, MetricSources
 from quorate.node.admin.metrics import Metric, render
 from quorate.node.admin.process_usage import read_process_usage
 from quorate.node.disk.latency_watch import DiskWatch
@@ -85,7 +85,13 @@ def test_every_metric_is_exported_in_a_format_that_can_be_parsed(tmp_path: Path)
     page = parse(render(METRICS, node(tmp_path)))
     by_member = {metric.name for metric in METRICS if metric.labels == ("member",)}
     by_member.remove("quorate_clock_error_seconds")  # every node knows its own
-    expected = {metric.name for metric in METRICS} - by_member - {"quorate_ignored_events_total"}
+    of_groups = {metric.name for metric in SECTIONS["Groups (absent on a single cluster)"]}
+    expected = (
+        {metric.name for metric in METRICS}
+        - by_member
+        - of_groups
+        - {"quorate_ignored_events_total"}
+    )
     assert set(page) - {"quorate_ignored_events_total"} == expected - {"quorate_data_max_bytes"}
     for metric in METRICS:
         if metric.name in page:

@@ -6,6 +6,7 @@ and writes a new one for a member of a new, smaller cluster.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -13,12 +14,17 @@ import click
 from quorate.cli.new_directory import describe_member, make_directory, member_options
 from quorate.cli.options import DIRECTORY
 from quorate.cluster.incarnations import before_era_after
-from quorate.errors import UsageError
+from quorate.consensus.entry import EntryKind
+from quorate.errors import CorruptData, RemoteProtocolError, UsageError
+from quorate.replication.batch import decode_entry
+from quorate.replication.snapshots import split_header
 from quorate.replication.stored_incarnations import newest_used
+from quorate.service.batch import Found, read_runs
 from quorate.storage.code_folder import CodeFolder
 from quorate.storage.inspection import Inspection, Verdict, inspect_directory
 from quorate.storage.read_only import ReadOnlyDisk
-from quorate.storage.survivor import read_survivor
+from quorate.storage.survivor import Survivor, read_survivor
+from quorate.tree.restore import verify_blocks
 
 _HELP = """Make a new cluster from ONE surviving data directory. Last resort.
 
@@ -73,6 +79,13 @@ def recover(
     newest = newest_used(own, survivor.chunks(), survivor.entries)
     source, last = survivor.source(before_era_after(newest)), survivor.last
     click.echo(_warning(found, directory, last), err=True)
+    if group := _group_of(survivor):
+        click.echo(
+            f"THIS IS GROUP {group} OF SEVERAL. What is lost may be its part of a transaction that "
+            "other groups\nhave applied, or a change of who owns a path. Afterwards run `quorate "
+            "groups show`, and check the data.",
+            err=True,
+        )
     if not yes:
         try:
             click.confirm("Make a new cluster from it?", abort=True, err=True)
@@ -85,6 +98,23 @@ def recover(
         f"Start it: quorate serve --id {node_id} --data {target} --cluster {cluster}\n"
         "Never start a node of the old cluster again."
     )
+
+
+def _group_of(survivor: Survivor) -> int:
+    """The number of its group; 0 for a single cluster."""
+    founded = (
+        run.number
+        for entry in survivor.entries
+        if entry.kind == EntryKind.BATCH
+        for batch in decode_entry(entry.payload)[1]
+        if batch.node
+        for run in read_runs(batch.payload)
+        if isinstance(run, Found)
+    )
+    with suppress(CorruptData, RemoteProtocolError):  # a warning must not stop the last resort
+        group = verify_blocks(split_header(survivor.chunks())[2]) if survivor.snapshot else 0
+        return group or next(founded, 0)
+    return 0
 
 
 def _warning(found: Inspection, directory: Path, last: int) -> str:

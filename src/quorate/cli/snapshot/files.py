@@ -70,15 +70,15 @@ def create(file: Path, head: BackupHead, chunks: Iterable[bytes]) -> int:
     return size
 
 
-def verify(file: Path) -> None:
-    """Check the file's checksums and those of the tree inside it, in little memory.
+def verify(file: Path) -> int:
+    """Check the checksums of the file and its tree, in little memory; return its group, or 0.
 
     Raises:
         OSError, BadInput, CorruptData: it is unreadable, or not a whole backup.
     """
     with file.open("rb") as stream:
         _, chunks = read_backup(stream, str(file))
-        verify_blocks(split_header(with_data(chunks, file))[2])
+        return verify_blocks(split_header(with_data(chunks, file))[2])
 
 
 def with_data(chunks: Iterable[bytes], file: Path) -> Iterator[bytes]:

@@ -9,7 +9,7 @@ import click
 
 from quorate.cli.new_directory import describe_member, make_directory, member_options
 from quorate.cli.options import DIRECTORY, FILE
-from quorate.cli.snapshot.files import with_data
+from quorate.cli.snapshot.files import verify, with_data
 from quorate.cluster.incarnations import before_era_after
 from quorate.errors import UsageError
 from quorate.replication.stored_incarnations import newest_in_snapshot
@@ -28,6 +28,8 @@ expired, because it would see the state go back in time.
 
 New transaction ids, and so the fences of locks, are above all of the old cluster. They are derived
 from the clock: check it on every member before you start them.
+
+The backup of one of several groups is restored only with --all-groups (docs/backups.md#groups).
 """
 
 
@@ -41,16 +43,27 @@ from the clock: check it on every member before you start them.
     help="The data directory to create.",
 )
 @member_options
-def command(file: Path, data: Path, node_id: int, cluster: str) -> None:
+@click.option(
+    "--all-groups",
+    is_flag=True,
+    help="Confirm that every group is being restored, from backups that were all taken while "
+    "nothing wrote.",
+)
+def command(file: Path, data: Path, node_id: int, cluster: str, all_groups: bool) -> None:
     """Check the backup and write the directory."""
     new = describe_member(node_id, cluster)
     try:
-        with file.open("rb") as checked:  # verify the whole file before writing anything
+        group = verify(file)  # before anything is written
+        if group and not all_groups:
+            raise UsageError(
+                f"{file} holds group {group} of several. Restored alone, it would forget "
+                "transactions and owners of paths that the other groups remember. If you restore "
+                "every group, from backups that were all taken while nothing wrote, pass "
+                "--all-groups"
+            )
+        with file.open("rb") as checked:
             _, chunks = read_backup(checked, str(file))
-            chunks = with_data(chunks, file)
-            incarnation = before_era_after(newest_in_snapshot(chunks))
-            for _ in chunks:
-                pass
+            incarnation = before_era_after(newest_in_snapshot(with_data(chunks, file)))
         with file.open("rb") as stream:
             head, chunks = read_backup(stream, str(file))
             cluster_id = bytes.fromhex(head.cluster_id)
@@ -62,6 +75,7 @@ def command(file: Path, data: Path, node_id: int, cluster: str) -> None:
         f"{data} holds everything up to entry {index}, as node {head.node_id} of cluster "
         f"{head.cluster_id} had it at {head.taken_at}.\n"
         f"Start it: quorate serve --id {node_id} --data {data} --cluster {cluster}"
+        + (f" --group {group} --groups ... --groups-secret-file ..." if group else "")
     )
     _warn(head)
 

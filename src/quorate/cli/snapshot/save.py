@@ -71,6 +71,11 @@ def command(file: Path, admin: str, keep: int | None, stale: bool, wait_seconds:
         click.echo(
             f"{saved}: everything up to entry {head.meta.index}, {size} bytes, from {node.address}"
         )
+        if group := (node.status or {}).get("group"):
+            click.echo(
+                f"This is only group {group['number']} of {group['count']}. It can be restored "
+                "only together with backups of all others, taken while nothing wrote."
+            )
         if stale:
             click.echo("The backup is marked as stale: it may lack acknowledged writes.")
         else:

@@ -74,6 +74,7 @@ def inspect_backup(file: Path) -> dict[str, Any]:
         "index": head.meta.index,
         "epoch": head.meta.epoch,
         "members": list(members.members),
+        **({"group": tree.state.group.number} if tree.state.group is not None else {}),
         "znodes": len(tree.znodes),
         "sessions": len(tree.sessions),
         "classes": sorted(name.decode() for name in tree.state.classes),

@@ -33,7 +33,7 @@ _PAGES = {
     Kind.HEALTH: "/live /livez /ready /readyz",
     Kind.METRICS: "/metrics /metrics/zookeeper",
     Kind.STATUS: "/ /status /cluster",
-    Kind.DATA: "/locks /jobs",
+    Kind.DATA: "/locks /jobs /shards",
 }
 _COMMANDS = {
     Kind.HEALTH: "ruok",

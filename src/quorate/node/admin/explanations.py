@@ -45,7 +45,14 @@ def missing_links(status: Status) -> list[str]:
 
 def warnings(status: Status) -> list[str]:
     """What needs attention although it costs no tolerance now."""
-    return [*_certificates(status), *_releases(status), *_feature_level(status)]
+    return [*_group(status), *_certificates(status), *_releases(status), *_feature_level(status)]
+
+
+def _group(status: Status) -> list[str]:
+    reason = status.get("group", {}).get("why_not_serving")
+    if not reason or not status["leader"]:  # without a leader, its tree may be behind
+        return []
+    return [f"node {status['node_id']} serves no client: {reason}"]
 
 
 def _certificates(status: Status) -> list[str]:

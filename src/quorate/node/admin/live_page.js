@@ -1,5 +1,5 @@
-// Polls /status, /cluster, /locks and /jobs, and draws them. It sends only GET requests, and inserts
-// all text as text nodes.
+// Polls /status, /cluster, /locks, /jobs and in a group /shards, and draws them. It sends only GET
+// requests, and inserts all text as text nodes.
 "use strict";
 
 const POLL_MS = 1000;
@@ -7,6 +7,8 @@ const TIMEOUT_MS = 2000;
 const SAMPLES_MAX = 11;
 const ABSENCES_MAX = 200;
 const SHOWN_MS_MAX = 600_000;
+const STUCK_MS = 5000;
+const RANGES = 256;
 const STAGES = {
   read: "other input",
   gather: "the previous log write",
@@ -81,7 +83,8 @@ function remember(status) {
 }
 
 function showSummary(own, leader) {
-  fill("facts", `cluster ${own.cluster_id.slice(0, 8)} · ${own.engine} · version ${own.version} · seen from node ${own.node_id} at ${clock(own.date_ms)}`);
+  const group = own.group ? `group ${own.group.number} of ${own.group.count} · ` : "";
+  fill("facts", `${group}cluster ${own.cluster_id.slice(0, 8)} · ${own.engine} · version ${own.version} · seen from node ${own.node_id} at ${clock(own.date_ms)}`);
   const first = samples.get(own.node_id)[0];
   const seconds = (own.date_ms - first.date_ms) / 1000;
   const view = leader ?? own;
@@ -101,7 +104,7 @@ function showSummary(own, leader) {
     const notes = [...reasons, ...(view.warnings ?? own.warnings)];
     const tolerance = left ? `can lose ${count(left, "more node")}` : "cannot lose another node";
     const level = !left && whole ? "risk" : notes.length ? "weak" : "";
-    showVerdict(level, `Node ${view.leader} leads. The cluster ${tolerance}.`, details, notes);
+    showVerdict(level, `Node ${view.leader} leads. ${own.group ? `Group ${own.group.number}` : "The cluster"} ${tolerance}.`, details, notes);
     return;
   }
   const missing = own.missing.map((id) => (
@@ -198,6 +201,35 @@ function showStages(statuses) {
   fill("stages-note", `${slowest ? "Recent" : "No recent"} writes by clients of ${nodes}.`);
 }
 
+function showGroups({ group, settings }, found) {
+  for (const section of document.querySelectorAll(".grouped")) section.hidden = false;
+  const owned = (number) => (found?.shards ?? []).flatMap(({ path, group: owner, ranges }) => [
+    ...(owner === number ? [path] : []),
+    ...(ranges?.[number] ? [`${Math.round((100 * ranges[number]) / RANGES)}% of ${path}/*`] : []),
+  ]);
+  fillTable("groups", ["group", "owns"], settings.groups.split("; ").filter((servers) => servers !== "none").map((servers, at) => [
+    at + 1 === group.number ? [make("b", {}, at + 1), make("small", {}, "this\u00a0one")] : at + 1,
+    [make("bdi", {}, owned(at + 1).join(", ") || (found && !found.truncated ? "nothing" : "")), make("small", {}, servers.replaceAll(",", ", "))],
+  ]));
+  fill("groups-note", found ? "" : `${whyNot("shards")} `, found?.truncated ? "Some shards are left out. " : "",
+    "The rest of this page is about this group. For all of them: quorate groups show");
+  const age = ({ age_ms: ms }) => (ms > STUCK_MS ? trouble(duration(ms)) : duration(ms));
+  fillTable("transactions", ["transaction", "state", "age", "locks"], group.transactions.map((each) => [
+    each.id,
+    each.state === "prepared" ? `prepared; group ${each.home} decides` : "committed; other groups apply it",
+    age(each),
+    each.locks,
+  ]));
+  const open = group.transactions_prepared + group.transactions_unforgotten;
+  fill("transactions-note", [
+    open ? `${open.toLocaleString("en")} open` : "None is open",
+    group.locked_paths && count(group.locked_paths, "locked path"),
+    group.parked_sessions && `writes of ${count(group.parked_sessions, "session")} wait`,
+    group.waiting_reads && count(group.waiting_reads, "read waits", "reads wait"),
+    group.reshards && `${count(group.reshards, "path waits", "paths wait")} to be spread or placed`,
+  ].filter(Boolean).join(" · "));
+}
+
 function showJobs(found, now) {
   const small = (...words) => make("small", {}, ...words);
   const text = (words) => make("bdi", {}, words);
@@ -274,7 +306,8 @@ async function refresh() {
   }
   newest = own;
   const follows = own.leader && own.leader !== own.node_id;
-  const [answer, locks, jobs] = await Promise.all([follows ? get("cluster") : own, get("locks"), get("jobs")]);
+  const [answer, locks, jobs, shards] = await Promise.all(
+    [follows ? get("cluster") : own, get("locks"), get("jobs"), own.group && get("shards")]);
   const leader = Number.isInteger(answer?.tolerates ?? answer?.failures_tolerated) ? answer : null;
   // A leader of an earlier release reports no stages.
   const statuses = leader?.write_stages && leader.node_id !== own.node_id ? [own, leader] : [own];
@@ -282,6 +315,7 @@ async function refresh() {
   statuses.forEach(remember);
   noteAbsences(members, own.date_ms);
   showSummary(own, leader);
+  if (own.group) showGroups(own, shards);
   showNodes(members);
   showLanes(own, members);
   showStages(statuses);

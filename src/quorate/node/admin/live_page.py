@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import time
 from base64 import b64encode
+from collections import Counter
 from collections.abc import Callable
 from functools import cache, partial
 from hashlib import sha256
@@ -20,11 +21,14 @@ from quorate.node.admin.locks import list_locks
 from quorate.node.admin.measures import Measures
 from quorate.node.admin.request import AdminRequest, Answer
 from quorate.node.admin.server import AdminPages
+from quorate.protocol.shards import ROOT_GROUP
 from quorate.tree.tree import Tree
+
+SHARDS_LISTED_MAX = 50
 
 
 def add_live_pages(pages: AdminPages, tree: Tree, *, shows_notes: bool) -> None:
-    """Add ``/``, ``/locks`` and ``/jobs``."""
+    """Add ``/``, ``/locks``, ``/jobs`` and ``/shards``."""
     job_list = JobList(tree, shows_records=shows_notes)
 
     def jobs() -> str:
@@ -36,6 +40,27 @@ def add_live_pages(pages: AdminPages, tree: Tree, *, shows_notes: bool) -> None:
     pages.more["/"] = partial(_get, "text/html; charset=utf-8", _page)
     pages.more["/locks"] = partial(_get, "application/json", locks)
     pages.more["/jobs"] = partial(_get, "application/json", jobs)
+    pages.more["/shards"] = partial(_get, "application/json", partial(_shards, tree))
+
+
+def _shards(tree: Tree) -> str:
+    """Each shard's top with its group, or with how many ranges of its children each group owns."""
+    if tree.state.group is None:
+        return json.dumps({"shards": [], "truncated": False}) + "\n"
+    placed, spread = (
+        {b"/": ROOT_GROUP, **tree.state.group.shards.placed},
+        tree.state.group.shards.spread,
+    )
+    tops = sorted({*placed, *spread})
+    shards = [
+        {
+            "path": top.decode(errors="replace"),
+            "group": placed.get(top),
+            "ranges": Counter(spread[top]) if top in spread else None,
+        }
+        for top in tops[:SHARDS_LISTED_MAX]
+    ]
+    return json.dumps({"shards": shards, "truncated": len(shards) < len(tops)}) + "\n"
 
 
 def write_stages(measures: Measures) -> dict[str, dict[str, float]]:

@@ -57,6 +57,20 @@ def _status(key: str) -> Callable[[MetricSources], Any]:
     return lambda sources: sources.status[key]
 
 
+def _group(key: str) -> Callable[[MetricSources], Any]:
+    return lambda sources: sources.status.get("group", {}).get(key)
+
+
+def _open_transactions(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], Any]]:
+    yield ("prepared",), _group("transactions_prepared")(sources)
+    yield ("committed",), _group("transactions_unforgotten")(sources)
+
+
+def _oldest_transaction(sources: MetricSources) -> float | None:
+    age_ms = _group("oldest_transaction_ms")(sources)
+    return None if age_ms is None else age_ms / 1000
+
+
 def _by_member(key: str) -> Callable[[MetricSources], Samples]:
     return lambda p: [((str(member["node_id"]),), member[key]) for member in p.status["members"]]
 
@@ -290,6 +304,28 @@ _DISK = (
            _status("snapshot_threshold_bytes")),
 )  # fmt: skip
 
+_GROUPS = (
+    Metric("quorate_group", "gauge", "The number of this node's group.", _group("number")),
+    Metric("quorate_shard_map_version", "gauge",
+           "Changes by spread and place; equal in all groups unless one is under way.",
+           _group("map_version")),
+    Metric("quorate_transactions_open", "gauge",
+           "Transactions across groups: prepared here, or committed here and not yet known to be "
+           "applied everywhere.", _open_transactions, ("state",)),
+    Metric("quorate_transaction_oldest_seconds", "gauge",
+           "Age of the oldest open transaction; 0: none.", _oldest_transaction),
+    Metric("quorate_transaction_conflicts_total", "counter",
+           "Steps of transactions that were refused because a path was locked.",
+           _group("conflicts")),
+    Metric("quorate_locked_paths", "gauge", "Paths that prepared transactions lock.",
+           _group("locked_paths")),
+    Metric("quorate_parked_sessions", "gauge", "Sessions whose writes wait for a locked path.",
+           _group("parked_sessions")),
+    Metric("quorate_parked_bytes", "gauge", "Size of these writes.", _group("parked_bytes")),
+    Metric("quorate_reads_waiting", "gauge", "Reads that wait for a locked path on this node.",
+           _group("waiting_reads")),
+)  # fmt: skip
+
 _PROCESS = (
     Metric("quorate_loop_delay_seconds", "histogram",
            "Event loop lag, measured at each tick.", lambda p: p.measures.loop_delay),
@@ -320,6 +356,7 @@ SECTIONS: dict[str, tuple[Metric, ...]] = {
     "The log": _THE_LOG,
     "Clients and the tree": _CLIENTS,
     "Disk and snapshots": _DISK,
+    "Groups (absent on a single cluster)": _GROUPS,
     "The process": _PROCESS,
 }
 METRICS: tuple[Metric, ...] = tuple(metric for part in SECTIONS.values() for metric in part)

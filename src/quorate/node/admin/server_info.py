@@ -46,6 +46,9 @@ def make_server_info(
     started_ms = clock.now_ms()
     configuration = _configuration(settings)
     environment = _environment()
+    if settings.groups:
+        environment["quorate.group"] = str(settings.group)
+        environment["quorate.groups"] = ";".join(settings.groups)
 
     def describe() -> ServerInfo:
         status = progress()
@@ -95,6 +98,10 @@ def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
         state["quorate.leaderless.id"] = str(status["node_id"])
         state["quorate.voter.ids"] = ",".join(map(str, status["voters"]))
         state["quorate.outgoing.ids"] = ",".join(map(str, status["outgoing"]))
+    if "group" in status:
+        state["quorate.groups.map"] = str(status["group"]["map_version"])
+        if status["group"]["why_not_serving"] and status["leader"]:
+            state["quorate.group.refused"] = "1"
     if notes := _notes(status):
         state["quorate.notes"] = "\t".join(" ".join(note.split()) for note in notes)
     if waiting := [each["name"] for each in status["objects"] if each["waiting"]]:

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from time import monotonic
 from typing import Any
 
-from quorate.events import LOOP_BLOCKED
+from quorate.events import GROUP_REFUSED, LOOP_BLOCKED
 from quorate.node.admin.explanations import missing_links, warnings
 from quorate.node.admin.measures import Measures
 from quorate.node.checks.clock_watch import ClockWatch
@@ -31,6 +31,8 @@ from quorate.node.service_manager import ServiceManager
 
 CHECK_SECONDS = 0.1
 CHECKS_PER_HEALTH_CHECK = 10
+GROUP_CHECKS_PATIENT = 3
+"""For this many health checks a group may wait for its founding, or a node for its log."""
 
 
 class Watch:
@@ -78,6 +80,7 @@ class Watch:
         self._timer: asyncio.TimerHandle | None = None
         self._due_seconds = 0.0
         self._checks = 0
+        self._refusal, self._refusal_checks = "", 0
         self._alive_turns = -1
         self._alive_due_seconds = 0.0
         self._collection_started_seconds = 0.0
@@ -124,9 +127,19 @@ class Watch:
         events = self._members.check(health, self._clock.now_ms())
         for event, fields in events + self._clocks.check(health) + self._data.check(health):
             event.log(**fields)
+        self._check_group(health)
         self._manager.status(describe(health))
         if self._log is not None:
             self._log.report_suppressed()
+
+    def _check_group(self, health: dict[str, Any]) -> None:
+        reason = (
+            health["group"]["why_not_serving"] if "group" in health and health["leader"] else ""
+        )
+        self._refusal_checks = self._refusal_checks + 1 if reason == self._refusal else 1
+        self._refusal = reason
+        if reason and self._refusal_checks == GROUP_CHECKS_PATIENT:
+            GROUP_REFUSED.log(reason=reason)
 
     def _on_collection(self, phase: str, info: dict[str, int]) -> None:  # noqa: ARG002 - gc's own
         if phase == "start":

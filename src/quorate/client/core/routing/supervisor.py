@@ -27,6 +27,7 @@ from quorate.protocol.groups import (
     WITHDRAW,
     Pending,
     TransactionId,
+    name_of,
 )
 
 LANE_TASKS_MAX: Final = 256
@@ -69,7 +70,7 @@ class Supervisor:
             lane = others or bytes([txn.home])
             if age_ms >= TRANSACTION_AGE_MS_MAX and self._lanes[lane] < LANE_TASKS_MAX:
                 work = self._complete(txn, others) if others else self._resolve(txn)
-                self._begin(f"transaction {txn.home}-{txn.session:x}-{txn.number}", lane, work)
+                self._begin(f"transaction {name_of(txn)}", lane, work)
         if pending.reshards and not self._lanes[_RESHARDS]:  # hand-overs conflict with each other
             self._turn += 1  # so that one that keeps failing does not starve the rest
             wire_path, group = list(pending.reshards.items())[self._turn % len(pending.reshards)]

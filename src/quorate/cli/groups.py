@@ -1,0 +1,301 @@
+"""``quorate groups``: show the groups of a namespace, and choose which of them own a path.
+
+``show`` learns the groups' addresses from ``envi``, which a node answers without a quorum, so it
+works while any group is down. Shards and open transactions need a session.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, field
+from typing import Any, TypeVar
+
+import click
+
+from quorate.cli.client_options import auth_option, servers_option
+from quorate.cli.columns import Cell, Painted, print_table
+from quorate.cli.options import (
+    EXIT_AT_RISK,
+    InOrder,
+    exit_if_unknown,
+    json_option,
+    print_json,
+    strict_option,
+)
+from quorate.cli.status import ask_all, status_context
+from quorate.cli.summary import ClusterStatus
+from quorate.cli.tls_options import TlsFiles, tls_options
+from quorate.client import Groups, connect, sync
+from quorate.client.core.routing import messages
+from quorate.client.hosts import read_hosts
+from quorate.errors import DidNotHappen, QuorateError
+from quorate.printable import printable
+from quorate.protocol.groups import OpenTransaction, name_of
+from quorate.protocol.shards import RANGES
+
+_F = TypeVar("_F", bound=Callable[..., Any])
+_SHOW_TIMEOUT_MS = 3_000
+_CHANGE_TIMEOUT_MS = 30_000
+_LISTED_MAX = 20
+_SINGLE = "this is a single cluster, which has no groups; `quorate up --groups 4` starts some"
+
+_HELP = """Show the groups that share one namespace, and choose which of them own a path.
+
+\b
+quorate groups show                  leaders, fault tolerance, shards, open transactions
+quorate groups spread /accounts      share the children of /accounts among all groups
+quorate groups place /shop --to 3    give /shop and all below it to group 3
+
+Commands use the client address of any node of any group (--servers). Exit codes: 0 done, 1 refused
+or a group has no quorum, 2 usage error, 3 outcome unknown, 4 (show --strict) one more failure would
+stop a group.
+"""
+
+
+@dataclass(slots=True)
+class _Group:
+    """What one group says; ``layout`` is None if it gave no session."""
+
+    number: int
+    servers: str
+    status: ClusterStatus
+    layout: Groups | None = None
+    transactions: list[OpenTransaction] = field(default_factory=list)
+    reshards: dict[bytes, int] = field(default_factory=dict)
+    notes: list[str] = field(default_factory=list)
+
+    @property
+    def serves(self) -> bool:
+        return self.status.has_quorum and self.znodes > 0
+
+    @property
+    def znodes(self) -> int:
+        return max(server.znodes for server in self.status.servers)
+
+
+async def _ask(
+    number: int, servers: str, auth: tuple[str, str] | None, tls: TlsFiles, given: str
+) -> _Group:
+    status = await asyncio.to_thread(ask_all, servers, status_context(given, tls))
+    group = _Group(number, servers, status)
+    if not status.has_quorum:
+        group.notes.append(status.verdict)
+    group.notes += status.notes
+    for each in status.servers:
+        if each.reason:
+            group.notes.append(f"{each.server}: {each.reason}")
+        elif each.group != number:
+            known = f"--group {each.group}" if each.group else "no --group"
+            group.notes.append(f"{each.server} is listed in this group, but runs with {known}")
+    if group.serves:
+        try:
+            await _read(group, auth, tls.context() or read_hosts(given).tls())
+        except (QuorateError, TimeoutError) as error:
+            group.notes.append(f"its shards and transactions are not known: {error or 'no answer'}")
+    return group
+
+
+async def _read(group: _Group, auth: tuple[str, str] | None, tls: ssl.SSLContext | None) -> None:
+    client = connect(group.servers, auth=auth, tls=tls, request_timeout_ms=_SHOW_TIMEOUT_MS)
+    async with asyncio.timeout(_SHOW_TIMEOUT_MS / 1000), client:
+        await client.sync("/zookeeper")
+        group.transactions, group.reshards = await client._call(messages.pending(), None)  # noqa: SLF001
+        group.layout = await client.groups()
+
+
+def _newest(groups: list[_Group]) -> Groups | None:
+    """The newest shard map; notes the groups that have missed a change."""
+    layouts = [group.layout for group in groups if group.layout]
+    newest = max(layouts, key=lambda layout: layout.version, default=None)
+    for group in groups:
+        layout = None if group.transactions else group.layout  # one of them may be the change
+        if newest and layout and layout.version < newest.version:
+            group.notes.append(
+                f"its shard map has version {layout.version}, and another group's "
+                f"{newest.version}; if that lasts, it was wiped or restored on its own"
+            )
+    return newest
+
+
+def _report(groups: list[_Group]) -> dict[str, Any]:
+    """The output of ``--json``, from which the tables are made."""
+    newest = _newest(groups)
+    shards: list[dict[str, Any]] = []
+    if newest:
+        for path in sorted({"/", *newest.placed, *newest.spread}):
+            owner = 1 if path == "/" else newest.placed.get(path)
+            shards.append({"path": path, "group": owner, "ranges": newest.spread.get(path)})
+    transactions = [
+        {
+            "id": name_of(each.txn),
+            "home": each.txn.home,
+            "group": group.number,
+            "state": "committed" if each.others else "prepared",
+            "age_ms": each.age_ms,
+            "locks": each.locks,
+        }
+        for group in groups
+        for each in group.transactions
+    ]
+    return {
+        "groups": [
+            {
+                "group": group.number,
+                "serves": group.serves,
+                "leader": group.status.leader,
+                "voters": group.status.voters,
+                "failures_tolerated": group.status.failures_tolerated,
+                "znodes": group.znodes if group.serves else None,
+                "servers": [asdict(server) for server in group.status.servers],
+                "notes": group.notes,
+            }
+            for group in groups
+        ],
+        "map_version": newest.version if newest else None,
+        "shards": shards,
+        "requested": [
+            {"path": path.decode(errors="replace"), "group": to or None}
+            for group in groups
+            for path, to in group.reshards.items()
+        ],
+        "transactions": sorted(transactions, key=lambda each: -each["age_ms"]),
+    }
+
+
+def _group_row(group: dict[str, Any]) -> list[Cell]:
+    servers = group["servers"]
+    nodes = f"{sum(bool(server['znodes']) for server in servers)} of {len(servers)}"
+    if not group["serves"]:
+        return [str(group["group"]), Painted("down", "red"), "-", nodes]
+    numbers = (str(group["failures_tolerated"]), f"{group['znodes']:,}")
+    return [str(group["group"]), Painted("serving", "green"), group["leader"], nodes, *numbers]
+
+
+def _shard_row(shard: dict[str, Any]) -> tuple[str, str]:
+    parts = [f"group {shard['group']}"] if shard["group"] else []
+    if ranges := shard["ranges"]:
+        shares = ", ".join(f"{group} ({count / RANGES:.0%})" for group, count in ranges.items())
+        parts.append(f"children spread over groups {shares}")
+    return shard["path"], "; ".join(parts)
+
+
+def _transaction_row(each: dict[str, Any]) -> tuple[str, ...]:
+    numbers = (f"{each['age_ms'] / 1000:,.1f} s", str(each["locks"]))
+    return each["id"], str(each["home"]), f"{each['state']} in group {each['group']}", *numbers
+
+
+def _show(report: dict[str, Any]) -> None:
+    groups, transactions = report["groups"], report["transactions"]
+    headings = ("group", "state", "leader", "nodes serving", "can lose", "znodes")
+    print_table(headings, map(_group_row, groups), headings[3:])
+    for group in groups:
+        for note in group["notes"]:
+            click.echo(printable(f"  group {group['group']}: {note}"))
+    if not report["shards"]:
+        return
+    click.echo()
+    print_table(("shard", "owner"), map(_shard_row, report["shards"]))
+    for each in report["requested"]:
+        what = f"placed in group {each['group']}" if each["group"] else "spread"
+        click.echo(printable(f"  {each['path']} waits to be {what}"))
+    click.echo()
+    if transactions:
+        headings = ("transaction", "home", "state", "age", "locks")
+        print_table(headings, map(_transaction_row, transactions[:_LISTED_MAX]), headings[3:])
+        if more := transactions[_LISTED_MAX:]:
+            click.echo(f"  and {len(more):,} younger ones")
+    elif all(group["serves"] for group in groups):
+        click.echo("no transaction is open")
+    else:
+        click.echo("no transaction is open in the groups that serve")
+
+
+def _client_options(command: _F) -> _F:
+    return servers_option(auth_option(tls_options(command)))
+
+
+@click.group("groups", cls=InOrder, help=_HELP, context_settings={"max_content_width": 100})
+def command() -> None:
+    """Find the subcommand and run it."""
+
+
+@command.command("show", short_help="Show groups, shards and open transactions.")
+@json_option
+@strict_option
+@_client_options
+def show(
+    as_json: bool, strict: bool, servers: str, auth: tuple[str, str] | None, tls: TlsFiles
+) -> None:
+    """Show each group's leader and fault tolerance, who owns which paths, and open transactions.
+
+    It works while groups are down, if one node of --servers answers. A prepared transaction locks
+    paths until its home group has decided it; a committed one waits until all its groups have
+    applied it. Exits with 0 when all groups serve, else with 1.
+    """
+    first = ask_all(servers, status_context(servers, tls))
+    if all(server.reason for server in first.servers):
+        reasons = "; ".join(f"{server.server}: {server.reason}" for server in first.servers)
+        raise DidNotHappen(f"no node answers ({reasons}); name one of any group with --servers")
+
+    async def ask() -> list[_Group]:
+        user = auth or read_hosts(servers).auth
+        numbered = enumerate(first.groups, 1)
+        return await asyncio.gather(*(_ask(*each, user, tls, servers) for each in numbered))
+
+    groups = asyncio.run(ask())
+    if as_json:
+        print_json(_report(groups))
+    elif groups:
+        _show(_report(groups))
+    else:
+        click.echo(_SINGLE)
+    if not (first.has_quorum or groups) or not all(group.serves for group in groups):
+        raise SystemExit(1)
+    if strict and any(group.status.is_at_risk for group in groups):
+        raise SystemExit(EXIT_AT_RISK)
+
+
+@command.command("spread", short_help="Share the children of PATH among all groups.")
+@click.argument("path")
+@_client_options
+def spread(path: str, servers: str, auth: tuple[str, str] | None, tls: TlsFiles) -> None:
+    """Share the children of PATH among all groups, by a hash of their names.
+
+    PATH is created if it is missing. It must have no children yet, and all groups must serve.
+    This cannot be undone.
+    """
+    with _connected(servers, auth, tls) as client:
+        client.spread(path)
+        count = len(client.groups().servers)
+    click.echo(printable(f"the children of {path} are spread over {count} groups"))
+
+
+@command.command("place", short_help="Give PATH and all below it to one group.")
+@click.argument("path")
+@click.option(
+    "--to", "group", type=click.IntRange(1), required=True, metavar="N", help="The group."
+)
+@_client_options
+def place(path: str, group: int, servers: str, auth: tuple[str, str] | None, tls: TlsFiles) -> None:
+    """Give PATH, and all that is created below it, to group N.
+
+    PATH is created if it is missing. It must have no children, and all groups must serve. To delete
+    it later, first place it back in the group of its parent.
+    """
+    with _connected(servers, auth, tls) as client:
+        client.place(path, group=group)
+    click.echo(printable(f"{path} is in group {group}"))
+
+
+@contextmanager
+def _connected(servers: str, auth: tuple[str, str] | None, tls: TlsFiles) -> Iterator[sync.Client]:
+    client = sync.connect(
+        servers, auth=auth, tls=tls.context(), request_timeout_ms=_CHANGE_TIMEOUT_MS
+    )
+    with exit_if_unknown(), client:
+        if not client.groups().entry:
+            raise DidNotHappen(_SINGLE)
+        yield client
