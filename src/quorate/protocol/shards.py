@@ -33,13 +33,17 @@ TOP_LEVELS_MAX: Final = 16
 
 LAYOUT_EVENT: Final = 0x7175
 
+_MIXER: Final = 0x1E3779B1  # odd, and small enough for a product of 62 bits
 _ROOT: Final = b"/"
 _SYSTEM: Final = b"/zookeeper"
 
 
 def range_of(name: bytes) -> int:
-    """The range of the child of a spread path with this name."""
-    return crc32(name) % RANGES
+    """The range of the child of a spread path with this name.
+
+    A CRC is linear, so its own bits would put ``user-0`` to ``user-15`` in two of four groups.
+    """
+    return ((crc32(name) * _MIXER) >> 24) % RANGES
 
 
 def is_within(path: bytes, top: bytes) -> bool:
