@@ -178,6 +178,8 @@ def settle(state: State, watches: EventSink, path: bytes, copy: bytes) -> None:
     parent = state.find(parent_path)
     if parent is None or (path in state.znodes and path not in state.objects):
         return
+    if state.group is not None and not state.group.owns(path):  # handed over meanwhile
+        return
     as_of, pzxid, cversion, sequence = _PARENT.unpack_from(copy)
     if parent.pzxid <= as_of:
         state.touch(parent_path, parent)

@@ -243,6 +243,19 @@ def test_calls_go_to_the_owner_of_their_path(space: Namespace, me: Caller) -> No
         assert me.ask(wire.Part(OpCode.ASK, call(path, "grow", 1).body)).error == ErrorCode.MOVED
 
 
+def test_a_repair_brings_back_no_object_below_a_stub(space: Namespace, me: Caller) -> None:
+    """The object was missing here, so its parent could be handed over."""
+    tree = me.tree
+    activate(tree)
+    me.do(call(b"/c/o", "grow", 1))
+    copy = audits.copy_of(tree.state, b"/c/o")
+    me.do(wire.delete(b"/c/o"))
+    space.reshard(b"/c", 2)
+    tree.audit(audits.Audit(audits.FREEZE, 0, (b"/c/o",)), 0)
+    tree.audit(audits.Audit(audits.SETTLE, tree.zxid, (b"/c/o",), copy), 0)
+    assert (b"/c/o" in tree.znodes, tree.state.frozen) == (False, {})
+
+
 def test_parts_that_could_fail_later_are_refused(me: Caller) -> None:
     """In a decide too, so that it does not matter which group is the home."""
     activate(me.tree)
