@@ -7,14 +7,19 @@ Recording costs time, so callers record a failure by running its scenario again.
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import copy
+from functools import partial
 from typing import Any
 
 from quorate.consensus.engine import Engine
 from quorate.consensus.entry import Recovered
 from quorate.fuzzing.trial import Failure, Verdict, WorkloadOf, attempt
-from quorate.runpage.labels import describe_batch
-from quorate.runpage.writer import RunWriter
-from quorate.simulation.model.host import WrapEngine
+from quorate.replication.state_machine import ApplyContext
+from quorate.runpage.labels import Namer, describe_batch
+from quorate.runpage.transactions import Transactions
+from quorate.runpage.writer import GROUP_STRIDE, RunWriter
+from quorate.simulation.model.cluster import VirtualCluster
+from quorate.simulation.model.host import Host, WrapEngine
 from quorate.simulation.observer import Observer
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
@@ -68,18 +73,46 @@ class Recorder(Observer):
     Args:
         run: must not have started.
         head: fields of the first line, such as ``title``.
+        has_transactions: in a run of groups; if not, they are shown from ``follow_transactions`` on.
     """
 
-    def __init__(self, run: Run, **head: Any) -> None:
+    def __init__(self, run: Run, *, has_transactions: bool = True, **head: Any) -> None:
         head.setdefault("title", f"Seed {run.scenario.seed}")
         self.writer = RunWriter(lambda: run.world.now_us, judged=True, **head)
-        self.writer.label = lambda payload: self._labels.get(payload) or describe_batch(payload)
-        self._cluster = run.cluster
+        self.writer.label = self._label
+        self._clusters, self._cluster = run.clusters, run.cluster
+        self._group = 0  # whose nodes it is told of; 0: those of a single cluster
+        self._transactions = Transactions(self.writer)
+        self._name: Namer | None = None
         self._labels: dict[bytes, str] = {}
         self._messages: dict[int, int] = {}  # the writer's number, by the network's
         self._requests: dict[int, int] = {}  # by client
         self._answers: dict[int, str | None] = {}
         run.observe(self)
+        if len(run.clusters) > 1:
+            self.writer.head["groups"] = len(run.clusters)
+            if has_transactions:
+                self.follow_transactions()
+
+    def in_group(self, group: int) -> Observer:
+        twin = copy(self)
+        vars(twin).update(_group=group, _cluster=self._clusters[group - 1], _messages={})
+        return twin
+
+    def follow_transactions(self) -> None:
+        """Record the transactions across groups that begin from now on."""
+        self._name = self._transactions.name
+        for cluster in self._clusters:
+            _follow(cluster, self._transactions)
+
+    def _label(self, payload: bytes) -> str:
+        return self._labels.get(payload) or describe_batch(payload, name=self._name)
+
+    def _id(self, node: int) -> int:
+        return self._group * GROUP_STRIDE + node
+
+    def _named(self, node: int) -> str:
+        return f"{self._group}.{node}" if self._group else str(node)
 
     def finish(self, verdict: Verdict | Violation | None) -> None:
         """Write the last line."""
@@ -92,25 +125,26 @@ class Recorder(Observer):
             self.writer.end("No property was violated.")
 
     def wrap_engine(self, node: int, engine: Engine, recovered: Recovered) -> Engine:
-        return self.writer.watch(node, engine, recovered)
+        return self.writer.watch(self._id(node), engine, recovered)
 
     def on_outsider(self, node: int, description: str) -> None:
-        self.writer.event(f"Another node {node} starts: {description}.")
+        self.writer.event(f"Another node {self._named(node)} starts: {description}.")
 
     def on_not_up(self, node: int, reason: str) -> None:
-        self.writer.down(node)  # it may have got as far as creating its engine
-        self.writer.event(f"Node {node} {reason}.", node)
+        self.writer.down(self._id(node))  # it may have got as far as creating its engine
+        self.writer.event(f"Node {self._named(node)} {reason}.", self._id(node))
 
     def on_down(self, node: int, reason: str) -> None:
-        self.writer.down(node, reason)
+        self.writer.down(self._id(node), reason)
 
     def on_pause(self, node: int, *, is_paused: bool) -> None:
-        (self.writer.paused if is_paused else self.writer.resumed)(node)
+        (self.writer.paused if is_paused else self.writer.resumed)(self._id(node))
 
     def on_send(self, number: int, sender: int, receiver: int, channel: int, data: bytes) -> None:
         hosts = self._cluster.hosts
         if sender in hosts and receiver in hosts and hosts[sender].alive:
-            self._messages[number] = self.writer.sent(sender, receiver, channel, data)
+            ends = self._id(sender), self._id(receiver)
+            self._messages[number] = self.writer.sent(*ends, channel, data)
 
     def on_fate(self, number: int, receiver: int, fate: str) -> None:
         message = self._messages.get(number)
@@ -125,13 +159,22 @@ class Recorder(Observer):
 
     def on_links(self) -> None:
         nodes, is_cut = self._cluster.hosts, self._cluster.network.is_cut
-        self.writer.cut((a, b) for a in nodes for b in nodes if a != b and is_cut(a, b))
+        links = [(a, b) for a in nodes for b in nodes if a != b and is_cut(a, b)]
+        self.writer.cut([(self._id(a), self._id(b)) for a, b in links], self._group)
 
     def on_fault(self, description: str) -> None:
-        self.writer.fault(description)
+        match description.split(" ", 2):
+            case ["group", group, action]:
+                self.writer.fault(action, int(group))
+            case _:
+                self.writer.fault(description, self._group)
 
     def on_faults_ended(self) -> None:
-        self.writer.faults_ended()
+        if self._group <= 1:
+            self.writer.faults_ended()
+
+    def on_dial(self, connection: int, who: str) -> None:
+        self._transactions.senders[connection] = who
 
     def on_request(self, step: Step) -> None:
         self._requests[step.client] = self.writer.request(step.client, " ".join(step.words))
@@ -151,3 +194,21 @@ class Recorder(Observer):
 
     def on_event(self, who: str, what: str) -> None:
         self.writer.event(f"{who.capitalize()} {what}.")
+
+
+def _follow(cluster: VirtualCluster, transactions: Transactions) -> None:
+    """Show ``transactions`` a group's batches, and its trees after each turn."""
+    checker, group = cluster.checkers.application, cluster.group
+    on_first = checker.on_first
+
+    def before_batch(payload: bytes, context: ApplyContext) -> None:
+        transactions.committed(group, context.index, payload)
+        on_first(payload, context)
+
+    def after_turn(on_turn: Callable[[Host, Any], None], host: Host, turn: Any) -> None:
+        transactions.applied(group, host.replica.applied_index, host.core.service.tree)
+        on_turn(host, turn)
+
+    checker.on_first = before_batch
+    for host in cluster.hosts.values():
+        host.on_turn = partial(after_turn, host.on_turn)

@@ -6,16 +6,18 @@ Invariant: a label holds operations and paths, never values, passwords or identi
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import islice
+from typing import TypeAlias
 
 from quorate.errors import RemoteProtocolError
+from quorate.protocol.groups import TransactionId, read_id
+from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import OpCode
 from quorate.service import batch
 
 OPERATIONS_MAX = 8
 _FRAME_HEAD = struct.Struct(">Iii")  # length, xid, operation
-_ONCE_HEAD = struct.Struct(">16xi")  # the operation that it wraps
 _LENGTH = struct.Struct(">I")
 _ONCE_HEAD = struct.Struct(">16xi")  # serial numbers, the wrapped operation
 _RUNS: dict[type, str] = {
@@ -35,32 +37,40 @@ _WITH_PATH: dict[int, str] = {
     OpCode.SET_ACL: "setAcl",
 }
 _NAMES = {int(code): code.name.lower().replace("_", " ") for code in OpCode}
+WITH_ID = (OpCode.PREPARE, OpCode.DECIDE, OpCode.FINISH, OpCode.OUTCOME)
+Namer: TypeAlias = Callable[[TransactionId], str]
 
 
-def describe_batch(payload: bytes, *, shows_paths: bool = True) -> str:
+def describe_batch(payload: bytes, *, shows_paths: bool = True, name: Namer | None = None) -> str:
     """The first operations of a batch, or its size if it is not the client service's."""
     try:
-        return "; ".join(islice(_operations(payload, shows_paths), OPERATIONS_MAX))
+        return "; ".join(islice(_operations(payload, shows_paths, name), OPERATIONS_MAX))
     except (RemoteProtocolError, struct.error):
         return f"{len(payload)} B"
 
 
-def _operations(payload: bytes, shows_paths: bool) -> Iterator[str]:
+def requests_in(frames: bytes) -> Iterator[tuple[int, bytes]]:
+    """Operation and body of each request; of a ``once``, those of the request that it wraps."""
+    at = 0
+    while at < len(frames):
+        length, _, code = _FRAME_HEAD.unpack_from(frames, at)
+        body = frames[at + _FRAME_HEAD.size : at + _LENGTH.size + length]
+        if code == OpCode.ONCE:
+            code, body = _ONCE_HEAD.unpack_from(body)[0], body[_ONCE_HEAD.size :]
+        yield code, body
+        at += _LENGTH.size + length
+
+
+def _operations(payload: bytes, shows_paths: bool, name: Namer | None) -> Iterator[str]:
     for run in batch.read_runs(payload):
         if not isinstance(run, batch.Frames):
             yield _RUNS.get(type(run), type(run).__name__.lower())
             continue
-        frames, at = run.frames, 0
-        while at < len(frames):
-            length, _, code = _FRAME_HEAD.unpack_from(frames, at)
-            body = frames[at + _FRAME_HEAD.size : at + _LENGTH.size + length]
-            if code == OpCode.ONCE:
-                code, body = _ONCE_HEAD.unpack_from(body)[0], body[_ONCE_HEAD.size :]
-            if code == OpCode.ONCE:
-                code, body = _ONCE_HEAD.unpack_from(body)[0], body[_ONCE_HEAD.size :]
+        for code, body in requests_in(run.frames):
             if code in _WITH_PATH and shows_paths:
                 path = body[_LENGTH.size :][: _LENGTH.unpack_from(body)[0]]
                 yield f"{_WITH_PATH[code]} {path.decode(errors='replace')}"
+            elif code in WITH_ID and name is not None:
+                yield f"{_NAMES[code]} {name(read_id(Reader(body)))}"
             else:
                 yield _WITH_PATH.get(code) or _NAMES.get(code, "write")
-            at += _LENGTH.size + length

@@ -16,7 +16,7 @@ from string import Template
 from quorate.runpage.writer import RunWriter
 
 STYLES = ("theme.css", "page.css")
-SCRIPTS = ("model.js", "narrator.js", "view.js", "lanes.js", "panels.js", "controls.js")
+SCRIPTS = ("model", "narrator", "view", "lanes", "panels", "groups", "controls")
 
 
 def asset(name: str) -> str:
@@ -26,7 +26,7 @@ def asset(name: str) -> str:
 
 def render(run: RunWriter, *others: RunWriter) -> str:
     """The page; several runs become tabs."""
-    script = "\n".join(['"use strict";', *map(asset, SCRIPTS)])
+    script = "\n".join(['"use strict";', *(asset(f"{name}.js") for name in SCRIPTS)])
     # "<" occurs only inside JSON strings, where its escape means the same and cannot end a tag.
     texts = [each.text().replace("<", "\\u003c") for each in (run, *others)]
     return Template(asset("page.html")).substitute(

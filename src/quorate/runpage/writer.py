@@ -35,6 +35,9 @@ TEXT_CHARACTERS_MAX = 6_000
 MESSAGES_KEPT = 60_000
 """A long run keeps one to two times this many of its latest messages."""
 
+GROUP_STRIDE = 100
+"""If the first line has ``groups``, node 3 of group 2 is written as 203."""
+
 Line: TypeAlias = tuple[Any, ...]
 """Time in microseconds, kind, fields."""
 
@@ -106,8 +109,8 @@ class RunWriter:
         self._inspector = Inspector()
         self._decode: Callable[[bytes], Message] | None = None
         self._nodes: dict[int, _Node] = {}
-        self._labelled: set[tuple[int, int]] = set()
-        self._cuts: list[tuple[int, int]] = []
+        self._labelled: set[tuple[int, ...]] = set()
+        self._cuts: dict[int, list[tuple[int, int]]] = {}  # by group
         self._sent = self._requests = self._keep_from_us = 0
 
     def _write(self, kind: str, *fields: Any) -> None:
@@ -138,7 +141,7 @@ class RunWriter:
         snapshot = recovered.snapshot
         base = snapshot.index if snapshot is not None else 0
         log = [0, snapshot.epoch, base] if snapshot is not None else [0]
-        log += self._ranges(entry for entry in recovered.entries if entry.index > base)
+        log += self._ranges(node, (entry for entry in recovered.entries if entry.index > base))
         self._update(
             node, {"a": applied or base, "b": base, "m": _members(engine.configuration())}, log
         )
@@ -151,7 +154,7 @@ class RunWriter:
     def took(self, node: int, effects: Effects) -> None:
         """A node's engine has returned the effects of a turn."""
         state: dict[str, Any] = {}
-        log = self._persist(effects.persist, state) if effects.persist is not None else []
+        log = self._persist(node, effects.persist, state) if effects.persist is not None else []
         if effects.install is not None:
             state["a"] = effects.install.index
         if effects.committed:
@@ -160,7 +163,7 @@ class RunWriter:
             state["m"] = _members(effects.configuration.configuration)
         self._update(node, state, log)
 
-    def _persist(self, step: Persist, state: dict[str, Any]) -> list[int]:
+    def _persist(self, node: int, step: Persist, state: dict[str, Any]) -> list[int]:
         """The change of the log, if any; a new snapshot index goes into ``state``."""
         if step.compact_to is not None:
             state["b"] = step.compact_to
@@ -170,7 +173,7 @@ class RunWriter:
             if chunk.discard_log:
                 return [0, chunk.meta.epoch, chunk.meta.index]
         if step.entries:
-            return [step.entries[0].index - 1, *self._ranges(step.entries)]
+            return [step.entries[0].index - 1, *self._ranges(node, step.entries)]
         return [] if step.truncate_from is None else [step.truncate_from - 1]
 
     def _update(self, node: int, turn: dict[str, Any] | None, log: list[int]) -> None:
@@ -189,14 +192,16 @@ class RunWriter:
         if changes:
             self._write("n", node, changes)
 
-    def _ranges(self, entries: Iterable[Entry]) -> list[int]:
+    def _ranges(self, node: int, entries: Iterable[Entry]) -> list[int]:
         """Epoch and last index of each range of entries; new entries get their label."""
         ranges: list[int] = []
+        group = [node // GROUP_STRIDE] if "groups" in self.head else []
         for entry in entries:
-            key = entry.index, entry.epoch
+            key = entry.index, entry.epoch, *group
             if key not in self._labelled and entry.kind != EntryKind.WITHHELD:
                 self._labelled.add(key)
-                self._write("e", *key, _shorten(self._describe(entry), LABEL_CHARACTERS_MAX))
+                label = _shorten(self._describe(entry), LABEL_CHARACTERS_MAX)
+                self._write("e", entry.index, entry.epoch, label, *group)
             if ranges and ranges[-2] == entry.epoch:
                 ranges[-1] = entry.index
             else:
@@ -275,16 +280,16 @@ class RunWriter:
 
     # ---- faults and clients --------------------------------------------------------------------
 
-    def cut(self, links: Iterable[tuple[int, int]]) -> None:
-        """From now on, exactly these one-way links are cut."""
+    def cut(self, links: Iterable[tuple[int, int]], group: int = 0) -> None:
+        """From now on, exactly these one-way links are cut, of all or of this group's."""
         cuts = sorted(links)
-        if cuts != self._cuts:
-            self._cuts = cuts
-            self._write("cut", cuts)
+        if cuts != self._cuts.get(group, []):
+            self._cuts[group] = cuts
+            self._write("cut", cuts, *[group] if group else [])
 
-    def fault(self, text: str) -> None:
-        """A fault is injected."""
-        self._write("f", text)
+    def fault(self, text: str, group: int = 0) -> None:
+        """A fault is injected, everywhere or in this group."""
+        self._write("f", text, *[group] if group else [])
 
     def faults_ended(self) -> None:
         """No more faults are injected."""
@@ -299,6 +304,10 @@ class RunWriter:
     def reply(self, number: int, answer: str | None) -> None:
         """A request ends; None: its outcome is unknown."""
         self._write("w", number, answer and _shorten(answer, LABEL_CHARACTERS_MAX))
+
+    def transaction(self, *fields: Any) -> None:
+        """A group applies a step of a transaction across groups (``transactions.py``)."""
+        self._write("t", *fields)
 
     # ---- narration and the end -----------------------------------------------------------------
 

@@ -60,6 +60,9 @@ class Observer:
     def on_faults_ended(self) -> None:
         """All faults are about to be undone."""
 
+    def on_dial(self, connection: int, who: str) -> None:
+        """A process that runs quorate's own client starts to connect to a node."""
+
     def on_request(self, step: Step) -> None:
         """A client starts a step."""
 

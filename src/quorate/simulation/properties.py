@@ -70,12 +70,14 @@ class Violation(InvariantBroken):
 
     Args:
         detail: what was seen.
+        checker: whose property it is.
     """
 
-    def __init__(self, broken: Property, detail: str) -> None:
+    def __init__(self, broken: Property, detail: str, checker: object = None) -> None:
         super().__init__(f"{broken.name}: {detail}")
         self.property = broken
         self.detail = detail
+        self.checker = checker
         found = detail if isinstance(detail, Finding) else Finding(detail)
         self.nodes, self.entries = found.nodes, found.entries
 
@@ -101,7 +103,7 @@ def _declare(kind: Kind, source: str) -> Callable[[Rule[J, P]], Check[J, P]]:
             detail = rule(self, *args, **kwargs)
             if detail is not None:
                 arguments = signature(rule).bind(self, *args, **kwargs).arguments
-                raise Violation(declared, _located(detail, arguments))
+                raise Violation(declared, _located(detail, arguments), self)
 
         return check
 

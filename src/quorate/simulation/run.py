@@ -21,13 +21,14 @@ from typing import Any
 from quorate.consensus.engine import Engine
 from quorate.consensus.registry import check_steps
 from quorate.errors import BadInput
+from quorate.runpage.writer import GROUP_STRIDE
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.faults.actions import Action, format_action, method_name
 from quorate.simulation.model.cluster import Costs, VirtualCluster
 from quorate.simulation.model.dialled_links import DialledLinks
 from quorate.simulation.model.host import INITIALISING, Build, Host, WrapEngine
 from quorate.simulation.observer import Observer
-from quorate.simulation.properties import Violation
+from quorate.simulation.properties import Finding, Violation
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.simulation.workloads.workload import Stage, Workload
@@ -163,7 +164,10 @@ class Run:
         """
         try:
             self._run()
-        except Violation:
+        except Violation as error:
+            for cluster in self.clusters if len(self.clusters) > 1 else ():
+                if any(each is error.checker for each in vars(cluster.checkers).values()):
+                    raise _in_group(error, cluster.group) from error
             raise
         except Exception as error:
             self.checkers.conduct.nothing_unexpected_happens(_where(error))
@@ -299,6 +303,13 @@ class Run:
             retired=sum(len(each.hosts) - len(each.usable()) for each in clusters),
             figures=self.workload.counters(),
         )
+
+
+def _in_group(error: Violation, group: int) -> Violation:
+    """Name the group, since every group has the same node ids and indexes."""
+    nodes = [group * GROUP_STRIDE + node for node in error.nodes]
+    found = Finding(f"in group {group}: {error.detail}", nodes, error.entries)
+    return Violation(error.property, found)
 
 
 def _with_engine(name: str, build: Build) -> Build:

@@ -59,6 +59,7 @@ class Page {
   }
 
   layOut() {
+    document.body.classList.toggle("groups", !!this.run.head.groups);
     this.theme = new Theme();
     this.panels = new Panels(this.view, this.theme);
     this.panels.showHeader();
@@ -66,6 +67,7 @@ class Page {
     this.lanes = new Lanes(this.view, this.theme, $("picture"), $("stage").clientHeight);
     $("stage").style.setProperty("--top", `${this.lanes.top}px`);
     $("stage").style.setProperty("--lane", `${this.lanes.laneHeight}px`);
+    $("stage").style.setProperty("--band", `${this.lanes.bandHeight}px`);
     drawOverview(this.run, this.theme, $("map"));
   }
 
@@ -127,8 +129,9 @@ class Page {
     this.layOut();
   }
 
-  toggleFocus(id) {
-    this.view.focus = id !== this.view.focus && this.run.ids.includes(id) ? id : 0;
+  toggleFocus(name) {
+    const id = this.run.ids.find(each => String(each) === name) ?? 0;
+    this.view.focus = id !== this.view.focus ? id : 0;
   }
 
   // ---- the address ----
@@ -144,7 +147,7 @@ class Page {
     if (number("zoom") > 0) this.view.zoomBy(number("zoom") / this.view.zoom);
     if (["dark", "light"].includes(given.get("theme"))) this.setTheme(given.get("theme"));
     this.setScale(given.get("time") === "clock" ? "clock" : "stretched");
-    this.toggleFocus(number("node"));
+    this.toggleFocus(given.get("node"));
   }
 
   writeAddress() {
@@ -174,7 +177,7 @@ class Page {
   listen() {
     for (const [id, action] of Object.entries(this.actions)) if ($(id)) this.on($(id), "click", action);
     this.on($("scale"), "change", event => this.setScale(event.target.value));
-    this.on($("nodes"), "click", ({ target }) => this.toggleFocus(+target.closest(".node")?.dataset.node));
+    this.on($("nodes"), "click", ({ target }) => this.toggleFocus(target.closest(".node")?.dataset.node));
     this.on($("steps"), "click", ({ target }) => {
       if (target.closest("li")) this.goTo(this.run.steps[target.closest("li").dataset.step]);
     });
@@ -207,7 +210,7 @@ class Page {
       event.preventDefault();
       action(event);
     } else if (/^[1-9]$/.test(key)) {
-      this.toggleFocus(+key);
+      this.toggleFocus(this.run.head.groups ? this.run.ids[key - 1] : key);
     }
   }
 

@@ -117,9 +117,14 @@ class Lanes {
   constructor(view, theme, canvas, heightAvailable) {
     const run = view.run;
     Object.assign(this, { view, run, theme });
-    this.top = AXIS_HEIGHT + this.assignRows() * REQUEST_HEIGHT + FAULTS_HEIGHT;
-    this.laneHeight = Math.floor(clamp((heightAvailable - this.top) / run.ids.length, 54, 160));
-    this.height = this.top + this.laneHeight * run.ids.length;
+    const clientsEnd = AXIS_HEIGHT + this.assignRows() * REQUEST_HEIGHT;
+    this.bars = run.head.groups ? new TransactionBars(this, clientsEnd) : null;
+    this.top = this.bars?.end ?? clientsEnd + FAULTS_HEIGHT;
+    this.bandHeight = this.bars ? BAND_HEIGHT : 0;
+    const fixed = this.top + this.bandHeight * run.groups.length;
+    const share = (heightAvailable - fixed) / run.ids.length;
+    this.laneHeight = Math.floor(this.bars ? clamp(share, 30, 60) : clamp(share, 54, 160));
+    this.height = fixed + this.laneHeight * run.ids.length;
     this.pen = new Pen(canvas, view.width, this.height);
   }
 
@@ -136,7 +141,13 @@ class Lanes {
   }
 
   y(id) {
-    return this.top + (this.run.ids.indexOf(id) + 0.5) * this.laneHeight;
+    const bands = this.run.groups.indexOf(groupOf(id)) + 1;
+    return this.top + bands * this.bandHeight + (this.run.ids.indexOf(id) + 0.5) * this.laneHeight;
+  }
+
+  /** The upper edge of a node's lane. */
+  above(id) {
+    return this.y(id) - this.laneHeight / 2;
   }
 
   /** Left and right edge of an item, within the picture. */
@@ -156,7 +167,12 @@ class Lanes {
     pen.bar(theme.panel, 0, view.width, height / 2, height);
     this.drawAxis();
     distinct(run.index.requests).forEach(request => this.drawRequest(request));
-    this.drawFaults(distinct(run.index.faults), distinct(run.index.cuts));
+    this.bars?.draw(from, to);
+    for (const group of run.groups) {
+      const own = all => this.thinned(visible(all).filter(each => (each.group ?? group) === group));
+      const y = this.above(run.idsIn(group)[0]) - (group ? BAND_HEIGHT - 12 : FAULTS_HEIGHT / 2);
+      this.drawFaults(y, own(run.index.faults), own(run.index.cuts));
+    }
     run.ids.forEach((id, lane) => this.drawLane(this.y(id), distinct(run.index.periods[lane])));
     this.drawMessages(run.index.messages.map(visible), from);
   }
@@ -200,14 +216,14 @@ class Lanes {
     this.targets.push({ item: request, path: [left, y, right, y], describe });
   }
 
-  drawFaults(faults, cuts) {
-    const { view, pen, theme } = this, y = this.top - FAULTS_HEIGHT / 2;
+  drawFaults(y, faults, cuts) {
+    const { view, pen, theme } = this;
     const places = [...faults.map(fault => view.x(fault.at)), view.width];
     for (const cut of cuts) {
       const [left, right] = this.edges(cut), fill = pen.hatched(theme.faint);
       pen.opacity = 0.6;
       pen.bar(fill, left, right, y, 18);
-      for (const lane of cut.walls) pen.bar(fill, left, right, this.top + lane * this.laneHeight, 6);
+      for (const id of cut.walls) pen.bar(fill, left, right, this.above(id), 6);
       pen.opacity = 1;
       const text = `cut: ${cut.text}`;
       pen.text(theme.ink, text, left + 10, Math.min(right, places[0]) - 8, y, theme.panel);
@@ -267,11 +283,10 @@ class Lanes {
 
   /** From lane to lane. A message that does not get there ends at a wall, or between two lanes. */
   pathOf({ at, end, from, to, fate, walls }) {
-    const { view, run } = this, direction = Math.sign(to - from);
+    const { view, run } = this, direction = byId(to, from);
     const x0 = view.x(at), y0 = this.y(from) + direction * 9, y1 = this.y(to) - direction * 9;
     if (fate === "arrived" || fate === "down") return [x0, y0, view.x(end), y1];
-    const crossed = walls?.map(lane => this.top + lane * this.laneHeight)
-      .filter(y => (y - y0) * (y - y1) < 0);
+    const crossed = walls?.map(id => this.above(id)).filter(y => (y - y0) * (y - y1) < 0);
     const stop = crossed?.at(direction > 0 ? 0 : -1) ?? this.y(to) - direction * this.laneHeight * 0.4;
     return [x0, y0, view.x(end > at ? end : at + run.typicalDelay / 2), stop];
   }
@@ -292,7 +307,7 @@ class Lanes {
     } else if (fate) {
       pen.cross(theme.ink, x1, y1, isFaint ? 2.5 : 4);
     }
-    if (purpose === "vote") this.drawVote(message, ...along(20 / Math.abs(y1 - y0)));
+    if (purpose === "vote") this.drawVote(message, ...along(Math.min(0.6, 20 / Math.abs(y1 - y0))));
     if (!this.isFar && message.at < view.now && view.now < message.end) {
       pen.dot(theme.ink, ...along((view.x(view.now) - x0) / (x1 - x0)), isFaint ? 2.5 : 4);
     }

@@ -36,9 +36,13 @@ function changedLog(log, [keep, ...added]) {
   return ranges;
 }
 
+/** In a run of groups, a node's id is a text such as "2.3". A single cluster is group 0. */
+const groupOf = id => typeof id === "string" ? parseInt(id) : 0;
+const byId = (a, b) => String(a).localeCompare(b, "en", { numeric: true });
+
 const isGranted = vote => vote.values[0] !== false;
 const votersOf = ({ voters = [], outgoing = [] }) =>
-  [...new Set([...voters, ...outgoing])].sort((a, b) => a - b);
+  [...new Set([...voters, ...outgoing])].sort(byId);
 
 /** Items with `at` and `end`, sorted by `at`, for finding those that overlap a period. */
 class Intervals {
@@ -59,21 +63,23 @@ class Run {
   line = 0;
   times = [];  // by line
   states = new Map();  // by node
-  labels = new Map();  // by "index/epoch"
-  commits = new Map();  // by index: when any node first knew it to be committed
+  labels = new Map();  // by "group/index/epoch"
+  commits = new Map();  // by "group/index": when any node first knew it to be committed
   votes = new Map();  // by "candidate/epoch": the replies that arrived
   requestsByNumber = new Map();
   messages = [];
   duplicates = [];
   faults = [];
   cuts = [];
+  transactions = new Map();  // by name
 
   constructor(text) {
     const [head, ...lines] = JSON.parse(`[${text.trim().replaceAll("\n", ",")}]`);
     this.head = head;
     this.vocabulary = { ...REASONS, ...head.vocabulary };
+    if (head.groups) lines.forEach(nameNodes);
     this.ids = [...new Set(lines.filter(line => line[1] === "n").map(line => line[2]))];
-    this.ids.sort((a, b) => a - b);
+    this.groups = [...new Set(this.ids.sort(byId).map(groupOf))];
     for (const id of this.ids) this.states.set(id, [NOT_STARTED]);
     this.narrator = new Narrator(this);
     for (const line of lines) {
@@ -90,7 +96,7 @@ class Run {
       case "m": return this.readMessage(...fields);
       case "a": return this.readFate(fields[0], "arrived");
       case "x": return this.readFate(...fields);
-      case "e": return this.labels.set(`${fields[0]}/${fields[1]}`, fields[2]);
+      case "e": return this.labels.set(`${fields[3] ?? 0}/${fields[0]}/${fields[1]}`, fields[2]);
       case "up": return narrator.up(fields[0], this.update(fields[0], { isUp: true }));
       case "down":
         narrator.down(...fields);
@@ -98,9 +104,8 @@ class Run {
       case "halt": case "go":
         return narrator.paused(fields[0], this.update(fields[0], { isPaused: kind === "halt" }));
       case "cut": return this.readCut(...fields);
-      case "f":
-        this.faults.push({ at: this.at, end: this.at, text: fields[0] });
-        return narrator.narrate(MINOR, `Injected: ${fields[0]}.`);
+      case "f": return this.readFault(...fields);
+      case "t": return this.readTransaction(...fields);
       case "calm":
         this.faults.push({ at: this.at, end: this.at, text: "faults end" });
         return narrator.narrate(MAJOR, "All faults end.", "calm");
@@ -111,6 +116,10 @@ class Run {
       case "!": return narrator.violated(...fields);
       case "end": return narrator.narrate(MAJOR, "The run ends.", "", { reason: fields[0] });
     }
+  }
+
+  idsIn(group) {
+    return this.ids.filter(id => groupOf(id) === group);
   }
 
   /** A node's state after a line. */
@@ -141,9 +150,10 @@ class Run {
     }
     const committed = Math.min(state.commit, state.last);
     for (let index = Math.max(old.commit, state.base) + 1; index <= committed; index++) {
-      if (this.commits.has(index)) continue;
+      const key = `${groupOf(id)}/${index}`;
+      if (this.commits.has(key)) continue;
       const epoch = epochAt(state.log, index);
-      this.commits.set(index, { epoch, inEpoch: state.epoch, line: this.line });
+      this.commits.set(key, { epoch, inEpoch: state.epoch, line: this.line });
     }
     if (state.isUp) this.narrator.changed(id, old, state, change.log?.[0]);
   }
@@ -164,7 +174,7 @@ class Run {
     if (message.fate) this.duplicates.push(message = { ...message, isDuplicate: true });
     message.end = this.at;
     message.fate = fate;
-    message.walls = fate === "cut" ? this.cuts.at(-1)?.walls : null;
+    message.walls = fate === "cut" ? this.lastCut(groupOf(message.from))?.walls : null;
     if (fate === "arrived" && message.purpose === "vote") {
       const vote = { line: this.line, voter: message.from, isGranted: isGranted(message) };
       this.votesFor(message.to, message.epoch).push(vote);
@@ -177,10 +187,26 @@ class Run {
     return this.votes.get(key);
   }
 
-  readCut(links) {
-    if (this.cuts.at(-1)?.at === this.at) this.cuts.pop();  // one fault, made in several steps
-    if (this.cuts.length) this.cuts.at(-1).end = this.at;
-    this.cuts.push({ at: this.at, line: this.line, end: Infinity, ...describeCut(links, this.ids) });
+  lastCut(group) {
+    return this.cuts.findLast(cut => cut.group === group);
+  }
+
+  readCut(links, group = 0) {
+    const { at, line, cuts } = this, last = this.lastCut(group);
+    if (last?.at === at) cuts.splice(cuts.indexOf(last), 1);  // one fault, made in several steps
+    else if (last) last.end = at;
+    cuts.push({ at, line, end: Infinity, group, ...describeCut(links, this.idsIn(group)) });
+  }
+
+  readFault(text, group) {
+    const where = group ? ` in group ${group}` : this.head.groups ? " in every group" : "";
+    this.faults.push({ at: this.at, end: this.at, text, group });
+    this.narrator.narrate(MINOR, `Injected${where}: ${text}.`);
+  }
+
+  readTransaction(name, home, ...step) {
+    if (!this.transactions.has(name)) this.transactions.set(name, new Transaction(this, name, home));
+    this.transactions.get(name).read(...step);
   }
 
   readRequest(number, client, text) {
@@ -229,17 +255,18 @@ class Run {
   }
 }
 
-/** Cut links as text, and the lanes above which no link crosses. */
+/** Cut links as text, and the nodes above whose lanes no link crosses. */
 function describeCut(links, ids) {
   links = links.filter(link => link.every(id => ids.includes(id)));
   const keys = new Set(links.map(String)), isCut = (a, b) => keys.has(`${a},${b}`);
   const isApart = (a, b) => isCut(a, b) && isCut(b, a);
   const walls = [...ids.keys()].slice(1)
-    .filter(lane => ids.slice(0, lane).every(a => ids.slice(lane).every(b => isApart(a, b))));
-  const groups = [...new Set(ids.map(a => ids.filter(b => !isApart(a, b)).join(" ")))];
-  const isPartition = groups.length > 1 && groups.join(" ").split(" ").length === ids.length
+    .filter(lane => ids.slice(0, lane).every(a => ids.slice(lane).every(b => isApart(a, b))))
+    .map(lane => ids[lane]);
+  const sides = [...new Set(ids.map(a => ids.filter(b => !isApart(a, b)).join(" ")))];
+  const isPartition = sides.length > 1 && sides.join(" ").split(" ").length === ids.length
     && links.every(link => isApart(...link));
-  if (isPartition) return { text: groups.join(" | "), walls };
+  if (isPartition) return { text: sides.join(" | "), walls };
   const text = links.filter(([a, b]) => a < b || !isCut(b, a))
     .map(([a, b]) => `${a}${isCut(b, a) ? "↔" : "→"}${b}`);
   return { text: text.join(", "), walls };

@@ -19,7 +19,7 @@ const REASONS = {
   unknown: "The request may or may not have taken effect.",
 };
 /** Without a violation, the page opens at the first step with the first of these topics. */
-const OPENING_TOPICS = ["split", "truncate", "leader down", "leader"];
+const OPENING_TOPICS = ["settled", "transfer", "split", "truncate", "leader down", "leader"];
 
 const seconds = us => `${(us / 1e6).toFixed(3)} s`;
 const listed = items => [items.slice(0, -1).join(", "), items.at(-1)].filter(Boolean).join(" and ");
@@ -35,7 +35,7 @@ function describeMessage({ text, epoch, values }) {
 class Narrator {
   steps = [];
   notes = [];
-  elections = new Map();  // by epoch
+  elections = new Map();  // by "group/epoch"
   hasStarted = new Set();
   violation = null;
 
@@ -62,9 +62,13 @@ class Narrator {
     return `${this.run.vocabulary.epoch} ${epoch}`;
   }
 
-  election(epoch) {
-    if (!this.elections.has(epoch)) {
-      this.elections.set(epoch, {
+  /** The election for an epoch in a node's group. */
+  election(id, epoch) {
+    const key = `${groupOf(id)}/${epoch}`;
+    if (!this.elections.has(key)) {
+      this.elections.set(key, {
+        epoch,
+        next: `${groupOf(id)}/${epoch + 1}`,
         candidates: new Set(),
         logEnds: new Map(),  // by candidate
         votes: new Map(),  // by voter
@@ -72,7 +76,7 @@ class Narrator {
         leader: 0,
       });
     }
-    return this.elections.get(epoch);
+    return this.elections.get(key);
   }
 
   up(id, state) {
@@ -109,7 +113,7 @@ class Narrator {
     const isNewEpoch = state.epoch !== old.epoch;
     // Check a vote when it is cast: the log may grow before the reply leaves.
     if ((isNewEpoch || state.vote !== old.vote) && this.isAhead(state, state.vote, state.epoch)) {
-      this.election(state.epoch).outdated.add(`${id}/${state.vote}`);
+      this.election(id, state.epoch).outdated.add(`${id}/${state.vote}`);
     }
     if (isNewEpoch || state.role !== old.role) this.roleChanged(id, old, state);
     if (keep !== undefined) this.logChanged(id, old, state, keep);
@@ -120,12 +124,12 @@ class Narrator {
 
   /** Whether a voter's log is newer than the one that a candidate announced. */
   isAhead(voter, candidate, epoch) {
-    const end = this.election(epoch).logEnds.get(candidate), own = voter.log.at(-1)?.[0] ?? 0;
+    const end = this.election(candidate, epoch).logEnds.get(candidate), own = voter.log.at(-1)?.[0] ?? 0;
     return end && (own - end[1] || voter.last - end[0]) > 0;
   }
 
   roleChanged(id, old, { role, epoch }) {
-    const election = this.election(epoch), name = this.named(epoch);
+    const election = this.election(id, epoch), name = this.named(epoch);
     if (old.role === "L") {
       this.narrate(MAJOR, `Leader ${id} steps down${epoch > old.epoch ? `: it sees ${name}` : ""}.`);
     }
@@ -149,14 +153,14 @@ class Narrator {
     } else if (keep < old.last) {
       this.truncated(id, old, state, keep + 1);
     } else if (state.role === "L") {
-      const label = this.run.labels.get(`${state.last}/${epochAt(state.log, state.last)}`);
+      const label = this.run.labels.get(`${groupOf(id)}/${state.last}/${epochAt(state.log, state.last)}`);
       const headline = `Leader ${id} appends ${entryRange(keep + 1, state.last)}: ${label || "no-op"}.`;
       this.narrate(state.members === old.members ? MINOR : MAJOR, headline, "append");
     }
   }
 
   truncated(id, old, state, first) {
-    const commit = this.run.commits.get(first);
+    const commit = this.run.commits.get(`${groupOf(id)}/${first}`);
     // A node that has not seen the committing epoch may have to delete the entry for an older leader.
     const isLoss = commit && commit.inEpoch <= state.epoch
       && commit.epoch === epochAt(old.log, first) && commit.epoch !== epochAt(state.log, first);
@@ -168,7 +172,7 @@ class Narrator {
   sent(message) {
     const { from, to, epoch, purpose, values } = message;
     if (purpose === "vote request" && this.run.vocabulary["up to date"]) {
-      this.election(epoch).logEnds.set(from, values);
+      this.election(from, epoch).logEnds.set(from, values);
     } else if (purpose === "vote") {
       if (isGranted(message)) this.granted(message);
       else this.refused(message);
@@ -178,7 +182,7 @@ class Narrator {
   }
 
   granted(message) {
-    const { from, to, epoch } = message, election = this.election(epoch);
+    const { from, to, epoch } = message, election = this.election(from, epoch);
     const earlier = election.votes.get(from) ?? to;
     const headline = `Node ${from} ${this.run.vocabulary["votes for"]} node ${to} in ${this.named(epoch)}`;
     election.votes.set(from, to);
@@ -198,7 +202,7 @@ class Narrator {
     if (voter.epoch === epoch && voter.vote && voter.vote !== to) {
       const chosen = voter.vote === from ? "itself" : `node ${voter.vote}`;
       const step = this.narrate(MINOR, `${headline}: it has voted for ${chosen}.`, "one vote");
-      this.election(epoch).lastRefusal = step;
+      this.election(from, epoch).lastRefusal = step;
     } else if (this.isAhead(voter, to, epoch)) {
       this.narrate(MINOR, `${headline}: its own log is newer.`, "up to date");
     } else {
@@ -220,16 +224,16 @@ class Narrator {
   /** Add the steps that are known only afterwards, and choose where the page opens. */
   finish() {
     const { run, steps, notes, violation } = this;
-    for (const { at, line, text } of run.cuts) {
-      const headline = text ? `The network is cut: ${text}.` : "All links work.";
+    for (const { at, line, text, group } of run.cuts) {
+      const headline = text ? `The network is cut: ${text}.` : `All links${group ? ` of group ${group}` : ""} work.`;
       this.narrate(MAJOR, headline, text && "cut", { at, line });
     }
-    for (const [epoch, { candidates, votes, voters, leader, lastRefusal }] of this.elections) {
+    for (const { epoch, next, candidates, votes, voters, leader, lastRefusal } of this.elections.values()) {
       const hasMajority = id => 1 + [...votes.values()].filter(to => to === id).length > voters / 2;
-      const isOver = this.elections.get(epoch + 1)?.candidates.size;
+      const isOver = this.elections.get(next)?.candidates.size;
       if (leader || !isOver || !lastRefusal || candidates.size < 2) continue;
       if ([...candidates].some(hasMajority)) continue;  // the votes came too late
-      const headline = `Split vote: nodes ${listed([...candidates].sort((a, b) => a - b))} `
+      const headline = `Split vote: nodes ${listed([...candidates].sort(byId))} `
         + `compete for ${this.named(epoch)}, and none gets a majority.`;
       this.narrate(MAJOR, headline, "split", { at: lastRefusal.at, line: lastRefusal.line });
     }

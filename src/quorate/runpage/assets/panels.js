@@ -54,8 +54,8 @@ class Panels {
     $("title").textContent = head.title || "Run";
     document.title = `${$("title").textContent} · quorate`;
     $("facts").textContent = $("facts").title = [
-      head.about, head.engine, counted(ids.length, "node"), `${(end / 1e6).toFixed(1)} s`,
-      counted(messages.length, "message"),
+      head.about, head.engine, head.groups && counted(head.groups, "group"), counted(ids.length, "node"),
+      `${(end / 1e6).toFixed(1)} s`, counted(messages.length, "message"),
     ].filter(Boolean).join(" · ");
     $("verdict").hidden = !violation && !head.judged;
     $("verdict").className = violation ? "pill bad" : "pill";
@@ -77,7 +77,8 @@ class Panels {
     const isNewStep = this.position !== view.position;
     if (isNewStep) this.showStep();
     this.showNodes(states, nodes);
-    this.showLogs(states, nodes, entries);
+    this.showLogs(nodes, entries);
+    if (run.head.groups) this.showOpenTransactions();
     this.showTransport();
     if (isNewStep && !view.isPlaying) {
       $("nodes").querySelector(".named")?.scrollIntoView({ block: "nearest" });
@@ -121,7 +122,13 @@ class Panels {
         className: Object.keys(classes).filter(name => classes[name]).join(" "),
       };
     });
-    this.fill("nodes", rows, ({ id, epoch, role, votes, detail, className }) => {
+    const headed = group => [{ group }, ...rows.filter(row => groupOf(row.id) === group)];
+    const items = run.head.groups ? run.groups.flatMap(headed) : rows;
+    this.fill("nodes", items, ({ group, id, epoch, role, votes, detail, className }) => {
+      if (group) {
+        return element("div", "band", element("b", "", `Group ${group}`),
+          element("span", "", "faults"), element("span", "", "locks, decisions"));
+      }
       const row = element("div", className,
         element("div", "timer", element("b", "", id)),
         element("div", "", element("div", "role", role), element("div", "epoch", detail),
@@ -129,10 +136,11 @@ class Panels {
       row.dataset.node = id;
       return this.coloured(row, epoch);
     });
+    const timers = $("nodes").querySelectorAll(".timer");
     states.forEach(({ due, timeout, members }, lane) => {
       const isRunning = due && votersOf(members).includes(run.ids[lane]);
       const share = isRunning ? clamp((due - view.now) / timeout, 0, 1) : 0;
-      $("nodes").children[lane].firstChild.style.setProperty("--left", `${Math.round(share * 100)}%`);
+      timers[lane].style.setProperty("--left", `${Math.round(share * 100)}%`);
     });
   }
 
@@ -146,44 +154,65 @@ class Panels {
     return votersOf(members).map(voter => [voter, replies.get(voter) ?? ""]);
   }
 
-  showLogs(states, nodes, entries) {
-    const { run, view, columns } = this;
+  showLogs(nodes, entries) {
+    const { run, view } = this, numbered = index => element("span", "", index);
+    const logs = run.groups.map(group => {
+      const isNamed = !group || nodes.some(id => groupOf(id) === group);
+      return this.logsOf(group, nodes, isNamed ? entries : []);
+    });
+    view.logShift = logs.reduce((most, { shift }) => Math.abs(shift) > Math.abs(most) ? shift : most, 0);
+    if (!run.head.groups) this.fill("indexes", logs[0]?.indexes ?? [], numbered);
+    const items = logs.flatMap(({ indexes, rows }) => run.head.groups ? [{ indexes }, ...rows] : rows);
+    this.fill("cells", items, ({ indexes, isUp, endsAt, cells }) => indexes
+      ? element("div", "band", ...indexes.map(numbered))
+      : element("div", isUp ? "log" : "log down",
+        ...endsAt ? [`‹ ends at entry ${endsAt}`] : cells.map(cell => this.buildCell(cell))));
+  }
+
+  /** The part of a group's logs that is shown, and how far the reader has moved it. */
+  logsOf(group, nodes, entries) {
+    const { run, view, columns } = this, ids = run.idsIn(group);
+    const states = ids.map(id => run.state(id, view.line));
     const newest = Math.max(1, ...states.map(state => state.last - columns + 1));
     const usual = clamp(Math.min(...entries) - (columns >> 1), 1, newest);
     const first = clamp(usual + view.logShift, 1, newest);
-    view.logShift = first - usual;
     const indexes = Array.from({ length: columns }, (_, i) => first + i);
-    this.fill("indexes", indexes, index => element("span", "", index));
     const rows = states.map((state, lane) => ({
       isUp: state.isUp,
       endsAt: state.last < first && state.last,
       cells: indexes.map(index => ({
-        ...this.entryOf(state, index),
-        isNamed: entries.includes(index) && (index <= state.last || nodes.includes(run.ids[lane])),
+        ...this.entryOf(group, state, index),
+        isNamed: entries.includes(index) && (index <= state.last || nodes.includes(ids[lane])),
       })),
     }));
-    this.fill("cells", rows, ({ isUp, endsAt, cells }) => element("div", isUp ? "log" : "log down",
-      ...endsAt ? [`‹ ends at entry ${endsAt}`] : cells.map(cell => this.buildCell(cell))));
+    return { indexes, rows, shift: first - usual };
+  }
+
+  showOpenTransactions() {
+    const { run, view } = this;
+    const open = [...run.transactions.values()].filter(each => each.isOpen(view.line));
+    this.fill("open", open.map(each => [each.name, each.describe(view.line)]),
+      ([name, text]) => element("li", "", element("b", "", name), ` ${text}`));
   }
 
   /** An entry counts as committed once any node knows it, since a restart resets a commit index. */
-  entryOf(state, index) {
+  entryOf(group, state, index) {
     if (index > state.last) return { index, status: "absent" };
     if (index <= state.base) return { index, status: "snapshot" };
-    const epoch = epochAt(state.log, index), commit = this.run.commits.get(index);
+    const epoch = epochAt(state.log, index), commit = this.run.commits.get(`${group}/${index}`);
     const isCommitted = commit?.epoch === epoch && commit.line <= this.view.line;
     const status = index <= state.applied ? "applied" : isCommitted ? "committed" : "stored";
-    return { index, epoch, status };
+    return { index, epoch, status, key: `${group}/${index}/${epoch}` };
   }
 
-  buildCell({ index, epoch, status, isNamed }) {
+  buildCell({ index, epoch, status, key, isNamed }) {
     const cell = element("div", `cell ${status}${isNamed ? " named" : ""}`);
     if (status === "absent") {
       cell.append(isNamed ? "missing" : "");
     } else if (status === "snapshot") {
       cell.append("snapshot");
     } else {
-      const label = (this.run.labels.get(`${index}/${epoch}`) ?? "withheld") || "no-op";
+      const label = (this.run.labels.get(key) ?? "withheld") || "no-op";
       const word = this.run.vocabulary.epoch;
       const short = /^(voters|plan) [\d,+]{8,}$/.test(label) && this.run.ids.at(-1) < 10
         ? label.replaceAll(",", "") : label.replace(/; .*/s, " …");
