@@ -15,9 +15,9 @@ from support import ROOT
 from support.browser import Browser
 
 DOCS = ROOT / "docs"
-PARTITION = re.search(
+PARTITION, TRANSFER = re.findall(
     r"```scenario\n(.*?)```", (DOCS / "run-page.md").read_text("utf-8"), re.DOTALL
-)[1]
+)
 LAGGING_CANDIDATE = """quorate scenario 1
 seed 2
 workload cells
@@ -41,6 +41,11 @@ OUTDATED_VOTES = mutant_named("votes-for-outdated-logs")
 def partition(engine="raft", **head):
     """The run on docs/run-page.md."""
     return record(replace(parse_scenario(PARTITION, "partition"), engine=engine), **head)[1]
+
+
+def transfer(text=TRANSFER):
+    """Verdict and recording of the run of two groups on docs/run-page.md, or of a variant."""
+    return record(parse_scenario(text, "transfer"))
 
 
 def violation():

@@ -73,7 +73,7 @@ class Recorder(Observer):
     Args:
         run: must not have started.
         head: fields of the first line, such as ``title``.
-        has_transactions: in a run of groups; if not, they are shown from ``follow_transactions`` on.
+        has_transactions: if not, those across groups are shown from ``follow_transactions`` on.
     """
 
     def __init__(self, run: Run, *, has_transactions: bool = True, **head: Any) -> None:

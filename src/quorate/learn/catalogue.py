@@ -13,7 +13,7 @@ from quorate.learn.experiments import (
     liveness,
     state_machines,
 )
-from quorate.learn.stories import elections, engines, logs, partitions
+from quorate.learn.stories import elections, engines, logs, partitions, transactions
 from quorate.learn.story import Story
 
 STORIES = (
@@ -29,6 +29,7 @@ STORIES = (
     engines.PAXOS,
     engines.DUEL,
     engines.ZAB,
+    transactions.TWO_PHASE_COMMIT,
 )
 EXPERIMENTS = (
     liveness.TIMEOUTS,

@@ -6,6 +6,7 @@ the run page, which reads the same lines.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -34,7 +35,7 @@ class Node:
 class Request:
     """A client's request; ``answer`` stays None if its outcome is unknown."""
 
-    node: int
+    who: str
     text: str
     is_waiting: bool = True
     answer: str | None = None
@@ -45,14 +46,14 @@ class RunState:
 
     Attributes:
         nodes: by id; the objects change in place.
-        labels: of the entries, by index and epoch.
+        labels: of the entries, by index, epoch and, if there are several, group.
         requests: in the order of the recording; the caller adds them.
     """
 
-    def __init__(self, writer: RunWriter, nodes: int) -> None:
+    def __init__(self, writer: RunWriter, nodes: Iterable[int]) -> None:
         self.writer = writer
-        self.nodes = {node: Node(node) for node in range(1, nodes + 1)}
-        self.labels: dict[tuple[int, int], str] = {}
+        self.nodes = {node: Node(node) for node in nodes}
+        self.labels: dict[tuple[int, ...], str] = {}
         self.requests: list[Request] = []
         self._messages: list[dict[str, Any]] = []
         self._read = 0
@@ -68,8 +69,8 @@ class RunState:
                     self.nodes[node].role = "down"
                 case (_, "halt" | "go" as kind, node):
                     self.nodes[node].is_paused = kind == "halt"
-                case (_, "e", index, epoch, label):
-                    self.labels[index, epoch] = label
+                case (_, "e", index, epoch, label, *group):
+                    self.labels[index, epoch, *group] = label
                 case (_, "m", sender, to, kind, epoch, *values):
                     route = {"kind": kind, "sender": sender, "to": to, "epoch": epoch}
                     self._messages.append({**route, "granted": any(values[:1]), "fate": ""})

@@ -55,6 +55,16 @@ def scenario_for(nodes: int, spares: int = 0, engine: str = "raft", **settings: 
     )
 
 
+def drawing(make_engine: MakeEngine, draw: Callable[[int], int]) -> MakeEngine:
+    """Make engines that take their election timeouts from ``draw``."""
+
+    def make(name: str, **arguments: Any) -> Engine:
+        settings = replace(arguments["settings"], election_timeout_spread_ms=LAST_MS)
+        return make_engine(name, **{**arguments, "draw": draw, "settings": settings})
+
+    return make
+
+
 class _Workload(CellsWorkload):
     """Registers on engines that take their random numbers from ``draw(node, n)``."""
 
@@ -65,13 +75,7 @@ class _Workload(CellsWorkload):
     def build(
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
     ) -> Replica:
-        def make(name: str, **arguments: Any) -> Engine:
-            arguments["draw"] = partial(self._draw, host.node_id)
-            arguments["settings"] = replace(
-                arguments["settings"], election_timeout_spread_ms=LAST_MS
-            )
-            return make_engine(name, **arguments)
-
+        make = drawing(make_engine, partial(self._draw, host.node_id))
         # The entry that raises the feature level would only distract, and shift later indexes.
         self._replica_settings = replace(self._replica_settings, level_max=0)
         return super().build(host, store, recovered, make)
@@ -89,13 +93,24 @@ class ScriptedRun(RunState):
 
     def __init__(self, scenario: Scenario, latency_us: int = LATENCY_US) -> None:
         self.timeouts_ms: dict[int, int] = {}
-        self._workload = _Workload(self._draw)
+        self._workload = self._make_workload()
         self._run = Run(scenario, workload=self._workload)
         self.world, self._cluster = self._run.world, self._run.cluster
-        self.recorder = Recorder(self._run)
-        self._cluster.link_quality(LinkQuality((latency_us, latency_us), ordered=True))
+        self.recorder = Recorder(self._run, has_transactions=False)
+        for cluster in self._run.clusters:
+            cluster.link_quality(LinkQuality((latency_us, latency_us), ordered=True))
         self._busy_clients: set[int] = set()
-        super().__init__(self.recorder.writer, len(self._cluster.hosts))
+        super().__init__(self.recorder.writer, self._node_ids())
+
+    def _make_workload(self) -> Any:
+        return _Workload(self._draw)
+
+    def _node_ids(self) -> list[int]:
+        return list(self._cluster.hosts)
+
+    def holdings(self) -> dict[int, str]:
+        """What each group stores, for the reader; nothing for a single cluster."""
+        return {}
 
     def _draw(self, node: int, n: int) -> int:
         return n * (self.timeouts_ms.get(node, LAST_MS) - TIMEOUT_MS) // LAST_MS
@@ -146,7 +161,7 @@ class ScriptedRun(RunState):
         done = partial(self._busy_clients.discard, client)
         self._busy_clients.add(client)
         self._workload.connect(client, node)
-        self.requests.append(Request(node, text))
+        self.requests.append(Request(f"client at node {node}", text))
         self.world.after(0, partial(self._run.request, step, done))
         return self.requests[-1]
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from copy import deepcopy
 from dataclasses import replace
 from itertools import islice
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from quorate.errors import InvariantBroken
 from quorate.learn.run_state import Node, Request
@@ -48,11 +48,12 @@ class Story(NamedTuple):
 
     name: str
     title: str
-    script: Callable[[ScriptedRun], Script]
+    script: Callable[[Any], Script]
     mutant: Mutant
-    mutant_script: Callable[[ScriptedRun], Script]
+    mutant_script: Callable[[Any], Script]
     scenario: Scenario = scenario_for(3)
     point: str = ""
+    run: type[ScriptedRun] = ScriptedRun  # what its scripts get
 
 
 class Moment(NamedTuple):
@@ -63,13 +64,14 @@ class Moment(NamedTuple):
     why: str
     nodes: list[Node]
     requests: list[Request]
+    holdings: dict[int, str]
 
 
 class Narration(NamedTuple):
-    """One finished run of a story; ``labels`` describes entries by index and epoch."""
+    """One finished run of a story; ``labels`` is that of ``RunState``."""
 
     moments: list[Moment]
-    labels: dict[tuple[int, int], str]
+    labels: dict[tuple[int, ...], str]
     writer: RunWriter
     violation: Violation | None
 
@@ -81,9 +83,9 @@ def tell(story: Story, seed: int = 1, latency_us: int = LATENCY_US) -> tuple[Nar
         InvariantBroken: a run does not do what a step says.
     """
     scenario, mutant = replace(story.scenario, seed=seed), story.mutant
-    real = narrate(ScriptedRun(scenario, latency_us), story.script)
+    real = narrate(story.run(scenario, latency_us), story.script)
     with mutant.applied():
-        broken = narrate(ScriptedRun(scenario, latency_us), story.mutant_script)
+        broken = narrate(story.run(scenario, latency_us), story.mutant_script)
     again = f"quorate learn {story.name}"
     real.writer.head.update(title=story.title, tab="The story", again=again)
     broken.writer.head.update(title=story.title, tab="Without the rule", again=again)
@@ -104,9 +106,10 @@ def narrate(run: ScriptedRun, script: Callable[[ScriptedRun], Script]) -> Narrat
         violation = _reach(run, step)
         requests = [each for number, each in enumerate(run.requests) if number not in ended]
         ended = {number for number, each in enumerate(run.requests) if not each.is_waiting}
-        nodes = deepcopy(list(run.nodes.values()))
-        moments.append(Moment(run.world.now_us, step.what, step.why, nodes, deepcopy(requests)))
-        run.writer.note(step.what, step.why)
+        state = deepcopy((list(run.nodes.values()), requests, run.holdings()))
+        moments.append(Moment(run.world.now_us, step.what, step.why, *state))
+        held = " ".join(f"Group {group} holds {text}." for group, text in state[2].items())
+        run.writer.note(step.what, f"{step.why}\n{held}".strip())
     if violation is None:
         run.wait(50)  # let the last messages arrive
     run.recorder.finish(violation)

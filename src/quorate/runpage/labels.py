@@ -71,6 +71,7 @@ def _operations(payload: bytes, shows_paths: bool, name: Namer | None) -> Iterat
                 path = body[_LENGTH.size :][: _LENGTH.unpack_from(body)[0]]
                 yield f"{_WITH_PATH[code]} {path.decode(errors='replace')}"
             elif code in WITH_ID and name is not None:
-                yield f"{_NAMES[code]} {name(read_id(Reader(body)))}"
+                verb = "abort" if code == OpCode.FINISH and not body[-1] else _NAMES[code]
+                yield f"{verb} {name(read_id(Reader(body)))}"
             else:
                 yield _WITH_PATH.get(code) or _NAMES.get(code, "write")

@@ -1,7 +1,7 @@
 """Follows transactions across groups, for the run page.
 
 The log says who has asked for a step. The tree of the first node that applies it says what came of
-it. Transactions are named T1, T2 ... in the order in which they appear in any log.
+it. Transactions are named tx1, tx2 ... in the order in which they reach a log.
 
 Invariant: each step of a transaction is written at most once for each group.
 """
@@ -45,7 +45,7 @@ class Transactions:
 
     def name(self, txn: TransactionId) -> str:
         """What the page calls a transaction."""
-        return self._names.setdefault(txn, f"T{len(self._names) + 1}")
+        return self._names.setdefault(txn, f"tx{len(self._names) + 1}")
 
     def committed(self, group: int, index: int, payload: bytes) -> None:
         """A batch of this entry is about to be applied for the first time."""

@@ -13,6 +13,7 @@ from quorate.learn.catalogue import EXPERIMENTS, LESSONS, STORIES, lesson_named
 from quorate.learn.figures import Bar, Bars, draw
 from quorate.learn.scripted_run import ScriptedRun
 from quorate.learn.story import Step, narrate, tell
+from quorate.mutants.catalogue import mutant_named
 from support import ROOT
 
 DOCS = ROOT / "docs"
@@ -25,8 +26,14 @@ def learn(*arguments):
     return result.output
 
 
-@each_story
-@pytest.mark.parametrize(("seed", "latency_us"), [(1, 12_000), (2, 5_000), (3, 16_000)])
+def variants():
+    for story in STORIES:
+        for seed, latency_us in [(1, 12_000), (2, 5_000), (3, 16_000)]:
+            marks = [pytest.mark.long] if story.scenario.groups > 1 and seed > 1 else []
+            yield pytest.param(story, seed, latency_us, marks=marks, id=f"{story.name}-{seed}")
+
+
+@pytest.mark.parametrize(("story", "seed", "latency_us"), list(variants()))
 def test_story_holds_whatever_the_seed_and_latency(story, seed, latency_us):
     """Ten steps happen in order, and only the mutant violates a property."""
     real, broken = tell(story, seed, latency_us)
@@ -39,7 +46,7 @@ def test_story_holds_whatever_the_seed_and_latency(story, seed, latency_us):
 def test_the_mutants_script_breaks_nothing_in_the_real_code(story):
     """The violation comes from the missing rule, not from the script."""
     with pytest.raises(InvariantBroken, match="the run never reached"):
-        narrate(ScriptedRun(story.scenario), story.mutant_script)
+        narrate(story.run(story.scenario), story.mutant_script)
 
 
 def test_a_story_fails_when_the_engine_changes():
@@ -105,6 +112,29 @@ def test_a_story_in_the_terminal(monkeypatch):
     assert "client at node 1: write x 2 -> outcome unknown" in text
     assert text.index("10/10") < text.index("What breaks") < text.index('"log matching"')
     assert max(map(len, (text + learn("membership")).splitlines())) <= 80
+
+
+@pytest.mark.long
+def test_a_story_of_groups_in_the_terminal(monkeypatch):
+    """Each group has its balances and the entries of transfers, within 80 columns."""
+    monkeypatch.setenv("COLUMNS", "80")
+    text = learn("two-phase-commit")
+    assert "Group 2 holds a2=100 locked, b2=100" in text
+    assert re.search(r"node 2.1 \* +leader +1 +1 +\[1 prepare tx2\] +\[1 abort tx2\]", text)
+    assert "client 2: balance a2 -> waiting" in text
+    assert max(map(len, text.splitlines())) <= 80
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("mutant", "step"),
+    [("read-ignores-locks", "waits at the lock"), ("participant-aborts-alone", "after prepare")],
+)
+def test_the_story_of_groups_fails_when_a_rule_of_commit_is_missing(mutant, step):
+    """The step that tells of the rule is never reached."""
+    story = lesson_named("two-phase-commit")
+    with mutant_named(mutant).applied(), pytest.raises(InvariantBroken, match=step):
+        narrate(story.run(story.scenario), story.script)
 
 
 def test_a_reader_steps_with_keys_and_quits_with_q(monkeypatch, capsys):

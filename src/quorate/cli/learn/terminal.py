@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import textwrap
 from itertools import zip_longest
@@ -11,7 +12,9 @@ import click
 from quorate.learn.catalogue import EXPERIMENTS, LESSONS, STORIES
 from quorate.learn.experiment import Experiment, Result
 from quorate.learn.figures import Cell, Rows
+from quorate.learn.run_state import Node
 from quorate.learn.story import Moment, Narration, Story
+from quorate.runpage.writer import GROUP_STRIDE
 
 _WIDTH_MAX = 100
 _COLOURS = {"good": "cyan", "bad": "red", "warning": "yellow"}
@@ -30,9 +33,13 @@ def show_story(story: Story, real: Narration, broken: Narration, *, pauses: bool
     """Print both runs of a story; with ``pauses``, wait for a key after each step."""
     epoch = real.writer.head["vocabulary"]["epoch"]
     _print(story.title, bold=True)
+    entry, more = "2 x=1", "[1 123] names the voters."
+    if story.scenario.groups > 1:
+        entry = "2 prepare tx1"
+        more = "Only the entries of transfers are shown; multi is a transfer within one group."
     _print(
-        f"In the logs, [2 x=1] is an entry of {epoch} 2 that the node knows to be committed, and "
-        "(2 x=1) one that it does not. [1 123] names the voters. A * marks what has changed."
+        f"In the logs, [{entry}] is an entry of {epoch} 2 that the node knows to be committed, and "
+        f"({entry}) one that it does not. {more} A * marks what has changed."
     )
     click.echo()
     if not _show_run(real, epoch, pauses=pauses):
@@ -51,47 +58,65 @@ def show_story(story: Story, real: Narration, broken: Narration, *, pauses: bool
 
 def _show_run(run: Narration, epoch: str, *, pauses: bool) -> bool:
     """Return whether the reader wants more."""
-    before: Rows = []
+    before: dict[int, list[Cell]] = {}
     for number, moment in enumerate(run.moments, 1):
         _print(f"{number}/{len(run.moments)}  {moment.what}", bold=True)
         _print(moment.why)
         click.echo()
-        rows = _node_rows(moment, run.labels)
-        indexes = range(1, 1 + max(len(node.log) for node in moment.nodes))
-        headings = [f"{moment.at_us / 1e6:.3f} s", "role", epoch, "vote"]
-        headings += [f"entry {index}" for index in indexes]
-        marked = [
-            [Cell(f"node {node.id} {' ' if row == old else '*'}"), *row]
-            for node, row, old in zip(moment.nodes, rows, before or rows, strict=True)
-        ]
-        table = [list(map(Cell, headings)), *marked]
-        while sum(width + 2 for width in _widths(table)) > _columns() and len(table[0]) > 6:
-            table = [row[:4] + row[5:] for row in table]  # the oldest entry matters least
-        _show_rows(table)
+        for group in moment.holdings or [0]:
+            _show_nodes(moment, group, run.labels, epoch, before)
         requests = []
         for request in moment.requests:
             outcome = "waiting" if request.is_waiting else request.answer or "outcome unknown"
-            requests.append([Cell(f"client at node {request.node}: {request.text} -> {outcome}")])
+            requests.append([Cell(f"{request.who}: {request.text} -> {outcome}")])
         _show_rows(requests)
-        before = rows
         if pauses and not _wants_more():
             return False
     return True
 
 
-def _node_rows(moment: Moment, labels: dict[tuple[int, int], str]) -> Rows:
-    rows = []
-    for node in moment.nodes:
+def _show_nodes(
+    moment: Moment,
+    group: int,
+    labels: dict[tuple[int, ...], str],
+    epoch: str,
+    before: dict[int, list[Cell]],
+) -> None:
+    """Print a group, or with 0 a single cluster; ``before`` keeps each node's last row."""
+    nodes = [node for node in moment.nodes if node.id // GROUP_STRIDE == group]
+    logs = [_entries(node, group, labels) for node in nodes]
+    indexes = sorted({index for log in logs for index in log})
+    headings = [f"{moment.at_us / 1e6:.3f} s", "role", epoch, "vote"]
+    table = [[*map(Cell, headings), *(Cell(f"entry {index}") for index in indexes)]]
+    for node, log in zip(nodes, logs, strict=True):
         role = f"{node.role}, paused" if node.is_paused else node.role
         row = [Cell(role, "good" if role == "leader" else "bad" if role == "down" else "plain")]
         row += [Cell(str(node.epoch)), Cell(str(node.vote or "-"))]
-        for index, epoch in enumerate(node.log, 1):
-            label = labels[index, epoch] or "no-op"
-            text = f"{epoch} {label.replace('voters ', '').replace(',', '')}"
-            is_committed = index <= node.commit
-            row.append(Cell(f"[{text}]") if is_committed else Cell(f"({text})", "warning"))
-        rows.append(row)
-    return rows
+        mark = " " if before.get(node.id) in (None, [*row, *log.values()]) else "*"
+        before[node.id] = [*row, *log.values()]
+        name = f"{group}.{node.id % GROUP_STRIDE}" if group else node.id
+        table.append([Cell(f"node {name} {mark}"), *row, *(log.get(i, Cell("")) for i in indexes)])
+    while sum(width + 2 for width in _widths(table)) > _columns() and len(table[0]) > 6:
+        table = [row[:4] + row[5:] for row in table]  # the oldest entry matters least
+    if group:
+        click.echo(f"  Group {group} holds {moment.holdings[group]}")
+    _show_rows(table)
+
+
+def _entries(node: Node, group: int, labels: dict[tuple[int, ...], str]) -> dict[int, Cell]:
+    """A node's log by index; in a group, only the steps of transactions."""
+    cells = {}
+    for index, epoch in enumerate(node.log, 1):
+        if group:
+            label = " ".join(re.findall(r"\w+ tx\d+|multi", labels[index, epoch, group]))
+        else:
+            label = (labels[index, epoch] or "no-op").replace("voters ", "").replace(",", "")
+        if label:
+            text = f"{epoch} {label}"
+            cells[index] = (
+                Cell(f"[{text}]") if index <= node.commit else Cell(f"({text})", "warning")
+            )
+    return cells
 
 
 def _wants_more() -> bool:

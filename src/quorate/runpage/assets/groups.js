@@ -38,6 +38,8 @@ class Transaction {
 
   get end() { return Math.max(this.steps.at(-1).at, ...this.locks.map(lock => lock.end)); }
 
+  get isHandOver() { return this.owner.startsWith("supervisor"); }
+
   read(group, step, who, written, read) {
     const { at, line, narrator } = this.run, before = this.outcome(line);
     const [action, reason] = TRANSACTION_STEPS[step];
@@ -56,7 +58,7 @@ class Transaction {
     this.steps.push({ at, line, group, step, who, text });
     const isBad = step === "discarded" ? before === "committed" : step === "committed" && before === "aborted";
     const isSettled = isFinish && who !== this.owner;
-    const topic = isSettled ? "settled" : step === "committed" && who.startsWith("client") ? "transfer" : "";
+    const topic = isSettled ? "settled" : step === "committed" && !this.isHandOver ? "transfer" : "";
     if (isBad) narrator.sayBroken(`${text}, although it is ${before}.`, "", []);
     else narrator.narrate(isSettled || step === "committed" ? MAJOR : MINOR, `${text}.`, topic, { reason });
   }
@@ -79,10 +81,21 @@ class Transaction {
   describe(line) {
     const finishers = new Set(this.locks.filter(lock => lock.endLine <= line).map(lock => lock.who));
     return [
-      `of ${this.owner}`, `home: group ${this.home}`, this.outcome(line),
+      `of ${this.owner}`, this.isHandOver && "changes the shard map",
+      `home: group ${this.home}`, this.outcome(line),
       ...this.locksAt(line).map(lock => `locks ${lock.paths} in group ${lock.group}`),
       finishers.size && !this.isOpen(line) && `finished by ${listed([...finishers])}`,
     ].filter(Boolean).join(" · ");
+  }
+
+  /** What the band of a group shows: its locks, or its decision. */
+  marksIn(group) {
+    const isDecision = ({ step }) => step === "committed" || step === "aborted";
+    return [
+      ...this.locks.map(lock => ({ ...lock, text: `${this.name} locks ${lock.paths}` })),
+      ...this.steps.filter(isDecision)
+        .map(each => ({ ...each, end: each.at, text: `${this.name} ${each.step}`, isDecision: true })),
+    ].filter(mark => mark.group === group).map(mark => ({ ...mark, transaction: this }));
   }
 
   history() {
@@ -94,7 +107,7 @@ class Transaction {
 /** Draws each transaction as a whole below the clients, and its steps in the bands of the groups. */
 class TransactionBars {
   constructor(lanes, top) {
-    Object.assign(this, { lanes, top, end: top + TRANSACTION_ROWS * REQUEST_HEIGHT + 4 });
+    Object.assign(this, { lanes, top: top + 3, end: top + TRANSACTION_ROWS * REQUEST_HEIGHT + 9 });
     const rows = Array(TRANSACTION_ROWS).fill({ end: -1 });
     this.bars = new Intervals([...lanes.run.transactions.values()].map(transaction => {
       const { at, end } = transaction;
@@ -105,35 +118,36 @@ class TransactionBars {
 
   draw(from, to) {
     const { lanes } = this, { run, view, pen, theme } = lanes;
-    const bottomOf = group => lanes.above(run.idsIn(group)[0]), bars = this.bars.between(from, to);
-    for (const group of run.groups) {
-      pen.bar(theme.stripe, 0, view.width, bottomOf(group) - BAND_HEIGHT / 2, BAND_HEIGHT);
-      pen.bar(theme.faint, 0, view.width, bottomOf(group) - BAND_HEIGHT + 0.5, 1);
-    }
-    for (const bar of lanes.thinned(bars)) {
-      const { transaction, row, next } = bar, y = this.top + (row + 0.5) * REQUEST_HEIGHT;
-      const { name, locks, steps } = transaction, limit = next ? view.x(next.at) : Infinity;
+    const bars = lanes.thinned(this.bars.between(from, to));
+    pen.bar(theme.rule, 0, view.width, this.top + 0.5, 1);
+    for (const bar of bars) {
+      const { transaction, row, next } = bar, { name, steps } = transaction;
       const text = `${name} ${transaction.describe(Math.max(view.line, steps[0].line))}`;
-      this.drawBar(transaction, bar, y, text, limit);
-      for (const lock of locks) {
-        this.drawBar(transaction, lock, bottomOf(lock.group) - 11, `${name} locks ${lock.paths}`);
-      }
-      const decision = steps.find(({ step }) => step === "committed" || step === "aborted");
-      if (!decision) continue;
-      const x = view.x(decision.at), level = bottomOf(decision.group) - 11;
-      pen.bar(theme.ink, x - 5, x + 5, level, 10);
-      pen.text(theme.ink, `${name} ${decision.step}`, x + 9, Infinity, level, theme.stripe);
-      lanes.targets.push({ item: transaction, path: [x, level, x, level], describe: () => transaction.history() });
+      this.drawMark({ ...bar, text }, this.top + 3 + (row + 0.5) * REQUEST_HEIGHT, next, theme.stripe);
+    }
+    for (const group of run.groups) {
+      const bottom = lanes.above(run.idsIn(group)[0]);
+      pen.bar(theme.stripe, 0, view.width, bottom - BAND_HEIGHT / 2, BAND_HEIGHT);
+      pen.bar(theme.faint, 0, view.width, bottom - BAND_HEIGHT + 0.5, 1);
+      const marks = bars.flatMap(bar => bar.transaction.marksIn(group))
+        .filter(mark => mark.end >= from).sort((a, b) => a.at - b.at);
+      marks.forEach((mark, i) => this.drawMark(mark, bottom - 11, marks[i + 1], theme.panel));
     }
   }
 
-  /** Its text may run on to `limit`. */
-  drawBar(transaction, period, y, text, limit) {
-    const { view, pen, theme, targets, hovered } = this.lanes, [left, right] = this.lanes.edges(period);
-    const outline = [left, y - 7, right, y - 7, right, y + 7, left, y + 7, left, y - 7];
-    pen.bar(theme.panel, left, right, y, 14);
-    pen.line(limit ? theme.faint : theme.ink, transaction === hovered ? 2.5 : 1, outline);
-    pen.text(theme.ink, text, left + 5, Math.min(limit ?? right, view.width) - 4, y);
+  /** A bar, or a square for a decision. Its text may run on to the next mark. */
+  drawMark({ transaction, at, end, text, isDecision }, y, next, fill) {
+    const { view, pen, theme, targets, hovered } = this.lanes;
+    const [left, right] = this.lanes.edges({ at, end });
+    if (isDecision) {
+      pen.bar(theme.ink, left - 5, left + 5, y, 10);
+    } else {
+      pen.bar(fill, left, right, y, 14);
+      pen.line(fill === theme.panel ? theme.ink : theme.faint, transaction === hovered ? 2.5 : 1,
+        [left, y - 7, right, y - 7, right, y + 7, left, y + 7, left, y - 7]);
+    }
+    const start = right - left < 60 ? right + (isDecision ? 9 : 4) : left + 5;
+    pen.text(theme.ink, text, start, Math.min(next ? view.x(next.at) : Infinity, view.width) - 8, y);
     targets.push({ item: transaction, path: [left, y, right, y], describe: () => transaction.history() });
   }
 }

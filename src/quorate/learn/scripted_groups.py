@@ -1,0 +1,136 @@
+"""A scripted run of two groups, with the accounts of the ``groups`` workload.
+
+Node 3 of group 2 is 203. The script also chooses what a client draws: the home of a transaction is
+always group 1.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from quorate.consensus.entry import Recovered
+from quorate.learn.run_state import Request
+from quorate.learn.scripted_run import ScriptedRun, drawing, scenario_for
+from quorate.runpage.writer import GROUP_STRIDE
+from quorate.service.server import CoordinationServer
+from quorate.simulation.faults.actions import Action
+from quorate.simulation.model.host import Host, MakeEngine
+from quorate.simulation.scenario import Step
+from quorate.simulation.workloads.groups.namespace import balance_in
+from quorate.simulation.workloads.groups.steps import path_of
+from quorate.simulation.workloads.groups.workload import GroupsWorkload
+from quorate.storage.store import Store
+
+SCENARIO = replace(
+    scenario_for(3, snapshot_bytes_min=1 << 20), workload="groups", groups=2, clients=3
+)
+_ACCOUNTS = {"a1": 1, "b1": 1, "a2": 2, "b2": 2}
+_ELECTION_MS = 1_000
+
+
+class _First:
+    def randrange(self, _stop: int, /) -> int:
+        return 0
+
+
+class _Workload(GroupsWorkload):
+    def __init__(self, draw: Callable[[int, int], int]) -> None:
+        super().__init__()
+        self._draw = draw
+
+    def build(
+        self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
+    ) -> CoordinationServer:
+        draw = partial(self._draw, host.group * GROUP_STRIDE + host.node_id)
+        return super().build(host, store, recovered, drawing(make_engine, draw))
+
+    def has_accounts(self) -> bool:
+        return self._early is None
+
+    def on_turn(self, host: Host, turn: Any) -> None:
+        for client in self._clients[1:]:
+            if client.program is not None and client.program.process.router is not None:
+                client.program.process.router.rng = _First()
+        super().on_turn(host, turn)
+
+
+class ScriptedGroups(ScriptedRun):
+    """The run, and what a script can do to its groups and clients."""
+
+    def _make_workload(self) -> Any:
+        return _Workload(self._draw)
+
+    def _node_ids(self) -> list[int]:
+        clusters = self._run.clusters
+        return [each.group * GROUP_STRIDE + node for each in clusters for node in each.hosts]
+
+    def set_up(self, timeouts_ms: dict[int, int]) -> None:
+        """Start all nodes, and wait for the accounts."""
+        self.timeouts_ms = timeouts_ms
+        for cluster in self._run.clusters:
+            cluster.start()
+        self.wait(_ELECTION_MS)
+        self.until(self._workload.has_accounts, "the accounts")
+        self.recorder.follow_transactions()
+
+    def tell(self, client: int, text: str) -> None:
+        """Give a client a step that the reader does not see, such as a fault of its next commit."""
+        self._workload.begin(Step(self.world.now_us, client, tuple(text.split())), lambda: None)
+
+    def begin(self, client: int, text: str) -> Request:
+        """Let a client begin a step, as soon as the run continues."""
+        step = Step(self.world.now_us, client, tuple(text.split()))
+        self.requests.append(Request(f"client {client}", text))
+        self.world.after(0, partial(self._run.request, step, lambda: None))
+        return self.requests[-1]
+
+    def strike(self, name: str, *nodes: int) -> None:
+        """Crash or restart nodes, now."""
+        for group, node in (divmod(each, GROUP_STRIDE) for each in nodes):
+            if name == "restart":  # as in ``act``
+                self.writer.fault(f"restart {node}", group)
+                self._run.clusters[group - 1].hosts[node].start()
+            else:
+                self._run.inject(Action(0, name, (node,), group))
+        self.update()
+
+    # ---- conditions ----------------------------------------------------------------------------
+
+    def steps(self, txn: str) -> list[str]:
+        """What the groups have done with a transaction: "2 prepared for client" and so on."""
+        lines = [line[4:7] for line in self.writer.events if line[1:3] == ("t", txn)]
+        return [f"{group} {step} for {who.split()[0]}" for group, step, who in lines]
+
+    def stores(self, operation: str) -> list[int]:
+        """The nodes, running or not, whose logs hold an entry with this operation."""
+        keys = [key for key, label in self.labels.items() if operation in label.split("; ")]
+        return [
+            node
+            for index, epoch, group in keys
+            for node in self.holders(index, epoch)
+            if node // GROUP_STRIDE == group
+        ]
+
+    def account(self, name: str) -> str:
+        """Its balance and any lock, on its group's newest running node; "?" without one."""
+        hosts = self._run.clusters[_ACCOUNTS[name] - 1].living()
+        if not hosts:
+            return "?"
+        tree = max(hosts, key=lambda host: host.replica.applied_index).core.service.tree
+        path = path_of(name, SCENARIO.groups).encode()
+        lock = " locked" if tree.state.group.is_locked(path) else ""
+        return f"{balance_in(tree.znodes[path].data.decode())}{lock}"
+
+    def parked_writes(self, group: int) -> int:
+        """How many clients have a write that waits for a lock there."""
+        hosts = self._run.clusters[group - 1].living()
+        return max(len(host.core.service.tree.state.group.parking.sessions) for host in hosts)
+
+    def holdings(self) -> dict[int, str]:
+        return {
+            group: ", ".join(f"{it}={self.account(it)}" for it in (f"a{group}", f"b{group}"))
+            for group in (1, 2)
+        }
