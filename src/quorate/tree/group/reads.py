@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.groups import STAT_CURSOR, Page, encode_page, encode_pending
-from quorate.protocol.integers import header_at
-from quorate.protocol.jute import LONG, Reader
+from quorate.protocol.integers import header_at, int32_at
+from quorate.protocol.jute import INT, LONG, Reader
 from quorate.protocol.shards import RANGES, ROOT_GROUP, is_within
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode, encode_reply
 from quorate.tree import reads
@@ -23,6 +23,8 @@ from quorate.tree.writes import require
 from quorate.tree.znode import encode_stat
 
 _BODY_AT: Final = 12
+_PATH_AT: Final = 16
+_GET_DATA: Final = INT.pack(OpCode.GET_DATA)
 _CHILDREN_FIELD: Final = 9  # of a Stat
 _OF_CHILDREN: Final = frozenset({OpCode.GET_CHILDREN, OpCode.GET_CHILDREN2})
 _OF_SUBTREE: Final = frozenset({OpCode.GET_ALL_CHILDREN_NUMBER, OpCode.COUNT})
@@ -67,7 +69,12 @@ def must_wait(group: Group, session: Session, frame: bytes) -> bool:
 def read(state: State, watches: Watches, session: Session, frame: bytes, watcher: Any) -> bytes:
     """Answer a read as ``reads.read`` does. The caller has waited for locks."""
     group = state.group
-    if group is not None and len(frame) >= _BODY_AT:
+    assert group is not None
+    if len(frame) > _PATH_AT and frame[8:_BODY_AT] == _GET_DATA:  # the hottest read
+        path = frame[_PATH_AT : _PATH_AT + int32_at(frame, _BODY_AT)]
+        if path not in group.shells and (path in state.znodes.loose or group.owns(path)):
+            return reads.read(state, watches, session, frame, watcher)
+    if len(frame) >= _BODY_AT:
         _, xid, opcode = header_at(frame, 0)
         try:
             if opcode in _OF_GROUPS:
