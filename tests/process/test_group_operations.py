@@ -56,6 +56,12 @@ def test_place_and_its_refusals(groups):
     assert "group 2 of 2" in ask(groups[2], "status").stdout
 
 
+def test_the_stub_of_another_groups_znode_is_no_job(groups):
+    """It has no data here, which would look like an invalid record."""
+    assert ask(groups, "groups", "place", "/report/__job__", "--to", "2").returncode == 0
+    assert json.loads(groups[1].nodes[1].page("/jobs")[1])["jobs"] == []
+
+
 def test_a_single_cluster_says_that_it_has_no_groups(tmp_path):
     """Nothing is created by an attempt to spread."""
     with Cluster(tmp_path, 1) as cluster:

@@ -3,8 +3,8 @@
     DIR/node-N/data    the node's data directory
     DIR/node-N/log     its standard output and error
 
-With several groups these are in ``DIR/group-G``; ``DIR/groups`` has their number, and
-``DIR/groups-secret`` their secret.
+With several groups these are in ``DIR/group-G``; ``DIR/groups-secret`` has their secret, and
+``DIR/groups`` their number, once all have served.
 
 Ports follow from the base port B: node N listens for clients on B + N - 1, for other nodes on
 B + 100 + N - 1, and for administration on B + 200 + N - 1. Each further group's ports are 10
@@ -181,12 +181,13 @@ class LocalCluster:
             UsageError: it would be opened as if it were empty, or some of it.
         """
         directory, wanted = self._directory, len(self.groups)
-        if (directory / "groups").is_file():
+        has_served = (directory / "groups").is_file()
+        if has_served:
             made = (directory / "groups").read_text(errors="replace").strip()[:10]
         elif any(directory.glob("node-*/data")):
             made = "1"
-        elif folders := {data.parents[1] for data in directory.glob("group-*/node-*/data")}:
-            made = str(len(folders))
+        elif any(directory.glob("group-*/node-*/data")):
+            made = str(len(list(directory.glob("group-*/"))))
         else:
             return
         if made != str(wanted):
@@ -197,22 +198,26 @@ class LocalCluster:
                 "--dir, or delete this one to start over"
             )
         for first, *_ in self.groups:
-            if not first.directory.parent.is_dir():
+            if has_served and not any(first.directory.parent.glob("node-*/data/*")):
                 raise UsageError(
-                    f"{first.directory.parent} is missing, and the other groups cannot do without "
-                    f"its data: put it back, or delete {directory} to start over"
+                    f"{first.directory.parent} has no data, and the other groups cannot do without "
+                    f"it: put it back, or delete {directory} to start over"
                 )
+
+    def note_ready(self) -> None:
+        """Record that every group has data from now on."""
+        count = self._directory / "groups"
+        if len(self.groups) > 1 and not count.exists():
+            count.write_text(f"{len(self.groups)}\n")
 
     def _prepare_groups(self) -> list[str]:
         """Make the files of several groups; return the flags that all their nodes share."""
         if len(self.groups) == 1:
             return []
-        secret, count = self._directory / "groups-secret", self._directory / "groups"
+        secret = self._directory / "groups-secret"
         if not secret.exists():
             with open(secret, "x", opener=lambda path, how: os.open(path, how, 0o600)) as file:
                 file.write(secrets.token_hex(32) + "\n")
-        if not count.exists():
-            count.write_text(f"{len(self.groups)}\n")
         servers = ";".join(map(_servers, self.groups))
         return ["--groups", servers, "--groups-secret-file", str(secret)]
 

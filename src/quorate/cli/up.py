@@ -43,6 +43,7 @@ class Watcher:
         self._context = cluster.context()
         self._serving: set[int] = set()
         self._dead: set[int] = set()
+        self._misplaced: set[int] = set()  # their folders are another group's
         self._leaders: dict[int, int] = {}
         self._waited: dict[str, int] = {}
         self._reasons: dict[str, str] = {}
@@ -63,6 +64,7 @@ class Watcher:
             self._report_leader(nodes, pages)
         if not self.is_ready and len(self._serving) == len(self._cluster.nodes):
             self.is_ready = True
+            self._cluster.note_ready()
             self._screen.report(f"live page: {self._cluster.page}")
             self._screen.report(f"ready: {self._cluster.servers}")
         self._screen.show(self._cluster, pages)
@@ -99,8 +101,11 @@ class Watcher:
             self._screen.report(f"{node.name} serves clients on {node.client} (pid {node.pid})")
         elif page is not None and not page.get("serving") and number in self._serving:
             self._serving.discard(number)
-            reason = page.get("group", {}).get("why_not_serving") or "it has no leader"
-            self._screen.report(f"{node.name} does not serve: {reason}")
+            self._screen.report(f"{node.name} does not serve: it has no leader")
+        group = page.get("group", {}) if page else {}
+        if group.get("founded") and group["why_not_serving"] and number not in self._misplaced:
+            self._misplaced.add(number)
+            self._screen.report(f"{node.name} does not serve: {group['why_not_serving']}")
         return page
 
     def _report_leader(

@@ -26,13 +26,13 @@ def test_each_further_group_is_ten_ports_higher(tmp_path):
         (["group-1", "group-2"], "2", "1", "holds 2 groups, and that cannot change: give --groups"),
         (["group-1", "group-2"], "2", "3", "holds 2 groups"),
         (["group-1", "group-2"], "", "1", "holds 2 groups"),
-        (["group-1", "group-2"], "3", "3", "group-3 is missing"),
+        (["group-1", "group-2"], "3", "3", "group-3 has no data"),
     ],
 )
 def test_a_directory_is_never_opened_as_if_empty(tmp_path, folders, count, groups, words):
     """Another number of groups, or a missing group, is refused before anything is made."""
     for folder in folders:
-        (tmp_path / folder / "node-1" / "data").mkdir(parents=True)
+        (tmp_path / folder / "node-1" / "data" / "wal").mkdir(parents=True)
     if count:
         (tmp_path / "groups").write_text(count)
     before = sorted(tmp_path.rglob("*"))

@@ -68,3 +68,10 @@ def test_a_refusal_says_whose_certificate_it_is(cause: int | str, expected: str)
         error = ssl.SSLError()
         error.reason = cause
     assert with_names(why(error, serving=False), 1, 2).startswith(expected)
+
+
+def test_only_a_transaction_that_stays_open_is_a_warning() -> None:
+    """Supervisors settle those of dead clients in a second or two."""
+    for age_ms, count in ((2_000, 0), (6_000, 1)):
+        group = {"why_not_serving": "", "oldest_transaction_ms": age_ms}
+        assert len(warnings({"node_id": 1, "leader": 1, "group": group})) == count

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import Any
 
 Status = dict[str, Any]
+STUCK_SECONDS = 5
 
 
 def name_nodes(nodes: Iterable[int]) -> str:
@@ -49,10 +50,14 @@ def warnings(status: Status) -> list[str]:
 
 
 def _group(status: Status) -> list[str]:
-    reason = status.get("group", {}).get("why_not_serving")
-    if not reason or not status["leader"]:  # without a leader, its tree may be behind
+    group = status.get("group")
+    if not group or not status["leader"]:  # without a leader, its tree may be behind
         return []
-    return [f"node {status['node_id']} serves no client: {reason}"]
+    if group["why_not_serving"]:
+        return [f"node {status['node_id']} serves no client: {group['why_not_serving']}"]
+    if group["oldest_transaction_ms"] > STUCK_SECONDS * 1000:
+        return [f"a transaction has waited for another group for over {STUCK_SECONDS} s"]
+    return []
 
 
 def _certificates(status: Status) -> list[str]:

@@ -36,7 +36,10 @@ class JobList:
         directories, is_truncated = self._search()
         contended, _ = contended_paths(self._tree)  # if the search is complete, it has them all
         candidates = {*self._known, *directories, *contended}
-        found = sorted(path for path in candidates if self._tree.acl_of(path + _RECORD))
+        group = self._tree.state.group
+        shells = group.shells if group is not None else {}  # these stand for other groups' znodes
+        records = ((path, path + _RECORD) for path in candidates)
+        found = sorted(path for path, at in records if self._tree.acl_of(at) and at not in shells)
         self._known = found[:JOBS_MAX]
         jobs, budget = [], CHILDREN_MAX
         for path in self._known:
