@@ -58,7 +58,7 @@ def unanswered_write_rerouted(patches: Patches) -> None:
     original = patches.put(Dispatch, "await_answer", await_answer)
 
 
-@GROUP.mutant(_SOURCE)
+@GROUP.mutant(_SOURCE, faults=("none",))
 def one_session_for_all(patches: Patches) -> None:
     """A finish has its own session, so it cannot queue behind the write that it would free."""
     patches.put(Sessions, "session_for", lambda self, group, _role: self.main(group))

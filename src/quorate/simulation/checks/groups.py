@@ -13,7 +13,7 @@ from quorate.checking.linearizability import check
 from quorate.checking.models.transactions import MultiRegister
 from quorate.checking.verdict import Answer, Budget, Verdict
 from quorate.client.core.watching import WatchInbox
-from quorate.client.values import EventKind
+from quorate.client.values import EventKind, Znode
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.simulation.checks.group_history import ABSENT, Call, Change, Ledger
@@ -34,7 +34,7 @@ _ANSWERS_TO_ANY_CLIENT: Final = (
 
 @dataclass(slots=True, eq=False)
 class Watcher:
-    """A recursive watch, and what it has reported.
+    """A watch, and what it has reported.
 
     Attributes:
         owed_from: the position after which it must report every change; moved by ``MISSED``.
@@ -44,6 +44,15 @@ class Watcher:
     inbox: WatchInbox
     owed_from: int | None = None
     events: set[tuple[EventKind, str, int]] = field(default_factory=set)
+
+    def event_for(self, change: Change) -> tuple[EventKind, str, int] | None:
+        """What it must report of a change, if anything."""
+        top, parent = self.inbox.wire_path.decode(), change.path.rpartition("/")[0]
+        if self.inbox.recursive or change.path == top:
+            is_below = is_within(change.path.encode(), self.inbox.wire_path)
+            return (change.kind, change.path, change.zxid) if is_below else None
+        is_listed = parent == top and change.kind is not EventKind.CHANGED
+        return (EventKind.CHILDREN, top, change.zxid) if is_listed else None
 
 
 class GroupChecker:
@@ -87,8 +96,8 @@ class GroupChecker:
             change
             for change in self._ledger.changes
             if change.at > watcher.owed_from
-            and is_within(change.path.encode(), watcher.inbox.wire_path)
-            and (change.kind, change.path, change.zxid) not in watcher.events
+            and (event := watcher.event_for(change)) is not None
+            and event not in watcher.events
         ]
 
     # ---- properties ----------------------------------------------------------------------------
@@ -142,6 +151,15 @@ class GroupChecker:
         if any(times[name] != 1 for name in (*names, *lasting)):
             return f"{path} is listed as {names}"
         return None
+
+    @safety(_SOURCE)
+    def stats_count_the_children(
+        self, path: str, names: Sequence[str], znode: Znode | None
+    ) -> str | None:
+        """In a transaction that commits, the Stat of a spread path agrees with its listing."""
+        if znode is None or znode.stat.num_children == len(names):
+            return None
+        return f"{path} has {znode.stat} and the children {names}"
 
     @safety("ZooKeeper §2.3: FIFO client order")
     def pipelined_writes_keep_their_order(self, calls: Sequence[Call]) -> str | None:

@@ -24,11 +24,12 @@ from quorate.simulation.workloads.lock_plan import StepPlan
 from quorate.simulation.world import Rng
 
 BURST_EVERY_US: Final = 200 * MS
+_WATCHED: Final = ("/", "cells", "d1", "cells flat", "d1 flat")
 _MIXES: Final = (
     ("transfer", "transfer", "transfer", "audit", "balance"),
-    ("copy", "copy", "both", "set", "get", "sync"),
-    ("copy", "both", "both", "zookeeper", "pipeline"),
-    ("census", "census", "toggle", "create", "delete", "list"),
+    ("copy", "copy", "race", "set", "get", "sync"),
+    ("copy", "both", "race", "zookeeper", "pipeline"),
+    ("census", "census", "toggle", "create", "delete", "list", "protect"),
     ("copy", "toggle", "renew", "update", "get"),
     ("lock", "lock", "both", "get"),
     ("both", "both", "get", "get", "get", "sync"),
@@ -48,9 +49,10 @@ class _Plan(StepPlan):
         self._kept = names_of("k", groups)
         self._volatile = rng.some(names_of("xy", groups), rng.between(1, 3))
         self._accounts = rng.some(names_of("ab", groups), rng.between(3, 6))
-        self._lock = rng.pick(names_of("l", groups))
+        self._lock = rng.pick([*names_of("l", groups), "d2"])
         self._parent = "cells"
         self._faults = FAULTS if scenario.actions else CLIENT_FAULTS
+        self._impatient_share = rng.pick((0.0, 0.0, 0.5))
         self._fault_share = rng.pick((0.0, 0.02, 0.06))
 
     def draw(self) -> list[Step]:
@@ -58,9 +60,9 @@ class _Plan(StepPlan):
         for client in range(1, self._scenario.clients + 1):
             self._add(0, client, self._settings())
             if rng.chance(0.25):
-                self._add(0, client, f"watch {rng.pick(('/', 'cells', 'd1'))}")
-        plots = (self._reshard, self._reshard, self._expiry, self._recreation, self._stalled_commit)
-        chosen = rng.some(plots, rng.draw(3))
+                self._add(0, client, f"watch {rng.pick(_WATCHED)}")
+        plots = (self._reshard, self._expiry, self._recreation, self._relay, self._stalled_commit)
+        chosen = rng.some((*plots, self._reshard, self._observed_commit), rng.draw(4))
         for at_us in sorted(rng.draw(duration_us) for _ in range(duration_us // BURST_EVERY_US)):
             if chosen and rng.chance(0.3):
                 rng.pick(chosen)(at_us)
@@ -73,7 +75,7 @@ class _Plan(StepPlan):
         return (
             f"settings entry={self._group()} request={rng.pick(('300ms', '1s', '1s', '30s'))}"
             + rng.pick(("", " hangup=100ms"))
-            + rng.pick(("", "", "", f" patience={self._span(10, 200)}"))
+            + (f" patience={self._span(10, 200)}" if rng.chance(self._impatient_share) else "")
         )
 
     def _group(self) -> int:
@@ -97,6 +99,7 @@ class _Plan(StepPlan):
         rng = self._rng
         cell, volatile = self._cells(1), rng.pick(self._volatile)
         kept, think = rng.pick(self._kept), f"think={self._span(1, 1, 10)}"
+        stat = rng.pick(("", " stat"))
         several = " ".join(self._cells(1) for _ in range(rng.between(2, 5)))
         pair = " ".join(rng.some(self._kept + self._volatile * rng.draw(2) + ["d1"], 2))
         text = {
@@ -104,15 +107,17 @@ class _Plan(StepPlan):
             "balance": f"balance {rng.pick(self._accounts)}",
             "audit": "audit",
             "list": f"list {self._parent}",
+            "protect": f"protect {self._parent}",
             "pipeline": f"set {several}",
             "zookeeper": f"zookeeper {self._group()} {several}",
             "create": f"create {volatile}",
             "delete": f"delete {volatile}",
             "renew": f"delete {volatile};create {volatile}",
             "both": f"both {pair}",
+            "race": f"race {pair} think={rng.draw(5 * MS)}us",
             "copy": f"copy {cell} {kept} {think}",
             "toggle": f"toggle {volatile} {kept} {think}",
-            "census": f"census {self._parent} {rng.pick((kept, volatile))} {think}",
+            "census": f"census {self._parent} {rng.pick((kept, volatile))} {think}{stat}",
             "update": f"update {cell} {think}",
             "lock": f"lock {self._lock} {kept} {think}{rng.pick(('', ' plain'))}",
         }.get(verb, f"{verb} {cell}")
@@ -187,3 +192,25 @@ class _Plan(StepPlan):
         verbs = [verb for verb in self._verbs if verb in ("transfer", "copy", "both", "census")]
         self._add(at_us, client, self._calls(self._rng.pick(verbs))[0])
         self._burst(at_us + 10 * MS, 8)
+
+    def _observed_commit(self, at_us: int) -> None:
+        """Write and read the cells of a commit that has stopped between its groups."""
+        rng, (one, other) = self._rng, self._two_clients()
+        first, second = rng.some(self._kept * (1 + (self._groups == 1)), 2)
+        point, verb, look = rng.pick((("prepared", "copy", "set"), ("decided", "both", "get")))
+        self._add(at_us, one, f"pause when={point} for=60ms")
+        self._add(at_us, one, f"{verb} {first} {second}")
+        for text in (f"{look} {first}", f"{rng.pick(('get', 'sync'))} {second}", f"get {first}"):
+            self._add(at_us + 20 * MS, other, text)
+
+    def _relay(self, at_us: int) -> None:
+        """Pass news on through one group, before all nodes of another have applied its cause."""
+        rng, (one, other) = self._rng, self._two_clients()
+        for _ in range(3):
+            first, second = rng.pick(self._kept), rng.pick(self._kept)
+            if self._scenario.actions:
+                self._add(at_us, other, f"starve group={first[1]} for=15ms")
+            self._add(at_us, one, f"set {first}")
+            self._add(at_us + 5 * MS, other, f"set {second}")
+            self._add(at_us + 5 * MS, other, f"get {first}")
+            at_us += 20 * MS

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import product
 from typing import Final
 
 from quorate.client.core.effects import SessionSettings
@@ -108,12 +109,8 @@ class Client:
         self._space.report(process.name, f"fault: {verb}")
         until_us = min(now_us + step.options.get("for", 0), self._faults_end_us)
         if verb in NODE_FAULTS:
-            cluster = self._space.clusters[(group or self._rng.between(1, self._space.groups)) - 1]
-            if verb == "unseat":
-                cluster.strike_leader(self._rng.pick(("crash", "isolate")), until_us - now_us)
-            for node in [host.number for host in cluster.living() if verb == "outage"]:
-                cluster.crash(node)
-                self._world.at(until_us, partial(cluster.restart, node))
+            group = step.options.get("group", group or self._rng.between(1, self._space.groups))
+            self._strike_group(verb, group_among(group, self._space.groups), process, until_us)
         elif verb in ("kill", "crash"):
             self._end(program, until_us, hangs_up=verb == "kill")
         elif verb == "close":
@@ -130,6 +127,21 @@ class Client:
             if verb != "pause" or "when" in step.options:
                 for socket in process.open_sockets():
                     socket.stall(until_us, only_replies=verb == "deafen")
+
+    def _strike_group(self, verb: str, group: int, process: ClientProcess, until_us: int) -> None:
+        cluster, world = self._space.clusters[group - 1], self._world
+        if verb == "unseat":
+            cluster.strike_leader(self._rng.pick(("crash", "isolate")), until_us - world.now_us)
+        elif verb == "outage":
+            for host in cluster.living():
+                cluster.crash(host.number)
+                world.at(until_us, partial(cluster.restart, host.number))
+        else:
+            used = [each.host.number for each in process.open_sockets() if each.host.group == group]
+            for sender, receiver in product(cluster.hosts, used[:1]):
+                if sender != receiver:
+                    cluster.clog(sender, receiver)
+                    world.at(until_us, partial(cluster.unclog, sender, receiver))
 
     def close(self, program: Program, back_us: int = 0) -> None:
         """Close the client, and exit when that is done."""
@@ -208,5 +220,5 @@ class NodeSupervisor:
         self._space.report(self.process.name, f"settles {subject}: {error or result}")
         if subject.startswith("/"):
             self._space.counts["reshards"] += result.startswith(("spread", "placed"))
-        elif error is None:
-            self._on_settled(subject, result)
+        elif error is None:  # not within the procedure, whose router would catch a violation
+            self._space.world.after(0, partial(self._on_settled, subject, result))

@@ -108,7 +108,7 @@ class Program:
             yield from self._wait(self._options["think"])
 
     def _ask_all(self, *asked: Request[Any]) -> Waits[list[Any]]:
-        """Send requests together, and return the value or the error of each."""
+        """Send requests without waiting for answers, and return the value or error of each."""
         results: dict[Request[Any], Any] = {}
 
         def finish(request: Request[Any], value: Any, error: Exception | None) -> None:
@@ -126,6 +126,8 @@ class Program:
                 request.due_ms = self.space.world.now_ms + self._patience_us // MS
                 self.process.after(self._patience_us, partial(time_out, request))
             self.process.call(request, partial(finish, request))
+            if request is asked[0] and len(asked) > 1:
+                yield from self.think()
         while len(results) < len(asked):
             yield
         return [results[request] for request in asked]
@@ -255,6 +257,16 @@ class Program:
         sets = [_set(path, call.put(path)) for path in dict.fromkeys(paths)]
         return self._write(call, requests.Multi(sets))
 
+    def _race(self, *paths: str) -> Waits[None]:
+        whole, calls = self._begin_call(), {path: self._begin_call() for path in paths}
+        asked: list[Request[Any]] = [
+            requests.Multi([_set(path, whole.put(path)) for path in calls])
+        ]
+        asked += [_set(path, call.put(path)) for path, call in calls.items()]
+        results = yield from self._ask_all(*asked)
+        for call, result in zip((whole, *calls.values()), results, strict=True):
+            self._end_call(call, result)
+
     def _place(self, path: str, group: int = SPREAD) -> Waits[object]:
         owner = group and group_among(group, self.space.groups)
         (result,) = yield from self._ask_all(reshard(path.encode(), path, owner))
@@ -263,13 +275,17 @@ class Program:
     def _spread(self, path: str) -> Waits[object]:
         return self._place(path)
 
+    def _protect(self, path: str) -> Waits[None]:
+        yield from self.ask(requests.set_acl(path.encode(), path, OPEN_ACL, None))
+
     def _watch(self, path: str) -> Waits[None]:
-        watcher = Watcher(self.process, WatchInbox(path.encode(), 0, recursive=True))
-        watcher.inbox.waiter = partial(self._on_events, watcher)
+        inbox = WatchInbox(path.encode(), 0, recursive="flat" not in self._options)
+        watcher = Watcher(self.process, inbox)
+        inbox.waiter = partial(self._on_events, watcher)
         try:
-            yield from self.ask(self.process.client.watch(watcher.inbox, path))
+            yield from self.ask(self.process.client.watch(inbox, path))
         except _ERRORS:
-            self.process.client.unwatch(watcher.inbox)
+            self.process.client.unwatch(inbox)
             raise
         watcher.owed_from = self._ledger.now()
         self.space.watchers.append(watcher)
@@ -280,10 +296,11 @@ class Program:
             if event.kind is EventKind.MISSED:
                 self.space.counts["watches_missed"] += 1
                 watcher.owed_from = self._ledger.now()
-            elif event.path in self._ledger.paths:
-                self.space.counts["events"] += 1
+                continue
+            self.space.counts["events"] += 1
+            if event.path in self._ledger.paths and event.kind is not EventKind.CHILDREN:
                 self.space.checker.watches_report_only_changes(watcher, event)
-                watcher.events.add(event)
+            watcher.events.add(event)
 
     def _zookeeper(self, group: int, *paths: str) -> Waits[None]:
         group = group_among(group, self.space.groups)
@@ -354,11 +371,15 @@ class Program:
         yield from self._transact(toggle)
 
     def _census(self, parent: str, target: str) -> Waits[None]:
+        seen: list[tuple[list[str], Znode | None]] = []
+
         def census(change: _Change) -> Waits[None]:
-            yield from change.children(parent)
+            znode = (yield from change.read(parent)) if "stat" in self._options else None
+            seen.append(((yield from change.children(parent)), znode))
             yield from change.finish_with(target)
 
         yield from self._transact(census)
+        self.space.checker.stats_count_the_children(parent, *seen[-1])
 
     def _lock(self, lock: str, path: str) -> Waits[str]:
         hold = ContenderCore(lock)
@@ -398,16 +419,20 @@ class _Change:
         if request is not None:
             self.draft.learn(request, path.encode(), (yield from self._program.ask(request)))
 
-    def get(self, path: str) -> Waits[str]:
+    def read(self, path: str) -> Waits[Znode | None]:
         yield from self._learn(path, is_listing=False)
-        return self.call.reads.setdefault(path, _text(self.draft.znode(path.encode())))
+        return self.draft.znode(path.encode())
 
-    def children(self, parent: str) -> Waits[None]:
+    def get(self, path: str) -> Waits[str]:
+        return self.call.reads.setdefault(path, _text((yield from self.read(path))))
+
+    def children(self, parent: str) -> Waits[list[str]]:
         yield from self._learn(parent, is_listing=True)
         names = self.draft.children(parent.encode())
         self._program.check_listing(parent, names)
         for name, path in self._program.space.children_of(parent).items():
             self.call.reads[presence(path)] = PRESENT if name in (names or ()) else ABSENT
+        return names or []
 
     def finish_with(self, path: str) -> Waits[None]:
         """Write a cell; blindly, unless it may have to be created."""

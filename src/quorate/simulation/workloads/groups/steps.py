@@ -22,7 +22,7 @@ SPREAD_PATHS: Final = (BANK, CELLS, LOCKS)
 FOLDERS: Final = ("d1", "d2")
 """Steps place or spread them during the run."""
 
-NODE_FAULTS: Final = ("unseat", "outage")
+NODE_FAULTS: Final = ("unseat", "outage", "starve")
 CLIENT_FAULTS: Final = ("kill", "crash", "close", "pause", "cut", "deafen", "reset")
 FAULTS: Final = (*CLIENT_FAULTS, *NODE_FAULTS)
 POINTS: Final = ("prepare", "prepared", "decide", "decided", "finish")
@@ -33,7 +33,7 @@ _KINDS: Final = {
     "CELL": r"[kxye][1-9]|d[12](/[xy])?",
     "VOLATILE": r"[xy][1-9]|d[12]/[xy]",
     "EPHEMERAL": r"e[1-9]",
-    "LOCK": r"l[1-9]",
+    "LOCK": r"l[1-9]|d2",
     "FOLDER": r"d[12]",
     "PARENT": r"cells|d[12]",
     "TOP": r"cells|d[12]|/",
@@ -53,15 +53,18 @@ _SYNTAX: Final = {
     "delete": "VOLATILE",
     "ephemeral": "EPHEMERAL",
     "both": "CELL CELL",
+    "race": "CELL CELL think=",
     "copy": "CELL CELL think=",
     "toggle": "VOLATILE CELL think=",
-    "census": "PARENT CELL think=",
+    "census": "PARENT CELL think= stat",
     "lock": "LOCK CELL think= plain",
     "place": "FOLDER NUMBER",
     "spread": "FOLDER",
-    "watch": "TOP",
+    "protect": "PARENT",
+    "watch": "TOP flat",
     "zookeeper": "NUMBER CELL CELL...",
-    **dict.fromkeys(FAULTS, "for= in= when="),
+    **dict.fromkeys(CLIENT_FAULTS, "for= in= when="),
+    **dict.fromkeys(NODE_FAULTS, "for= in= when= group="),
 }
 _PARENTS: Final = {"a": BANK, "b": BANK, "l": LOCKS}
 
@@ -104,7 +107,7 @@ def _value(name: str, text: str) -> int:
         if text not in POINTS:
             raise ValueError(f"when is one of {', '.join(POINTS)}")
         return POINTS.index(text)
-    value = parse_whole(text) if name == "entry" else parse_duration_us(text)
+    value = parse_whole(text) if name in ("entry", "group") else parse_duration_us(text)
     if value < (1_000 if name in ("timeout", "request") else 0):
         raise ValueError(f"{name} is too small")
     return value
