@@ -5,9 +5,10 @@ import pytest
 from quorate.fuzzing.pages import record
 from quorate.fuzzing.trial import attempt
 from quorate.simulation.scenario import parse_scenario
-from support.recorded_runs import TRANSFER, lines, seeded, transfer
+from quorate.simulation.workloads.groups.steps import path_of
+from support.recorded_runs import LATE_DECIDE, TRANSFER, lines, seeded, transfer
 
-QUICK = TRANSFER.partition("at 1400ms")[0].replace("nodes 3", "nodes 1")
+QUICK = TRANSFER.partition("at 2400ms")[0].replace("nodes 3", "nodes 1")
 
 
 def steps_of(run, name):
@@ -46,14 +47,14 @@ def test_a_transaction_has_its_steps_locks_and_senders(fault, decision, finish, 
     steps = [step for step in steps_of(run, "tx4") if step[1] != "confirmed"]
     assert steps == [("other", "prepared", "client"), ("home", *decision), ("other", *finish)]
     _, _, group, _, who, *locks = next(line for line in lines(run, "t") if line[0] == "tx4")
-    assert (who, locks) == ("client 1", [[f"/bank/a{group}"], []])
+    assert (who, locks) == ("client 1", [[path_of(f"a{group}", 2)], []])
     labels = {text for _, _, text, where in lines(run, "e") if where == group}
     assert {"prepare tx4", f"{label} tx4"} <= labels
 
 
 def test_a_late_decide_is_recorded_as_refused():
     """The client's second attempt is another transaction."""
-    _, run = transfer(QUICK.replace("kill when=decided", "pause when=prepared for=1300ms"))
+    _, run = transfer(LATE_DECIDE)
     assert ("home", "refused", "client") in steps_of(run, "tx4")
     assert steps_of(run, "tx5")[-1] == ("other", "applied", "client")
 

@@ -18,6 +18,18 @@ DOCS = ROOT / "docs"
 PARTITION, TRANSFER = re.findall(
     r"```scenario\n(.*?)```", (DOCS / "run-page.md").read_text("utf-8"), re.DOTALL
 )
+LATE_DECIDE = """quorate scenario 1
+seed 1
+workload groups
+groups 2
+nodes 1
+clients 1
+duration 3s
+client 1 at 0s settings timeout=10s
+client 1 at 1s pause when=prepared for=1500ms
+client 1 at 1s transfer a1 a2 10
+"""
+"""The client sends its decide after a supervisor has aborted the transaction."""
 LAGGING_CANDIDATE = """quorate scenario 1
 seed 2
 workload cells
@@ -44,7 +56,7 @@ def partition(engine="raft", **head):
 
 
 def transfer(text=TRANSFER):
-    """Verdict and recording of the run of two groups on docs/run-page.md, or of a variant."""
+    """Verdict and recording of the run of two groups on docs/run-page.md, or of another."""
     return record(parse_scenario(text, "transfer"))
 
 

@@ -4,16 +4,17 @@ import pytest
 
 from quorate.mutants.catalogue import mutant_named
 from quorate.runpage.page import write_page
-from support.recorded_runs import TRANSFER, transfer
+from quorate.simulation.workloads.groups.steps import path_of
+from support.recorded_runs import LATE_DECIDE, transfer
 
 pytestmark = pytest.mark.process
 
 
 def test_groups_have_their_lanes_faults_and_transactions(browser, tmp_path):
-    """A dead client's transfer is listed while it holds its lock; a wrong finish is marked."""
+    """A dead client's transfer is listed while it holds its lock; a wrong commit is marked."""
     page = tmp_path / "run.html"
     with mutant_named("participant-aborts-alone").applied():
-        broken = transfer(TRANSFER)[1]
+        broken = transfer(LATE_DECIDE)[1]
     write_page(page, transfer()[1], broken)
 
     browser.open(page)
@@ -26,9 +27,9 @@ def test_groups_have_their_lanes_faults_and_transactions(browser, tmp_path):
         *("Group 2", "2.1", "2.2", "2.3"),
     ]
 
-    browser.open(page, "t=1.9&zoom=all")
+    browser.open(page, "t=2.8&zoom=all")
     home = browser.evaluate("page.run.transactions.get('tx4').home")
-    lock = f"locks /bank/a{3 - home} in group {3 - home}"
+    lock = f"locks {path_of(f'a{3 - home}', 2)} in group {3 - home}"
     assert browser.text("#open li") == f"tx4 of client 1 · home: group {home} · committed · {lock}"
     assert browser.text(".node.down .timer") == "2.2"
     x, y, crash_y = browser.evaluate("""(() => {
@@ -46,4 +47,4 @@ def test_groups_have_their_lanes_faults_and_transactions(browser, tmp_path):
 
     browser.open(page, "run=2")
     assert browser.text("#headline").startswith("Violated")
-    assert browser.text("#cause").endswith("although it is committed.")
+    assert browser.text("#cause").endswith("although it is aborted.")

@@ -120,7 +120,7 @@ def test_a_story_of_groups_in_the_terminal(monkeypatch):
     monkeypatch.setenv("COLUMNS", "80")
     text = learn("two-phase-commit")
     assert "Group 2 holds a2=100 locked, b2=100" in text
-    assert re.search(r"node 2.1 \* +leader +1 +1 +\[1 prepare tx2\] +\[1 abort tx2\]", text)
+    assert re.search(r"node 2.1 \* +leader .*\[1 prepare tx2\] +\[1 abort tx2\]", text)
     assert "client 2: balance a2 -> waiting" in text
     assert max(map(len, text.splitlines())) <= 80
 

@@ -95,7 +95,8 @@ def _show_nodes(
         mark = " " if before.get(node.id) in (None, [*row, *log.values()]) else "*"
         before[node.id] = [*row, *log.values()]
         name = f"{group}.{node.id % GROUP_STRIDE}" if group else node.id
-        table.append([Cell(f"node {name} {mark}"), *row, *(log.get(i, Cell("")) for i in indexes)])
+        row += [log.get(index, Cell("")) for index in indexes if index <= max(log, default=0)]
+        table.append([Cell(f"node {name} {mark}"), *row])
     while sum(width + 2 for width in _widths(table)) > _columns() and len(table[0]) > 6:
         table = [row[:4] + row[5:] for row in table]  # the oldest entry matters least
     if group:

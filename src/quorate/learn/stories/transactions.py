@@ -59,7 +59,7 @@ def _commit(run: ScriptedGroups) -> Script:
     run.begin(1, "transfer a1 a2 10")
     yield Step(
         "In a second transfer, the client dies after prepare, and the transfer is aborted.",
-        "A supervisor runs in each leader. Group 2's sees an old lock and asks the home for the "
+        "A supervisor, which runs in group 2's leader, sees an old lock and asks the home for the "
         'outcome. The home has none, and logs "aborted", so that no late decide can commit.',
         lambda: (
             run.steps("tx2")[1:] == ["1 aborted for supervisor", "2 discarded for supervisor"]
@@ -81,10 +81,10 @@ def _commit(run: ScriptedGroups) -> Script:
     run.strike("crash", 101)
     is_undecided = run.steps("tx4") == _DECIDED[:1]
     yield Step(
-        "In a fourth, the client and the home's leader die during decide. It has one outcome.",
-        "Node 1.2 has the entry, is elected and commits it. Classic two-phase commit (Gray 1978) "
-        "would block until its one coordinator returned. Consensus removes that single point of "
-        "failure (Gray and Lamport 2006), and Spanner uses it in this way.",
+        "In a fourth, the client and the home's leader die during decide. The home carries on.",
+        "Node 1.2 has the entry, is elected and commits it, so there is still one outcome. Classic "
+        "two-phase commit (Gray 1978) would block until its one coordinator returned. Consensus "
+        "ends that (Gray and Lamport 2006); Spanner also replicates its coordinator.",
         lambda: (
             is_undecided
             and run.leads(102, epoch=2)
