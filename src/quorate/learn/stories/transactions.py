@@ -97,9 +97,11 @@ def _commit(run: ScriptedGroups) -> Script:
     _lose_the_home(run, "tx5", _HOME[1:])
     reader = run.begin(2, "balance a2")
     run.wait(2_000)
+    late = " (The late abort of tx4 did nothing: tx4 was finished, and its record dropped.)"
     yield Step(
         "The price: in a fifth, the whole home fails after decide, and a2 stays locked.",
-        "Group 2 is healthy, but cannot tell a commit from an abort. Its reader must wait.",
+        "Group 2 is healthy, but cannot tell a commit from an abort. Its reader must wait."
+        + (late if run.stores("abort tx4") else ""),
         lambda: run.steps("tx5") == _DECIDED and reader.is_waiting and "locked" in balances()[1],
     )
     run.wait(200)
