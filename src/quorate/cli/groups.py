@@ -94,13 +94,14 @@ async def _ask(
         try:
             await _read(group, auth, tls.context() or read_hosts(given).tls())
         except (QuorateError, TimeoutError) as error:
-            group.notes.append(f"its shards and transactions are not known: {error or 'no answer'}")
+            reason, hint = str(error) or "no answer", "" if auth else " (does it need --auth?)"
+            group.notes.append(f"its shards and transactions are not known: {reason}{hint}")
     return group
 
 
 async def _read(group: _Group, auth: tuple[str, str] | None, tls: ssl.SSLContext | None) -> None:
     client = connect(group.servers, auth=auth, tls=tls, request_timeout_ms=_SHOW_TIMEOUT_MS)
-    async with asyncio.timeout(_SHOW_TIMEOUT_MS / 1000), client:
+    async with asyncio.timeout(2 * _SHOW_TIMEOUT_MS / 1000), client:
         await client.sync("/zookeeper")
         group.transactions, group.reshards = await client._call(messages.pending(), None)  # noqa: SLF001
         group.layout = await client.groups()
@@ -203,8 +204,8 @@ def _show(report: dict[str, Any]) -> None:
         click.echo(printable(f"  {each['path']} waits to be {what}"))
     click.echo()
     if transactions:
-        headings = ("transaction", "home", "state", "age", "locks")
-        print_table(headings, map(_transaction_row, transactions[:_LISTED_MAX]), headings[3:])
+        columns = ("transaction", "home", "state", "age", "locks")
+        print_table(columns, map(_transaction_row, transactions[:_LISTED_MAX]), columns[3:])
         if more := transactions[_LISTED_MAX:]:
             click.echo(f"  and {len(more):,} younger ones")
     elif all(group["serves"] for group in groups):

@@ -48,6 +48,7 @@ def found_or_join(
     settings: JoinSettings,
     *,
     was_member: bool = False,
+    sign: str = "",
 ) -> Task[Identity]:
     """Give a directory that belongs to no cluster its identity.
 
@@ -57,6 +58,7 @@ def found_or_join(
         founders: ``--cluster``.
         settings: where and how to ask.
         was_member: the files of a removed node were set aside in this directory.
+        sign: other evidence that the cluster exists, in words.
 
     Raises:
         DiskFailed: the directory cannot be written.
@@ -65,8 +67,7 @@ def found_or_join(
     directory_id, new_id = (yield from random_bytes(16)), (yield from random_bytes(16))
     own = yield from early_hello(Identity(NOT_FOUNDED, NO_ID, directory_id), address)
     search = _ClusterSearch(disk, own, founders, settings)
-    if was_member:
-        search.sign = "this directory was in a cluster"
+    search.sign = "this directory was in a cluster" if was_member else sign
     while True:
         joining = search.join_unless_founder()
         joined = yield from listening(own, search.answer, EMPTY_DIRECTORY, joining, search.dialled)

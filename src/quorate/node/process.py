@@ -142,7 +142,8 @@ def _find_id(settings: NodeSettings, owner: Owner) -> int:
                 str(settings.peer_address),
                 _texts(settings.cluster),
                 join_settings(settings),
-                was_member=has_been_member(path) or bool(_why_no_new_group(settings, owner)),
+                was_member=has_been_member(path),
+                sign="other groups know this group" if _why_no_new_group(settings, owner) else "",
             )
             work = _work(task, security, settings.peer_listen)
             identity = _run_loop(lambda: _waiting(work, owner, settings, security))

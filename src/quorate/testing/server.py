@@ -79,11 +79,14 @@ class QuorateServer:
         QuorateError: the node did not start; the message has its log.
     """
 
+    hosts = ""
+    port = 0
+
     def __init__(self, *, groups: int = 1, **settings: object) -> None:
         require_posix("a test server")
         if taken := [key for key in _OWN_SETTINGS if key in settings]:
             raise UsageError(f"a test server chooses {taken[0]} itself; leave this setting out")
-        if not isinstance(groups, int) or not 1 <= groups <= GROUPS_MAX:
+        if groups not in range(1, GROUPS_MAX + 1):
             raise UsageError(f"groups must be a number from 1 to {GROUPS_MAX}, not {groups!r}")
         servers = [self, *(object.__new__(QuorateServer) for _ in range(groups - 1))]
         self.groups = dict(enumerate(servers, 1))
