@@ -139,6 +139,9 @@ tests:
   - name: a transaction that stays open pages, and many short ones do not
     interval: 1m
     input_series:
+      - {series: 'up{job="quorate",cluster="stuck",instance="a"}', values: '1x10'}
+      - {series: 'quorate_serving{job="quorate",cluster="stuck",instance="a"}', values: '1x10'}
+      - {series: 'quorate_failures_tolerated{job="quorate",cluster="stuck",instance="a"}', values: '1x10'}
       - {series: 'quorate_transaction_oldest_seconds{cluster="stuck",instance="a"}', values: '0+60x10'}
       - {series: 'quorate_transaction_oldest_seconds{cluster="busy",instance="b"}', values: '1.5x10'}
     promql_expr_test:
