@@ -149,7 +149,7 @@ class Ledger:
         calls = [
             call
             for call in self.calls.values()
-            if (call.outcome or call.changes or (call.outcome is None and _only_deletes(call)))
+            if (call.outcome or call.changes or self._may_have_deleted(call))
             and (with_plain_reads or call.since is None)
         ]
         followed = {call.after for call in calls}
@@ -165,9 +165,11 @@ class Ledger:
             operations.append(Operation(process, "txn", None, steps, steps, position[invoked], end))
         return History(sorted(operations, key=lambda operation: operation.invoked))
 
-
-def _only_deletes(call: Call) -> bool:
-    return bool(call.writes) and not call.marked_paths
+    def _may_have_deleted(self, call: Call) -> bool:
+        if call.outcome is not None or call.marked_paths:
+            return False
+        later = (each for each in self.changes if each.at > call.number)
+        return any(each.kind is EventKind.DELETED and each.path in call.writes for each in later)
 
 
 def _returned(call: Call) -> int:

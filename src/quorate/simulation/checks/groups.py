@@ -59,7 +59,7 @@ class GroupChecker:
     """The properties of one namespace over several groups.
 
     Attributes:
-        undecided: how many searches for an order ran out of their budget.
+        undecided: 1 if the search for an order of all calls ran out of its budget.
     """
 
     def __init__(self, ledger: Ledger) -> None:
@@ -78,15 +78,14 @@ class GroupChecker:
             self.callers_are_told_what_happened(call)
         self.guards_hold_across_groups()
         verdict = self._search(with_plain_reads=True)
+        self.undecided += verdict.answer is Answer.UNDECIDED
         if verdict.answer is not Answer.LINEARIZABLE:
             self.calls_are_strictly_serializable(self._search(with_plain_reads=False))
             self.plain_reads_see_what_their_client_has_seen(verdict)
 
     def _search(self, *, with_plain_reads: bool) -> Verdict:
         history = self._ledger.history(with_plain_reads=with_plain_reads)
-        verdict = check(history, _MODEL, budget=Budget(CONFIGURATIONS_MAX))
-        self.undecided += verdict.answer is Answer.UNDECIDED
-        return verdict
+        return check(history, _MODEL, budget=Budget(CONFIGURATIONS_MAX))
 
     def unreported(self, watcher: Watcher) -> list[Change]:
         """The changes that a watch still has to report."""

@@ -419,7 +419,7 @@ def draw_scenario(
     allowed = list(KINDS) if options.faults is None else list(options.faults)
     workload = workload_of(name)
     if workload.has_groups:
-        nodes, groups = rng.pick((1, 3, 3)), rng.pick((2, 2, 3))
+        nodes, groups = rng.pick((1, 3)), rng.pick((2, 2, 3))
         scenario = replace(scenario, nodes=options.nodes or nodes, groups=options.groups or groups)
         scenario = _with_faults_of_groups(rng, scenario, allowed)
     else:

@@ -37,7 +37,7 @@ class ObjectNodes:
     """
 
     def __init__(self, stage: Stage, counts: Counter[str]) -> None:
-        self._scenario, self._world, self._cluster, self._checkers = stage
+        self._scenario, self._world, self._cluster, self._checkers, _ = stage
         self._counts = counts
         self._kinds = [register(text, is_checked=False) for text in TEXTS]
         self.checker = CopyChecker(stage.scenario.nodes, self._kinds)

@@ -18,6 +18,7 @@ from quorate.simulation.workloads.groups.steps import (
     FAULTS,
     FOLDERS,
     POINTS,
+    group_among,
     names_of,
 )
 from quorate.simulation.workloads.lock_plan import StepPlan
@@ -50,7 +51,7 @@ class _Plan(StepPlan):
         self._volatile = rng.some(names_of("xy", groups), rng.between(1, 3))
         self._accounts = rng.some(names_of("ab", groups), rng.between(3, 6))
         self._lock = rng.pick([*names_of("l", groups), "d2"])
-        self._parent = "cells"
+        self._parent, self._owners = "cells", dict.fromkeys(FOLDERS, 1)
         self._faults = FAULTS if scenario.actions else CLIENT_FAULTS
         self._impatient_share = rng.pick((0.0, 0.0, 0.5))
         self._fault_share = rng.pick((0.0, 0.02, 0.06))
@@ -62,7 +63,8 @@ class _Plan(StepPlan):
             if rng.chance(0.25):
                 self._add(0, client, f"watch {rng.pick(_WATCHED)}")
         plots = (self._reshard, self._expiry, self._recreation, self._relay, self._stalled_commit)
-        chosen = rng.some((*plots, self._reshard, self._observed_commit), rng.draw(4))
+        chosen = rng.some((*plots, self._observed_commit), rng.draw(4))
+        chosen += [self._reshard] * rng.pick((0, 0, 2))
         for at_us in sorted(rng.draw(duration_us) for _ in range(duration_us // BURST_EVERY_US)):
             if chosen and rng.chance(0.3):
                 rng.pick(chosen)(at_us)
@@ -141,7 +143,9 @@ class _Plan(StepPlan):
         self._parent, self._volatile = folder, [f"{folder}/x", f"{folder}/y"]
         for child in self._volatile:
             self._add(at_us, one, f"delete {child}")
-        text = f"spread {folder}" if rng.chance(0.3) else f"place {folder} {self._group()}"
+        self._owners[folder] += rng.between(1, max(1, self._groups - 1))
+        group = group_among(self._owners[folder], self._groups)
+        text = f"spread {folder}" if rng.chance(0.2) else f"place {folder} {group}"
         self._add(at_us, one, text)
         if rng.chance(0.4):  # a write is applied before the hand-over, and its reply is lost
             for text in ("both k1 k2", "deafen for=200ms", "reset in=190ms", f"set {folder}"):
