@@ -2,7 +2,8 @@
 
 Every written value ends in the number of its call. A recursive watch on each node reports every
 change from whichever node applies it first. So the history knows whether a write with an unknown
-outcome has happened, and the search for an order has to guess only at plain deletes.
+outcome has happened, and what it has replaced. The search for an order has to guess only at
+plain deletes, however many blind writes overlap.
 
 In the history a znode is two registers: its data, and whether it exists.
 """
@@ -53,6 +54,7 @@ class Call:
         since: for a plain read: it must show all that had returned before this position.
         after: for a plain read: the call of its client that it must follow.
         changes: those that carry its number.
+        replaced: the data that each of those has replaced.
     """
 
     number: int
@@ -64,6 +66,7 @@ class Call:
     since: int | None = None
     after: Call | None = None
     changes: list[Change] = field(default_factory=list)
+    replaced: dict[str, str] = field(default_factory=dict)
 
     def __str__(self) -> str:
         return f"call {self.number} of {self.client}, which writes {self.writes}"
@@ -100,6 +103,7 @@ class Ledger:
         self.paths, self.ephemerals, self.tops = paths, ephemerals, tops
         self.calls: dict[int, Call] = {}
         self.changes: list[Change] = []
+        self._data: dict[str, str] = {}
         self._positions = count(1)
         self._heard: set[tuple[int, int, int, bytes]] = set()
 
@@ -135,11 +139,16 @@ class Ledger:
         self._heard.add(event)
         change = Change(group, zxid, kind, path, self.now())
         self.changes.append(change)
-        if kind is not EventKind.DELETED:
-            _, is_marked, number = (tree.znodes[wire_path].data or b"").partition(b"#")
-            if is_marked:
-                self.calls[int(number)].changes.append(change)
-        elif path in self.ephemerals:
+        data = (
+            ABSENT if kind is EventKind.DELETED else (tree.znodes[wire_path].data or b"").decode()
+        )
+        before, self._data[path] = self._data.get(path), data
+        if "#" in data:
+            call = self.calls[int(data.partition("#")[2])]
+            call.changes.append(change)
+            if before is not None:
+                call.replaced[path] = before
+        elif data == ABSENT and path in self.ephemerals:
             expiry = self.begin(f"the end of a session in group {group}")
             expiry.remove(path)
             self.end(expiry)
@@ -183,7 +192,8 @@ def _steps(call: Call, *, is_followed: bool) -> Iterator[tuple[str, str, str]]:
     """A register for each client orders its plain reads after its earlier calls."""
     if call.after is not None:
         yield "read", call.after.client, f"call {call.after.number}"
-    yield from (("read", key, value) for key, value in call.reads.items())
+    for key, value in dict.fromkeys([*call.reads.items(), *call.replaced.items()]):
+        yield "read", key, value
     yield from (("write", key, value) for key, value in call.writes.items())
     if is_followed:
         yield "write", call.client, f"call {call.number}"

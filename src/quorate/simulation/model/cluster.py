@@ -90,6 +90,7 @@ class VirtualCluster:
         self.checkers = checkers
         self.network = VirtualNetwork(world, self._deliver, costs.link_bytes_per_ms)
         self.on_down: Callable[[Host], None] = lambda _: None
+        self.needs_all_nodes: Callable[[], bool] = lambda: False  # then no disk is damaged
         self.crashes = self.partitions = self.stops = 0
         self._ambushes = Ambushes(world, self._strike)
         checkers.engine.on_moment = checkers.durability.on_moment = self._reached
@@ -422,7 +423,9 @@ class VirtualCluster:
 
     def wipe(self, node: int) -> None:
         """The whole directory is lost, while the node is down."""
-        if not self.operator.may_harm(node) or not self._may_lose_directory(self.hosts[node]):
+        if self.needs_all_nodes() or not self.operator.may_harm(node):
+            return
+        if not self._may_lose_directory(self.hosts[node]):
             return
         host = self._harm(node)
         self.crash(node)
@@ -435,7 +438,7 @@ class VirtualCluster:
     def _may_damage(self, node: int) -> bool:
         """Founding needs every founder, so none is damaged before a leader was elected."""
         is_founded = self.outsiders is None or bool(self.checkers.engine.leaders)
-        return is_founded and self.operator.may_harm(node)
+        return is_founded and not self.needs_all_nodes() and self.operator.may_harm(node)
 
     def _may_lose_directory(self, host: Host) -> bool:
         """Whether this node can lose its directory without a second cluster being founded."""
