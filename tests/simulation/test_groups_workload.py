@@ -122,6 +122,7 @@ def test_shrinking_drops_a_group_that_a_failure_does_not_need():
         ("at 1s group 3 crash 1", "a group that does not exist"),
         ("at 1s group 2", "as in `group 2 crash 1`"),
         ("groups 0", "groups must be 1 to"),
+        ("groups 1", "needs `groups 2` or more"),
         ("set founding 1", "needs a single group"),
     ],
 )

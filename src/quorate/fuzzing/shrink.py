@@ -3,10 +3,10 @@
 Delta debugging (Zeller & Hildebrandt 2002) over faults and requests, then simpler values. Large
 cuts come first, because they speed up every later attempt:
 
-    1. everything after the failure; one node and one client; shorter runs; earlier snapshots;
-       whole clients and fault kinds
+    1. everything after the failure; fewer groups; one node and one client; shorter runs;
+       earlier snapshots; whole clients and fault kinds
     2. actions together with what undoes them, then single actions, then requests
-    3. fewer nodes and groups, better links, rounder times
+    3. fewer nodes, better links, rounder times
     4. default settings: last, because a default may need many requests to reach a bug
 
 This works because random streams are named (``world.py``): the remaining parts draw the same values
@@ -138,6 +138,7 @@ class _Shrinker:
         self._until(self.state.failure.at_us + MARGIN_US)
         for round_number in count():
             before = self._best
+            self._cut_groups()
             if self._without_cluster():
                 return
             self._cut_time()
@@ -230,6 +231,13 @@ class _Shrinker:
             steps=tuple(step for step in best.steps if step.at_us < end_us),
         )
 
+    def _cut_groups(self) -> None:
+        """Try fewer groups, without the faults of the others."""
+        for groups in range(2, self._best.groups):
+            actions = tuple(each for each in self._best.actions if each.group <= groups)
+            if self._with(groups=groups, actions=actions):
+                break
+
     def _cut_kinds(self) -> None:
         """Try without faults, without requests, then without each client and kind of action."""
         self._with(actions=())
@@ -281,10 +289,6 @@ class _Shrinker:
         # Spares are numbered after the nodes, so removing nodes would renumber them.
         for nodes in range(1, self._best.nodes if not self._best.spares else 1):
             if self._try(_with_nodes(self._best, nodes)):
-                break
-        for groups in range(1, self._best.groups):
-            actions = tuple(each for each in self._best.actions if each.group <= groups)
-            if self._with(groups=groups, actions=actions):
                 break
         for position in range(len(self._best.actions)):
             self._simplify_action(position)

@@ -112,8 +112,9 @@ class Run:
             except ValueError as error:
                 message = f"client {step.client}, {' '.join(step.words)}: {error}"
                 raise BadInput("scenario", 0, message) from None
-        if scenario.groups > 1 and not self.workload.has_groups:
-            raise BadInput("scenario", 0, f"the workload {scenario.workload} needs a single group")
+        if (scenario.groups > 1) != self.workload.has_groups:
+            needed = "`groups 2` or more" if self.workload.has_groups else "a single group"
+            raise BadInput("scenario", 0, f"the workload {scenario.workload} needs {needed}")
         groups = range(1, scenario.groups + 1)
         self.clusters = tuple(self._make_cluster(group, wrap_engine) for group in groups)
         self.cluster = self.clusters[0]

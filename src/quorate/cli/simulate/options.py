@@ -79,7 +79,7 @@ _run_options = [
     ),
     click.option(
         "--groups",
-        type=click.IntRange(1, GROUPS_MAX),
+        type=click.IntRange(2, GROUPS_MAX),
         help="Clusters in a run of the workload groups [default: 2 or 3].",
     ),
     click.option(

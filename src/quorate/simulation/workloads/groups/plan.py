@@ -143,7 +143,7 @@ class _Plan(StepPlan):
         self._parent, self._volatile = folder, [f"{folder}/x", f"{folder}/y"]
         for child in self._volatile:
             self._add(at_us, one, f"delete {child}")
-        self._owners[folder] += rng.between(1, max(1, self._groups - 1))
+        self._owners[folder] += rng.between(1, self._groups - 1)
         group = group_among(self._owners[folder], self._groups)
         text = f"spread {folder}" if rng.chance(0.2) else f"place {folder} {group}"
         self._add(at_us, one, text)
@@ -200,7 +200,7 @@ class _Plan(StepPlan):
     def _observed_commit(self, at_us: int) -> None:
         """Write and read the cells of a commit that has stopped between its groups."""
         rng, (one, other) = self._rng, self._two_clients()
-        first, second = rng.some(self._kept * (1 + (self._groups == 1)), 2)
+        first, second = rng.some(self._kept, 2)
         point, verb, look = rng.pick((("prepared", "copy", "set"), ("decided", "both", "get")))
         self._add(at_us, one, f"pause when={point} for=60ms")
         self._add(at_us, one, f"{verb} {first} {second}")
