@@ -16,6 +16,7 @@ import pytest
 import sync_twin
 
 import quorate
+from faults.nemesis import pause
 from quorate import EventKind, State
 from quorate.objects.shipped import Counter, Queue
 from support.groups import Groups
@@ -94,7 +95,7 @@ async def test_the_layout_is_shown_within_the_chroot(ann, bob):
     assert await ann.groups() == before
     assert (before.placed, list(before.servers), before.entry) == ({"/far": 2}, [1, 2, 3], 3)
     assert before.spread == {"/wide": {1: 86, 2: 85, 3: 85}}
-    with pytest.raises(quorate.UsageError, match="no group 4, only 3 groups"):
+    with pytest.raises(quorate.UsageError, match="no group 4; the groups are 1 to 3"):
         await ann.place("/other", group=4)
     await ann.create("/full/child", make_parents=True)
     with pytest.raises(quorate.NotEmpty):
@@ -295,6 +296,54 @@ async def test_objects_answer_in_any_group(ann, bob):
     theirs, ours = (each.object("/far/below/queue", Queue) for each in (ann, bob))
     job, _ = await together(ours.take, lambda: theirs.put(b"work"))
     assert job.data == b"work"
+
+
+@in_both_clients
+async def test_a_setting_shows_its_clients_own_commit(ann, bob):
+    """The event comes through another session than the commit's answer."""
+    await bob.create("/near")
+    await bob.create("/far/limit", b"0")
+    limit = ann.follow("/far/limit", int)
+    for number in range(1, 60):
+        async with ann.transaction() as change:
+            change.set("/near", b"")
+            change.set("/far/limit", b"%d" % number)
+        assert await limit.get() == number
+
+
+@in_both_clients
+async def test_a_recursive_delete_above_a_shard_deletes_nothing(ann, bob):
+    """It could not delete the shard's top."""
+    await ann.create("/far/kept")
+    with pytest.raises(quorate.UsageError, match="/far is placed or spread"):
+        await bob.delete("/", recursive=True)
+    assert await ann.children("/far") == ["kept"]
+
+
+def test_many_creates_under_the_same_parents_all_commit(groups, hosts):
+    """Each locks both parents, so without turns they would abort each other."""
+
+    async def order(client, number):
+        async with client.transaction() as change:
+            change.create(f"/far/{number}")
+            change.create(f"/{number}")
+
+    async def orders():
+        async with quorate.connect(hosts) as client:
+            await asyncio.gather(*(order(client, number) for number in range(200)))
+
+    def conflicts():
+        return sum(node.status()["group"]["conflicts"] for node in groups.nodes)
+
+    before = conflicts()
+    asyncio.run(orders())
+    assert conflicts() - before < 20
+
+
+def test_parents_are_made_without_the_root_group(groups, hosts):
+    """Those above the shard exist."""
+    with quorate.connect_sync(hosts) as client, pause(groups[1].leader().process):
+        assert client.create("/far/a/b/c", make_parents=True, timeout_ms=5_000) == "/far/a/b/c"
 
 
 def test_an_outage_of_one_group_leaves_the_others(groups, hosts):

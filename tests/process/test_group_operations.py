@@ -142,3 +142,14 @@ def test_a_wiped_group_is_not_founded_beside_live_ones(groups):
     groups[2].start()
     words = "group 1: its shard map has version 0, and another group's 1"
     wait_until(lambda: words in ask(groups, "groups", "show").stdout, PATIENCE, "it is reported")
+    assert ask(groups, "groups", "show").returncode == 1
+
+
+def test_show_names_a_group_with_another_secret(tmp_path):
+    """Both serve, but no client would use them together."""
+    with Groups(tmp_path) as groups:
+        groups[1].start()
+        groups.secret_file.write_text(groups.secret[::-1])
+        groups[2].start()
+        shown = ask(groups, "groups", "show")
+    assert (shown.returncode, "founded with another secret" in shown.stdout) == (1, True)

@@ -144,6 +144,37 @@ def test_an_older_service_refuses_conditions_and_update_uses_versions(older, mon
     assert list(states) == [quorate.State.CONNECTED, quorate.State.CLOSED]
 
 
+def test_a_condition_that_waits_for_the_session_is_refused_by_an_older_service(older):
+    """The calls behind it go on."""
+
+    async def calls():
+        async with quorate.connect(older, wait=False) as client:
+            stat = quorate.Stat(*[0] * len(quorate.Stat._fields))
+            made = client.set("/", b"", if_unchanged=stat), client.exists("/missing")
+            return await asyncio.gather(*made, return_exceptions=True)
+
+    refusal, later = asyncio.run(calls())
+    assert (type(refusal), later) == (quorate.Unsupported, None)
+
+
+def test_a_condition_keeps_its_place_among_calls_that_wait_for_the_session(client, hosts):
+    """Later calls do not overtake it."""
+    seen = client.get("/a")
+
+    async def calls():
+        async with quorate.connect(hosts, wait=False) as own:
+            made = own.set("/a", b"2", if_unchanged=seen), own.get("/a"), own.set("/a", b"3")
+            return await asyncio.gather(*made)
+
+    assert asyncio.run(calls())[1].data == b"2"
+
+
+def test_update_takes_data_that_fits_only_without_the_condition(hosts, client):
+    """It fits a plain ``set``, so programs may rely on it."""
+    data = bytes(client.request_bytes_max - len(hosts.partition("/")[2]) - 50)
+    assert client.update("/a", lambda _: data).version == 1
+
+
 # ---- transact ------------------------------------------------------------------------------------
 
 
@@ -271,7 +302,7 @@ def test_endless_conflicts_end_in_words(client, hosts):
         change.get("/a")
         client.set("/a", b"2")
 
-    with pytest.raises(quorate.Conflict, match=r"within timeout_ms, in \d+ runs: /a has changed"):
+    with pytest.raises(quorate.Conflict, match=r"within timeout_ms; run \d+: /a has changed"):
         client.transact(function, timeout_ms=1_000)
     with (
         quorate.connect_sync(hosts, request_timeout_ms=2_000) as hasty,
@@ -339,11 +370,9 @@ def test_misuse_is_refused_in_words(client, hosts):
 
 
 def test_a_single_cluster_is_the_only_group(client, servers):
-    """``spread`` and ``place`` only create the path, and another group is refused."""
+    """``spread`` and ``place`` only create the path, so a program for groups runs on it."""
     client.spread("/shop/accounts")
-    client.place("/shop/orders", group=1)
-    with pytest.raises(quorate.UsageError, match="no group 2, only a single cluster"):
-        client.place("/shop/other", group=2)
+    client.place("/shop/orders", group=3)
     assert client.children("/shop") == ["accounts", "orders"]
     assert client.group_of("/shop/accounts/ann") == 1
     assert client.groups() == ({1: servers}, {}, {}, 0, 0)

@@ -9,7 +9,7 @@ import random
 from collections import defaultdict, deque
 from typing import NamedTuple
 
-from quorate.client.core.routing.procedure import Pause, Role, SessionIn
+from quorate.client.core.routing.procedure import Await, Pause, Role, SessionIn
 from quorate.client.core.routing.procedures import Procedures
 from quorate.errors import QuorateError
 from quorate.protocol.groups import Page, encode_page, read_id, read_longs
@@ -131,6 +131,9 @@ class Script:
             run[0], run[2] = self.now_ms + step.duration_ms * (not self.is_closing), None
         elif isinstance(step, SessionIn):
             run[2] = self.sessions[step.group]
+        elif isinstance(step, Await):
+            run[0], run[2] = self.now_ms if step.signal.is_set else step.due_ms, None
+            step.signal.waiters.append(lambda: run.__setitem__(0, self.now_ms))
         else:
             self.rounds.append([_parsed(*send) for send in step])
             run[2] = [self._answer(each) for each in self.rounds[-1]]

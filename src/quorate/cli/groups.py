@@ -63,6 +63,8 @@ class _Group:
     servers: str
     status: ClusterStatus
     layout: Groups | None = None
+    namespace: bytes = b""
+    is_estranged: bool = False
     transactions: list[OpenTransaction] = field(default_factory=list)
     reshards: dict[bytes, int] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
@@ -105,15 +107,25 @@ async def _read(group: _Group, auth: tuple[str, str] | None, tls: ssl.SSLContext
         await client.sync("/zookeeper")
         group.transactions, group.reshards = await client._call(messages.pending(), None)  # noqa: SLF001
         group.layout = await client.groups()
+        if (told := client._engine.core.layout) is not None:  # noqa: SLF001
+            group.namespace = told.namespace
 
 
 def _newest(groups: list[_Group]) -> Groups | None:
-    """The newest shard map; notes the groups that have missed a change."""
+    """The newest shard map; notes the groups that have missed a change, or belong to others."""
     layouts = [group.layout for group in groups if group.layout]
     newest = max(layouts, key=lambda layout: layout.version, default=None)
+    first = next((group for group in groups if group.namespace), None)
     for group in groups:
         layout = None if group.transactions else group.layout  # one of them may be the change
-        if newest and layout and layout.version < newest.version:
+        if first and group.namespace not in (b"", first.namespace):
+            group.is_estranged = True
+            group.notes.append(
+                f"it was founded with another secret than group {first.number}, so no client uses "
+                "both; empty it, and start it with the same --groups-secret-file"
+            )
+        elif newest and layout and layout.version < newest.version:
+            group.is_estranged = True
             group.notes.append(
                 f"its shard map has version {layout.version}, and another group's "
                 f"{newest.version}; if that lasts, it was wiped or restored on its own"
@@ -234,7 +246,7 @@ def show(
 
     It works while groups are down, if one node of --servers answers. A prepared transaction locks
     paths until its home group has decided it; a committed one waits until all its groups have
-    applied it. Exits with 0 when all groups serve, else with 1.
+    applied it. Exits with 0 when all groups serve and agree on the shards, else with 1.
     """
     first = ask_all(servers, status_context(servers, tls))
     if all(server.reason for server in first.servers):
@@ -253,7 +265,9 @@ def show(
         _show(_report(groups))
     else:
         click.echo(_SINGLE)
-    if not (first.has_quorum or groups) or not all(group.serves for group in groups):
+    if not (first.has_quorum or groups) or any(
+        each.is_estranged or not each.serves for each in groups
+    ):
         raise SystemExit(1)
     if strict and any(group.status.is_at_risk for group in groups):
         raise SystemExit(EXIT_AT_RISK)

@@ -17,6 +17,9 @@ from quorate.errors import UsageError
 
 T = TypeVar("T")
 
+CALLS_OVERLAP: bool = True
+"""A caller can make a call before its last one has returned."""
+
 
 def current() -> object:
     """Identifies the caller."""

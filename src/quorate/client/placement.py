@@ -6,6 +6,8 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.client.core.session import SessionCore
+from quorate.client.errors import shown_path
+from quorate.errors import UsageError
 from quorate.protocol.shards import ROOT_GROUP, is_within
 
 if TYPE_CHECKING:
@@ -44,6 +46,26 @@ def groups_of(entry: SessionCore, router: Router | None, root: str) -> Groups:
             if top in shards.spread:
                 groups.spread[path] = dict(Counter(shards.spread[top]))
     return groups
+
+
+def within_shard(router: Router, ancestors: list[str]) -> list[str]:
+    """Those from the deepest shard's top on. The others exist, and their groups may be down."""
+    shards = router.shards
+    for at in range(len(ancestors) - 1, 0, -1):
+        if ancestors[at].encode() in shards.placed or ancestors[at - 1].encode() in shards.spread:
+            return ancestors[at:]
+    return ancestors
+
+
+def require_no_shard(router: Router, wire_path: bytes, path: str) -> None:
+    """Refuse a recursive delete that would stop halfway, at a placed or spread path."""
+    for top in [*router.shards.placed, *router.shards.spread]:
+        if is_within(top, wire_path):
+            below = shown_path(path.rstrip("/") + top[len(wire_path.rstrip(b"/")) :].decode())
+            raise UsageError(
+                f"delete {shown_path(path)}: {below} is placed or spread, and cannot be deleted; "
+                "nothing was deleted (docs/groups.md#limits)"
+            )
 
 
 def core_of(front: SessionCore | Router, wire_path: bytes) -> SessionCore:

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, Generic, Self, TypeVar
 
 from quorate.client.address import encode_path
-from quorate.client.caller import checked_work
+from quorate.client.caller import CALLS_OVERLAP, checked_work
 from quorate.client.clock import due, left, now_ms
 from quorate.client.core import requests
 from quorate.client.core.draft import Draft, Reruns, created_stat, is_doubtful
@@ -36,7 +36,7 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 _JITTER: Final = random.SystemRandom()
-_OVER: Final = "this Transaction is over; await its reads in its function or block, and keep none"
+_OVER: Final = "this Transaction is over; use it only within its function or block"
 
 
 class Result(Generic[T_co]):
@@ -332,13 +332,16 @@ async def transact(
             return await _Run(engine, root, under, due_ms).run(function)
         except Conflict as error:
             conflict = error
-        except TimedOutBefore:
-            if conflict is None or left(due_ms) != 0:
+        except TimedOutBefore as error:
+            if left(due_ms) != 0:
+                raise
+            if conflict is None:
+                error.add_note("timeout_ms of transact includes the time that its function takes")
                 raise
         if (pause_ms := reruns.pause_ms(now_ms())) is None:
             limit = "request_timeout_ms" if due_ms is None else "timeout_ms"
             raise Conflict(
-                f"the transaction did not commit within {limit}, in {reruns.runs} runs: {conflict}"
+                f"the transaction did not commit within {limit}; run {reruns.runs}: {conflict}"
             )
         await engine.sleep(pause_ms)
 
@@ -348,6 +351,8 @@ async def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat |
     while not (engine.core.is_own or engine.router) and multi.has_unchanged:
         if engine.core.is_foreign:
             raise requests.lacks_unchanged(multi)
+        if CALLS_OVERLAP:  # it must keep its place; the session refuses it when it connects
+            break
         await meet_service(engine, multi.due_ms)
     return await engine.call(multi)
 

@@ -67,6 +67,11 @@ class ShardMap:
         self.placed = placed
         self.spread = spread
 
+    def equals(self, other: ShardMap) -> bool:
+        """Whether both have the same version and the same shards."""
+        is_same = self.placed == other.placed and self.spread == other.spread
+        return is_same and self.version == other.version
+
     def owner_of(self, path: bytes) -> int:
         """The group that owns a path, whether or not it exists; or ``OWN_GROUP``."""
         placed, spread = self.placed, self.spread

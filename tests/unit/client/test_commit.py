@@ -26,7 +26,7 @@ from quorate.errors import DidNotHappen, OutcomeUnknown, Overloaded, UsageError
 from quorate.protocol.groups import ANY_ZXID, TRANSACTION_AGE_MS_MAX
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from support.mutants import catches
-from support.scripted_procedures import Refuse, Script
+from support.scripted_procedures import SILENCE, Refuse, Script
 
 PREPARE, DECIDE, FINISH, FORGET = OpCode.PREPARE, OpCode.DECIDE, OpCode.FINISH, OpCode.FORGET
 NO_NODE, BAD_VERSION, CONFLICT = ErrorCode.NO_NODE, ErrorCode.BAD_VERSION, ErrorCode.CONFLICT
@@ -132,7 +132,7 @@ def test_many_commits_at_once_are_each_forgotten_once():
     script = Script()
     for refused in (0, 1):
         script.on(DECIDE, 1, *[Refuse(0, NO_NODE)] * refused)
-        outcomes = [script.start(guarded(put("/g2/a"))) for _ in range(100)]
+        outcomes = [script.start(guarded(put(f"/g2/{n}"))) for n in range(100)]
         script.settle(outcomes[-1])
     script.settle()
     decides = script.of(DECIDE)
@@ -403,7 +403,7 @@ def test_closing_completes_an_attempt_but_begins_no_other():
     """And what is committed is forgotten without the delay."""
     script = Script()
     script.on(PREPARE, 2, None, CONFLICT)
-    first, second = (script.start(guarded(put("/g2/a"))) for _ in range(2))
+    first, second = (script.start(guarded(put(f"/g2/{n}"))) for n in range(2))
     script.is_closing = True
     script.settle()
     assert first[0][1].version == 7
@@ -440,7 +440,7 @@ def test_what_only_a_group_can_refuse_is_explained_too():
     """The map does not show which znodes are objects."""
     script = Script()
     script.on(PREPARE, 2, ErrorCode.ACROSS_SHARDS)
-    with pytest.raises(UsageError, match="cannot change an object"):
+    with pytest.raises(UsageError, match="cannot name an object"):
         script.call(guarded(put("/g2/a")))
 
 
@@ -450,3 +450,38 @@ def test_what_is_just_within_the_limits_is_not_refused():
     assert len(script.call(Multi([put(f"/g{n}/a") for n in range(1, 17)]))) == 16
     for request in (create("/s/a/n-", sequential=True), create("/s/n", ttl_ms=2), create("/s/n")):
         assert script.procedures.of(request) is None
+
+
+def test_commits_that_need_the_same_lock_take_turns():
+    """Creates lock their parent; a commit elsewhere does not wait for them."""
+    script = Script()
+    rivals = [Multi([create(f"/g2/o/{n}"), create(f"/g3/m/{n}")]) for n in range(3)]
+    outcomes = [script.start(each) for each in (*rivals, Multi([put("/g2/a"), put("/g3/b")]))]
+    script.settle()
+    assert not any(isinstance(outcome[0], Exception) for outcome in outcomes)
+    steps = [each for each in script.sent if each.opcode != FORGET]
+    assert [each.txn.number for each in steps] == [1, 2, 1, 2, 1, 2, 3, 3, 3, 4, 4, 4]
+    assert steps[1].paths in (["/g2/a"], ["/g3/b"])
+
+
+def test_a_commit_whose_turn_does_not_come_ends_in_words():
+    """Nothing of it was sent."""
+    script = Script()
+    for group in (2, 3):
+        script.on(PREPARE, group, SILENCE)
+    first = script.procedures.of(Multi([put("/g2/a"), put("/g3/a")]))
+    script.spawn(first)
+    with pytest.raises(Conflict, match="behind this client's other transactions that change /g2/a"):
+        script.call(Multi([put("/g2/a"), put("/g3/b")]))
+    assert len(script.sent) == 1
+
+
+def test_a_commit_does_not_wait_for_one_whose_other_group_is_down():
+    """That one holds no lock yet."""
+    script = Script()
+    script.on(PREPARE, 3, SILENCE)
+    stuck = script.procedures.of(guarded(put("/g2/a"), put("/g3/a")))
+    script.spawn(stuck)
+    script.settle()
+    script.call(guarded(put("/g2/a")))
+    assert script.now_ms < 100

@@ -9,6 +9,7 @@ from quorate.client.core.contender import ContenderCore
 from quorate.client.core.job import JobCore
 from quorate.client.core.participant import Stage
 from quorate.client.core.routing.procedure import Pause, Role, Send, SessionIn
+from quorate.client.core.routing.siblings import HELD_UP_MS
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import (
     AuthFailed,
@@ -22,7 +23,7 @@ from quorate.client.errors import (
 from quorate.client.schedule import Every
 from quorate.client.values import OPEN_ACL, EventKind, State
 from quorate.protocol.jute import encode_buffer, encode_strings
-from quorate.protocol.zookeeper import STAT, ErrorCode, EventType, OpCode
+from quorate.protocol.zookeeper import STAT, ErrorCode, EventType, OpCode, encode_reply
 from support.scripted_groups import SERVERS, SHARDS, TIMEOUT_MS, GroupStory
 from support.scripted_service import stat
 
@@ -548,3 +549,59 @@ def test_closing_waits_briefly_for_calls_and_procedures():
     assert story[1].answer().opcode == story[2].answer().opcode == OpCode.CLOSE_SESSION
     assert [type(answer) for answer in answers] == [ClientClosed]
     assert story.states[-1] is State.CLOSED
+
+
+# ---- a group that is down ------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("make", [get, write])
+def test_an_abandoned_call_at_a_locked_path_does_not_hold_up_later_ones(make):
+    """While its caller waits, the connection stays; afterwards only the later call is resent."""
+    story = with_groups(2)
+    stuck, later = story.submit(make("/two/locked")), story.submit(write("/two/free"))
+    while story[2].opcodes[0] == "SYNC":
+        story[2].send(encode_reply(story[2].asked.pop(0).xid, 0))
+    story.pass_time(HELD_UP_MS + 500)
+    assert len(story[2].dialled) == 1
+    story.client.time_out(stuck)
+    story.pass_time(500)
+    assert "may wait for a transaction" in str(story.outcome(stuck))
+    assert story[2].accept().answer(stat()).path == b"/two/free"
+    assert story.outcome(later).version == 0
+
+
+def test_sync_needs_only_some_group():
+    """Every other one is synced before its next read."""
+    story = with_groups(2)
+    story[1].break_off()
+    story.submit(requests.sync(b"/", "/"))
+    assert story[2].opcodes == ["SYNC"]
+
+
+def test_a_watch_that_leaves_a_group_has_missed_something():
+    """That group's node may lag, and the path's last events with it."""
+    story = with_groups(2, 3)
+    story.shards = SHARDS.placing(b"/app/x", 2)
+    story[1].announce(story.shards)
+    inbox, _ = watch(story, "/app", recursive=True)
+    for group in (1, 2):
+        story[group].answer()
+    story[1].announce(story.shards.placing(b"/app/x", 1))
+    assert events(inbox) == [(EventKind.MISSED, "/app")]
+    assert inbox in story.woken
+
+
+def test_the_map_goes_back_when_all_groups_were_restored():
+    """One lagging group is no reason; a version that is used again has other shards."""
+    story = with_groups(2)
+    for group in (1, 2):
+        story[group].announce(LATER)
+    versions = []
+    for group in (1, 2):
+        story[group].layout = story[group].layout._replace(shards=SHARDS)
+        story[group].break_off()
+        story[group].accept()
+        versions.append(story.client.shards.version)
+    assert versions == [LATER.version, SHARDS.version]
+    story[1].announce(SHARDS.placing(b"/other", 3))
+    assert (story.client.group_of(b"/other"), story.client.group_of(b"/late")) == (3, 1)

@@ -199,26 +199,22 @@ def test_a_supervisor_finishes_with_the_rights_of_the_prepare(space: Namespace, 
     assert me.send(wire.create(b"/a/more")).error == ErrorCode.QUOTA_EXCEEDED
 
 
-def test_an_object_stays_as_a_transaction_has_read_it(me: Caller) -> None:
-    """A command ends ``unchanged``; under a lock, calls wait, and retries and repairs pass by."""
+def test_objects_come_and_go_only_where_nothing_is_locked(me: Caller) -> None:
+    """A command ends ``unchanged``; at a locked parent, first calls wait and repairs pass by."""
     tree = me.tree
     activate(tree)
     first = me.do(call(b"/o", "grow", 1)).zxid
     second = me.do(call(b"/o", "grow", 1)).zxid
-    assert code_of(me.send(prepare(TXN, unchanged(b"/o", first)))) == ErrorCode.BAD_VERSION
-    me.do(call(b"/o", "until", 2_000))
-    me.do(prepare(TXN, unchanged(b"/o", second), wire.delete(b"/c")))
+    assert code_of(me.send(wire.multi([unchanged(b"/o", first)]))) == ErrorCode.BAD_VERSION
+    me.do(wire.multi([unchanged(b"/o", second)]), call(b"/o", "until", 2_000))
+    me.do(prepare(TXN, wire.delete(b"/c")))
     before, zxid = records(tree), tree.zxid
-    assert me.send(call(b"/o", "grow", 1)) == Waits(b"/o")
     assert me.send(call(b"/c/new", "grow", 1)) == Waits(b"/c")
     assert tree.zxid == zxid
-    tree.begin_batch(3_000, 2)
-    tree.wake(b"/o", 0)
     tree.audit(audits.Audit(audits.FREEZE, 0, (b"/o",)), 0)
     removal = audits.Audit(audits.SETTLE, tree.zxid, (b"/o",), bytes(28))
     tree.audit(removal, 0)
     assert records(tree) == before
-    assert tree.host.timers.take(4_000, 9) == [b"/o"]
     me.do(finish(TXN))
     tree.audit(removal, 0)
     assert b"/o" not in tree.znodes
@@ -264,6 +260,7 @@ def test_parts_that_could_fail_later_are_refused(me: Caller) -> None:
     for part in [
         *[wire.create(b"/e", flags=1), wire.create(b"/e", flags=3), wire.create(b"/zookeeper/x")],
         *[wire.set_data(b"/o", b""), wire.delete(b"/o"), wire.delete(parked), unchanged(parked)],
+        *[unchanged(b"/o"), wire.check(b"/o", -1)],
     ]:
         for request in (prepare(TXN, part), decide(TransactionId(1, me.id, 1), [2], part)):
             assert me.send(request).error == ErrorCode.ACROSS_SHARDS

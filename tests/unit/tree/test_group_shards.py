@@ -350,3 +350,17 @@ def test_a_snapshot_without_a_piece_of_the_group_is_corrupt(space: Namespace) ->
     assert copy.digest() == space.trees[2].digest()
     with pytest.raises(CorruptData):
         copy.restore(chunks[:2] + chunks[3:])
+
+
+def test_an_empty_ancestor_gives_no_count_of_what_may_not_be_read(space: Namespace) -> None:
+    """Its own ACL is in another group, so those of the tops below it decide."""
+    assert space.clients[2].count(b"/a") == 1
+    space.clients[2].do(wire.set_acl(b"/a/top", ONLY_ANN))
+    assert space.clients[2].get(b"/a", OpCode.COUNT).error == ErrorCode.NO_AUTH
+
+
+def test_the_last_request_to_place_a_path_wins(space: Namespace) -> None:
+    """Also if it asks for the group that has the path."""
+    space.create(b"/x")
+    space.clients[1].do(reshard(b"/x", 2), reshard(b"/x", 1))
+    assert not space.trees[1].state.group.reshards

@@ -234,8 +234,11 @@ class SessionCore:
 
     def time_out(self, request: Request[Any]) -> None:
         """Fail a request because its caller's own timeout has passed."""
-        is_group_down = self.sibling is not None and self.state is not State.CONNECTED
-        self.traffic.time_out(request, f"; {self.last_failure}" if is_group_down else "")
+        self.traffic.time_out(request, "" if self.sibling is None else f"; {self.last_failure}")
+
+    def reconnect(self, reason: str) -> None:
+        """Replace the connection; the node forgets the requests that it has not answered."""
+        self._drop(reason, retry_same_node=True)
 
     def opened(self, now_ms: int, ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS) -> None:
         """Start the handshake on a new connection, whose socket has this local and remote end."""
@@ -574,6 +577,7 @@ class SessionCore:
         self._knows_limits = not is_own_session(self._password)
         if self._knows_limits:
             self._take_layout(None)
+            traffic.refuse_unchanged()
         self._pending_replies = len(traffic.credentials)
         self.alarms.reconnected()
         for request in chain(

@@ -28,7 +28,7 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.in_doubt_writes import InDoubtWrites
 from quorate.client.core.lease import Lease
 from quorate.client.core.numbering import Numbering
-from quorate.client.core.requests import Kind, Request
+from quorate.client.core.requests import Kind, Multi, Request, lacks_unchanged
 from quorate.client.errors import (
     ClientClosed,
     ConnectionLost,
@@ -38,6 +38,7 @@ from quorate.client.errors import (
     TimedOutMeanwhile,
     Unreachable,
     shown_path,
+    where_of,
 )
 from quorate.errors import OutcomeUnknown, QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
@@ -125,6 +126,11 @@ class Traffic:
         is_waiting = self._queue or self._sent or self._auths or self._pings or self.out
         return not (is_waiting or self.is_congested or self._in_doubt.unresolved)
 
+    @property
+    def oldest_sent(self) -> Request[Any] | None:
+        """The request whose reply comes next."""
+        return self._sent[0] if self._sent else None
+
     def submit(self, request: Request[Any], now_ms: int) -> None:
         """Queue a request, or fail it if it is too large."""
         if len(request.body) + wire.HEADS_BYTES_MAX > self.request_bytes_max:
@@ -166,6 +172,12 @@ class Traffic:
             if request.deadline_ms and not request.is_settled
         )
 
+    def refuse_unchanged(self) -> None:
+        """Fail the queued requests with a part at which ZooKeeper would close the connection."""
+        for request in list(self._queue):
+            if isinstance(request, Multi) and request.has_unchanged and not request.is_settled:
+                self.finish(request, None, lacks_unchanged(request))
+
     def recall(self) -> list[Request[Any]]:
         """Take back the queued requests of callers, but for writes that were sent before."""
         recalled, kept = [], []
@@ -194,7 +206,7 @@ class Traffic:
             if request.deadline_ms > now_ms:
                 return
             timeout = f"no answer within {self._timeout_ms} ms"
-            reason = f"{request.name} {shown_path(request.path)}: {timeout}; {last_failure}"
+            reason = f"{where_of(request.name, request.path)}: {timeout}; {last_failure}"
             is_unknown = request.kind is _WRITE and request.sendings
             self.finish(request, None, (ConnectionLost if is_unknown else Unreachable)(reason))
 
@@ -202,7 +214,7 @@ class Traffic:
         """Fail a request because its caller's own timeout has passed."""
         if request.is_settled:
             return
-        reason = f"{request.name} {shown_path(request.path)}: no answer within timeout_ms{note}"
+        reason = f"{where_of(request.name, request.path)}: no answer within timeout_ms{note}"
         if request.kind is _WRITE and request.sendings:
             self.finish(request, None, TimedOutMeanwhile(f"{reason}; it may still happen"))
         else:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from quorate.client.clock import left, now_ms
 from quorate.client.core.draft import BACKOFF_MS_MAX
 from quorate.client.engine import Engine
-from quorate.client.errors import BadVersion, NodeExists, NoNode, Unsupported
+from quorate.client.errors import BadVersion, NodeExists, NoNode, Refused, Unsupported, UsageError
 from quorate.client.recipes.follow import get_or_none
 from quorate.client.values import AclEntry, Stat, Znode
 
@@ -67,4 +67,7 @@ class Updater:
                 return await client.set(path, data, if_unchanged=old, timeout_ms=left(due_ms))
             except Unsupported:
                 self._versions_until_ms = now_ms() + VERSIONS_MS
+            except UsageError as error:  # the data may just fit without the condition
+                if isinstance(error, Refused):
+                    raise
         return await client.set(path, data, version=old.version, timeout_ms=left(due_ms))

@@ -11,6 +11,8 @@ from quorate.errors import UsageError
 
 T = TypeVar("T")
 
+CALLS_OVERLAP: bool = False
+
 
 def current() -> object:
     """Identifies the caller."""

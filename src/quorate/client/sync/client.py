@@ -32,7 +32,7 @@ from quorate.client.errors import (
     shown_path,
 )
 from quorate.client.naming import keyed, noted
-from quorate.client.placement import Groups, groups_of
+from quorate.client.placement import Groups, groups_of, require_no_shard, within_shard
 from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
 from quorate.client.sync.engine import Engine
@@ -59,7 +59,7 @@ from quorate.client.values import (
     State,
     Znode,
 )
-from quorate.errors import DidNotHappen, QuorateError, UsageError
+from quorate.errors import DidNotHappen, QuorateError
 from quorate.objects import Shared
 from quorate.protocol.groups import SPREAD
 from quorate.protocol.shards import ROOT_GROUP
@@ -342,15 +342,11 @@ class Client:
         wire_path = encode_path(path, self._root).decode()
         names = wire_path[1:].split("/")
         above = ["/" + "/".join(names[: end + 1]) for end in range(len(names))]
-        asked = [
-            requests.create(
-                requests.create_part(one.encode(), b"", acl),
-                one.encode(),
-                one.removeprefix(self._root) or "/",
-            )
-            for one in above
-        ]
-        answers = self._call_all(asked, due_ms)
+        router = self._engine.router
+        near = above if router is None else within_shard(router, above)
+        answers = self._create_all(near, acl, due_ms)
+        if near is not above and isinstance(answers[0], NoNode):  # the map has changed
+            answers = self._create_all(above, acl, due_ms)
         last = answers[-1]
         if not isinstance(last, QuorateError) or isinstance(last, NodeExists):
             return
@@ -364,6 +360,19 @@ class Client:
         errors = [answer for answer in reversed(answers) if isinstance(answer, QuorateError)]
         causes = (error for error in errors if not isinstance(error, (NodeExists, NoNode)))
         raise next(causes, last)
+
+    def _create_all(
+        self, wire_paths: list[str], acl: Sequence[AclEntry], due_ms: int | None
+    ) -> list[tuple[str, Stat] | QuorateError]:
+        asked = [
+            requests.create(
+                requests.create_part(one.encode(), b"", acl),
+                one.encode(),
+                one.removeprefix(self._root) or "/",
+            )
+            for one in wire_paths
+        ]
+        return self._call_all(asked, due_ms)
 
     def set(
         self,
@@ -438,6 +447,8 @@ class Client:
                 except NotEmpty:
                     if not recursive:
                         raise
+                if (router := self._engine.router) is not None and not has_started:
+                    require_no_shard(router, wire_path, path)
                 answers = self._delete_below(path, condition, due_ms)
                 has_started |= not all(isinstance(each, DidNotHappen) for each in answers)
                 for answer in answers:
@@ -519,7 +530,7 @@ class Client:
     def place(self, path: str, *, group: int, timeout_ms: float | None = None) -> None:
         """Let this group own a path and all that will be below it; idempotent.
 
-        A missing path is created, with its parents. A single cluster is group 1.
+        A missing path is created, with its parents. On a single cluster nothing else happens.
 
         Raises:
             NotEmpty: it has children, and belongs to another group.
@@ -540,15 +551,16 @@ class Client:
 
     def _reshard(self, path: str, group: int, due_ms: int | None) -> None:
         wire_path = encode_path(path, self._root)
-        groups = self.groups(timeout_ms=left(due_ms))
-        if group > len(groups.servers):
-            known = f"{len(groups.servers)} groups" if groups.entry else "a single cluster, group 1"
-            raise UsageError(f"place {shown_path(path)}: there is no group {group}, only {known}")
-        self.ensure(path, timeout_ms=left(due_ms))
-        if groups.entry:
-            from quorate.client.core.routing.messages import reshard  # noqa: PLC0415 - for groups
+        meet_service(self._engine, due_ms)
+        if (router := self._engine.router) is None:
+            self.ensure(path, timeout_ms=left(due_ms))
+            return
+        from quorate.client.core.routing import messages, reshard  # noqa: PLC0415 - for groups
 
-            self._call(reshard(wire_path, path, group), left(due_ms))
+        request = messages.reshard(wire_path, path, group)
+        reshard.require_possible(router, request)
+        self.ensure(path, timeout_ms=left(due_ms))
+        self._call(request, left(due_ms))
 
     # ---- recipes (docs/locks.md) ---------------------------------------------------------------
 

@@ -26,7 +26,7 @@ from quorate.client.errors import (
     shown_path,
 )
 from quorate.client.placement import core_of
-from quorate.client.sync.caller import checked_work
+from quorate.client.sync.caller import CALLS_OVERLAP, checked_work
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.values import OPEN_ACL, AclEntry, Created, Stat, Znode
@@ -37,7 +37,7 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 _JITTER: Final = random.SystemRandom()
-_OVER: Final = "this Transaction is over; its reads in its function or block, and keep none"
+_OVER: Final = "this Transaction is over; use it only within its function or block"
 
 
 class Result(Generic[T_co]):
@@ -333,13 +333,16 @@ def transact(
             return _Run(engine, root, under, due_ms).run(function)
         except Conflict as error:
             conflict = error
-        except TimedOutBefore:
-            if conflict is None or left(due_ms) != 0:
+        except TimedOutBefore as error:
+            if left(due_ms) != 0:
+                raise
+            if conflict is None:
+                error.add_note("timeout_ms of transact includes the time that its function takes")
                 raise
         if (pause_ms := reruns.pause_ms(now_ms())) is None:
             limit = "request_timeout_ms" if due_ms is None else "timeout_ms"
             raise Conflict(
-                f"the transaction did not commit within {limit}, in {reruns.runs} runs: {conflict}"
+                f"the transaction did not commit within {limit}; run {reruns.runs}: {conflict}"
             )
         engine.sleep(pause_ms)
 
@@ -349,6 +352,8 @@ def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat | None]
     while not (engine.core.is_own or engine.router) and multi.has_unchanged:
         if engine.core.is_foreign:
             raise requests.lacks_unchanged(multi)
+        if CALLS_OVERLAP:  # it must keep its place; the session refuses it when it connects
+            break
         meet_service(engine, multi.due_ms)
     return engine.call(multi)
 

@@ -121,9 +121,7 @@ def _admit_parts(
         path = part.path
         if isinstance(part, Create):
             is_refused = part.flags in _EPHEMERAL_MODES
-        elif isinstance(part, (Check, Unchanged)):
-            is_refused = parent_of(path) in state.objects
-        else:
+        else:  # not even a check: a copy of an object may differ, and a ledger must not
             is_refused = path in state.objects or parent_of(path) in state.objects
         if is_refused or is_within(path, SYSTEM):
             raise across_shards(session)

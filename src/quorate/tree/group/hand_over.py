@@ -47,6 +47,7 @@ def reshard(state: State, group: Group, session: Session, path: bytes, target: i
     znode = existing(state, path)
     require(znode.acl, ADMIN, session)
     if path in group.shards.spread if target == SPREAD else target == group.number:
+        group.reshards.pop(path, None)
         return
     _require_movable(state, group, session, path, znode, target)
     if path not in group.reshards and len(group.reshards) >= RESHARDS_MAX:

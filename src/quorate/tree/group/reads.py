@@ -138,6 +138,10 @@ def _count(state: State, group: Group, session: Session, path: bytes) -> int:
         return 0
     znode = existing(state, path)
     require(znode.acl, READ, session)
+    if path in group.shells and path not in group.shards.spread:  # its ACL is in another group
+        for top in group.borders:
+            if is_within(top, path) and top in state.znodes:
+                require(existing(state, top).acl, READ, session)
     count = reads.count_below(state, znode)
     if path == ROOT and group.number != ROOT_GROUP:
         count -= 1 + reads.count_below(state, state.znodes[SYSTEM])

@@ -47,7 +47,7 @@ FINISH_WAIT_MS: Final = 2 * TRANSACTION_AGE_MS_MAX
 """After this long, a supervisor is likely to have finished first."""
 
 _FINISH_WAIT_MS_MIN: Final = 100
-_BACKOFF_MS_MAX: Final = 250
+_BACKOFF_MS_MAX: Final = 1_000
 _NO_SUCH_ZXID: Final = 2**63 - 1
 
 
@@ -121,9 +121,8 @@ class Committer:
             began_ms = context.now_ms
             try:
                 parts = yield from split()
-                return (
-                    yield from self._attempt(caller, parts, home or self._home(parts), expiries)
-                )
+                chosen = home or self._home(parts, conflict is not None)
+                return (yield from self._attempt(caller, parts, chosen, expiries))
             except (Conflict, Moved) as error:
                 conflict = Conflict(f"{error}; it was tried until its time was over")
             except TimedOutBefore as error:
@@ -139,10 +138,12 @@ class Committer:
             if context.is_closing:
                 raise ClientClosed(f"{caller.name}: the client was closed")
 
-    def _home(self, parts: list[Part]) -> int:
+    def _home(self, parts: list[Part], is_contended: bool) -> int:
         if parts[0].is_guard:  # a hold must be valid at the instant of the decision
             return parts[0].group
         groups = sorted({part.group for part in parts})
+        if is_contended:  # with different homes, two rivals can each lock the other out
+            return groups[0]
         return groups[self._context.rng.randrange(len(groups))]
 
     def _attempt(

@@ -168,11 +168,14 @@ class Dispatch:
         return next(connected, self._sessions.entry_group)
 
     def _sync(self, wire_path: bytes, request: Request[Any]) -> None:
-        """Sync one group now, and each of the others before its next read."""
+        """Sync one group now, the path's if it can, and each of the others before its next read."""
         sessions = self._sessions
         sessions.news += 1
+        sessions.milestones += 1
         request.body = encode_buffer(SYNC_PATH)  # a refused sync would not cover later reads
-        core = sessions.main(sessions.shards.owner_of(wire_path))
+        core = sessions.mains.get(sessions.shards.owner_of(wire_path))
+        is_usable = core is not None and core.state is State.CONNECTED
+        core = sessions.main(core.group if core and is_usable else self._connected_group())
         call = self._calls[request] = _Call(())
         call.core = core
         core.submit(request, sessions.now_ms)

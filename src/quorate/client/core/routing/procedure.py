@@ -6,7 +6,7 @@ so clients, supervisors and the simulator run the same code. No step raises: err
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from enum import IntEnum
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
@@ -49,7 +49,28 @@ class Pause(NamedTuple):
     duration_ms: int
 
 
-Step: TypeAlias = list[Send] | SessionIn | Pause
+class Signal:
+    """Something that happens once, and that procedures can wait for."""
+
+    def __init__(self) -> None:
+        self.is_set = False
+        self.waiters: list[Callable[[], None]] = []
+
+    def set(self) -> None:
+        """Let them go on."""
+        self.is_set = True
+        while self.waiters:
+            self.waiters.pop(0)()
+
+
+class Await(NamedTuple):
+    """Wait for a signal, as a ``Pause`` that ends at ``due_ms`` at the latest."""
+
+    signal: Signal
+    due_ms: int
+
+
+Step: TypeAlias = list[Send] | SessionIn | Pause | Await
 """Requests in a list are sent together. Its result has the value or the error of each."""
 
 Procedure: TypeAlias = Generator[Step, Any, T]

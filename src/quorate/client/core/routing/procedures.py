@@ -12,6 +12,7 @@ from quorate.client.core.routing import listing, messages
 from quorate.client.core.routing.commit import RIDERS_MAX, Committer, Part
 from quorate.client.core.routing.procedure import Context, Procedure
 from quorate.client.core.routing.reshard import reshard
+from quorate.client.core.routing.turns import Turns
 from quorate.client.errors import error_of, shown_path
 from quorate.client.values import Stat
 from quorate.errors import UsageError
@@ -56,6 +57,7 @@ class Procedures:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._committer = Committer(context)
+        self._turns = Turns(context)
 
     def of(self, request: Request[Any]) -> Procedure[Any] | None:
         """None if the request is for the group that ``messages.owner_of`` names."""
@@ -96,14 +98,15 @@ class Procedures:
         return pzxid != ANY_ZXID and wire_path in self._context.shards.spread
 
     def _commit(self, multi: Multi) -> Procedure[list[str | Stat | None]]:
+        commit = self._committer.commit(multi, partial(self._split, multi))
         try:
-            results = yield from self._committer.commit(multi, partial(self._split, multi))
+            results = yield from self._turns.in_turn(multi, commit)
         except UsageError as error:
             if error.args != error_of(ErrorCode.ACROSS_SHARDS, "transaction", "").args:
                 raise
             raise UsageError(
-                "transaction: one across groups cannot change an object, or name a path below one "
-                "or below /zookeeper; do that in a call of its own"
+                "transaction: one across groups cannot name an object, a path below one, "
+                "or one below /zookeeper; do that in a call of its own"
             ) from None
         merged = {part.position: (value, zxid) for part, value, zxid in results}.values()
         multi.zxids = [zxid for _, zxid in merged]

@@ -38,8 +38,7 @@ _NOT_DONE: Final = (
 def reshard(context: Context, caller: Request[Any]) -> Procedure[None]:
     """Carry out a ``messages.reshard``; return when every group has the new map."""
     wire_path, (group,) = messages.path_of(caller), INT.unpack(caller.body[-4:])
-    if reason := _why_not(context, wire_path, group):
-        raise UsageError(f"{caller.name} {shown_path(caller.path)}: {reason}")
+    require_possible(context, caller)
     may_happen, pause_ms = False, _POLL_MS_MIN
     try:
         while True:
@@ -58,6 +57,12 @@ def reshard(context: Context, caller: Request[Any]) -> Procedure[None]:
         if may_happen and not isinstance(error, (Refused, UsageError, OutcomeUnknown)):
             raise as_unknown(error, "it may still happen, and is safe to repeat") from None
         raise
+
+
+def require_possible(context: Context, caller: Request[Any]) -> None:
+    """Raise a ``UsageError`` if the map rules this request out."""
+    if reason := _why_not(context, messages.path_of(caller), *INT.unpack(caller.body[-4:])):
+        raise UsageError(f"{caller.name} {shown_path(caller.path)}: {reason}")
 
 
 def _is_done(shards: ShardMap, wire_path: bytes, group: int) -> bool:

@@ -108,6 +108,11 @@ class Router:
         return self._sessions.expiries
 
     @property
+    def milestones(self) -> int:
+        """A copy of a znode must be read again when this has changed; events may lag."""
+        return self._sessions.milestones
+
+    @property
     def request_bytes_max(self) -> int:
         """The limit of the entry's node."""
         return self.entry.traffic.request_bytes_max
@@ -222,7 +227,9 @@ class Router:
         """Handle timeouts and pings. Due at ``deadline_ms``; an earlier call is harmless."""
         self._sessions.now_ms = now_ms
         for core in self.cores:
+            assert core.sibling is not None
             core.tick(now_ms)
+            core.sibling.free()
             self.touch(core)
         self._running.tick()
         self._dispatch.tick()
@@ -272,11 +279,14 @@ class Router:
         if (due_ms := core.deadline_ms) is None:
             self._deadlines.pop(core, None)
         else:
-            self._deadlines[core] = due_ms
+            assert core.sibling is not None
+            self._deadlines[core] = core.sibling.look_ms(due_ms)
         if core.lease_keeper.holders or core.traffic.has_ephemerals or self._dispatch.anchors:
             self._note_anchor(core)
         while core.participants.moved:
             self.enter(core.participants.moved.pop(0), core.now_ms)
+        if changed:
+            self._sessions.milestones += 1
         if states:
             states = self._on_states(core, states)
         if woken:

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any
 
 from quorate.client.core.requests import Request
-from quorate.client.core.routing.procedure import Pause, Procedure, Role, Send, SessionIn
+from quorate.client.core.routing.procedure import Await, Pause, Procedure, Role, Send, SessionIn
 from quorate.client.core.routing.sessions import Sessions
 from quorate.client.core.session import SessionCore
 from quorate.client.errors import ClientClosed, TimedOutUnreachable, Unreachable
@@ -77,6 +77,8 @@ class Running:
                 self._pause(run, step.duration_ms)
             elif isinstance(step, SessionIn):
                 self._connect(run, step)
+            elif isinstance(step, Await):
+                self._await(run, step)
             else:
                 self._send(run, step)
 
@@ -126,6 +128,19 @@ class Running:
             self._paused[run] = None
             due_ms = self._sessions.now_ms + duration_ms
             self.timers[run] = (due_ms, partial(self._resume, run, None))
+
+    def _await(self, run: _Run, step: Await) -> None:
+        if step.signal.is_set:
+            self._resume(run, None)
+            return
+        self._pause(run, step.due_ms - self._sessions.now_ms)
+        timer = self.timers.get(run)
+
+        def wake() -> None:
+            if timer is not None and self.timers.get(run) is timer:  # it is still in this step
+                self._resume(run, None)
+
+        step.signal.waiters.append(wake)
 
     def _connect(self, run: _Run, step: SessionIn) -> None:
         core = self._connecting[run] = self._sessions.session_for(step.group, Role.COMMIT)

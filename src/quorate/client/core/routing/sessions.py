@@ -100,5 +100,6 @@ class Sessions(Siblings):
 
     def state_at(self, now_ms: int) -> State:
         """The state, even if the process was paused and ``tick`` is overdue."""
-        is_stale = any(core.state_at(now_ms) is State.SUSPENDED for core in self._states)
+        cores = list(self._states)  # a blocking client asks from other threads
+        is_stale = any(core.state_at(now_ms) is State.SUSPENDED for core in cores)
         return State.SUSPENDED if is_stale and self.state is State.CONNECTED else self.state

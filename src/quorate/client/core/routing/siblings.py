@@ -19,8 +19,9 @@ from quorate.client.core.requests import Kind, Request, sync
 from quorate.client.core.routing.procedure import Role
 from quorate.client.core.traffic import Reconnect
 from quorate.errors import QuorateError, UsageError
+from quorate.protocol.groups import TRANSACTION_AGE_MS_MAX
 from quorate.protocol.jute import INT
-from quorate.protocol.shards import Layout
+from quorate.protocol.shards import Layout, ShardMap
 from quorate.protocol.zookeeper import OpCode, Xid
 
 if TYPE_CHECKING:
@@ -29,6 +30,10 @@ if TYPE_CHECKING:
 SYNC_PATH: Final = b"/zookeeper"
 """Every group has it."""
 
+HELD_UP_MS: Final = 2 * TRANSACTION_AGE_MS_MAX
+"""A request that waits longer for a lock waits for a group that is down."""
+
+_LOOK_MS: Final = 250
 _PING_XID: Final = INT.pack(Xid.PING)
 _SYNC: Final = int(OpCode.SYNC)
 _READ: Final = Kind.READ
@@ -38,9 +43,11 @@ class Siblings:
     """What all sessions of a client share.
 
     Attributes:
-        shards: the newest map that any node has sent.
+        shards: the newest of the maps that the sessions have last been told.
         nodes: of each group in order.
         news: how often any session has heard something.
+        milestones: rises with the news by which programs order their steps: of a commit across
+            groups, of a recipe, or of a ``sync``.
         touched: the sessions that may have effects.
         lost: main sessions that have just expired, or whose lease has run out under a hold.
         expiries: how often that has happened.
@@ -49,8 +56,9 @@ class Siblings:
     def __init__(self, layout: Layout, now_ms: int) -> None:
         self.now_ms = now_ms
         self.namespace, self.shards = layout.namespace, layout.shards
+        self.told: dict[SessionCore, ShardMap] = {}
         self.nodes = [_nodes_in(servers) for servers in layout.servers]
-        self.news = self.expiries = 0
+        self.news = self.milestones = self.expiries = 0
         self.touched: dict[SessionCore, None] = {}
         self.lost: list[SessionCore] = []
 
@@ -79,6 +87,21 @@ class Sibling:
             self._siblings.expiries += 1
             self.touch()
 
+    # ---- requests that wait at a locked path ---------------------------------------------------
+
+    def look_ms(self, due_ms: int) -> int:
+        """When ``free`` or the session's own ``tick``, which is due then, must be called."""
+        oldest = self._core.traffic.oldest_sent
+        if oldest is None or not oldest.sent_ms:
+            return due_ms
+        return min(due_ms, max(oldest.sent_ms + HELD_UP_MS, self._siblings.now_ms + _LOOK_MS))
+
+    def free(self) -> None:
+        """Keep a request that its caller has given up from holding up all later ones."""
+        oldest, since_ms = self._core.traffic.oldest_sent, self._siblings.now_ms - HELD_UP_MS
+        if oldest is not None and oldest.is_settled and 0 < oldest.sent_ms <= since_ms:
+            self._core.reconnect(f"it still holds back an abandoned {oldest.name}")
+
     # ---- the layout ----------------------------------------------------------------------------
 
     def objection_to(self, layout: Layout | None) -> str:
@@ -97,8 +120,16 @@ class Sibling:
     def learn(self, layout: Layout) -> None:
         """Keep the newer map, and the addresses that a group gives for itself."""
         siblings, core = self._siblings, self._core
-        if layout.shards.version > siblings.shards.version:
-            siblings.shards = layout.shards
+        core.last_failure = (
+            f"group {self.group}, {core.endpoint}: this call or an earlier one may wait for a "
+            "transaction; see quorate groups show"
+        )
+        siblings.told.pop(core, None)
+        siblings.told[core] = layout.shards
+        # Not the newest ever: after a restore of all groups, versions go back and are used again.
+        newest = max(reversed(siblings.told.values()), key=lambda shards: shards.version)
+        if not newest.equals(siblings.shards):
+            siblings.shards = newest
         if layout.servers != self._servers and core.endpoint is not None:
             self._servers = layout.servers
             nodes = _nodes_in(layout.servers[self.group - 1])
@@ -118,6 +149,7 @@ class Sibling:
             if frame[4:8] != _PING_XID:
                 self._own_news += 1
                 self._siblings.news += 1
+                self._siblings.milestones += self.role is Role.COMMIT
                 break
         return received
 

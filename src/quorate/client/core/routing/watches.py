@@ -4,7 +4,8 @@ A part is an inbox of its group's main session, which restores and probes it lik
 
 Invariants:
     * only the group that owns a znode reports it, although others may keep a copy or a stub
-    * an inbox that needs a further group gets ``MISSED`` after it has been registered there
+    * an inbox that needs a further group gets ``MISSED`` after it has been registered there, and
+      one that leaves a group gets it too
 """
 
 from __future__ import annotations
@@ -91,9 +92,13 @@ class Watches:
     def follow(self, inbox: WatchInbox) -> None:
         """Register an inbox in the groups that it now needs, and leave the others."""
         parts, groups = self._parts_of(inbox), self._groups_for(inbox)
-        self._drop([parts.pop(group) for group in list(parts) if group not in groups])
-        for part in self._extend(inbox):
+        left = [parts.pop(group) for group in list(parts) if group not in groups]
+        self._drop(left)
+        made = self._extend(inbox)
+        for part in made:
             self._running.start(self._catch_up(part))
+        if left and not made:  # a lagging node there may not have sent its last events
+            self._sessions.main(left[0].core.group).watching.miss(left[0])
 
     def wake(self, woken: list[Inbox[Any]]) -> list[Inbox[Any]]:
         """The callers' inboxes behind these. One ends when any of its sessions does."""

@@ -37,6 +37,7 @@ class _Copy(NamedTuple, Generic[T]):
     core: SessionCore
     watch: Watch
     event: Event | None
+    milestones: int
 
 
 class _Reader(Generic[T]):
@@ -79,10 +80,12 @@ class Setting(Changes[T]):
         if self._is_closed:
             raise ClientClosed(f"the setting {shown_path(self.path)} is closed")
         due_ms = due(REFRESH_TIMEOUT_MS if copy and timeout_ms is None else timeout_ms)
-        watch = None
+        router, watch = self._engine.router, None
+        milestones = 0 if router is None else router.milestones
         if copy and copy.core is self._engine.core and state is not State.CLOSED:
             watch = copy.watch
-            if watch.last_unread is copy.event or not self._is_reachable():
+            is_current = watch.last_unread is copy.event and milestones == copy.milestones
+            if is_current or not self._is_reachable():
                 return copy.reading.value
         try:
             if watch is None:
@@ -96,7 +99,7 @@ class Setting(Changes[T]):
             return copy.reading.value
         copy = self._copy  # another caller may have decoded, or logged, this version meanwhile
         reading = self._decoding.after(copy.reading if copy else self._decoding.missing, znode)
-        self._copy = _Copy(reading, self._engine.core, watch, event)
+        self._copy = _Copy(reading, self._engine.core, watch, event, milestones)
         return reading.value
 
     def _is_reachable(self) -> bool:
