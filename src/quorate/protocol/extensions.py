@@ -5,7 +5,7 @@ field that it ignores: the password of a handshake for a new session. The node a
 password that has a fixed prefix, which marks every later handshake of that session too.
 
     negotiate   int hangupTimeout | string clientHost | int clientPort | string nodeHost
-                | int nodePort
+                | int nodePort | boolean routes
     reply       int hangupTimeout | long requestMax | long replyMax | in a group: layout
 
 Both sides ignore further bytes, so that a later release can add fields. A single cluster would
@@ -51,11 +51,16 @@ _GRANTED: Final = Struct(">iqq")
 
 
 class Negotiate(NamedTuple):
-    """The hang-up timeout that a client asks for, and both ends of its socket as it sees them."""
+    """The hang-up timeout that a client asks for, and both ends of its socket as it sees them.
+
+    Attributes:
+        routes: it can use several groups; that of ``7f81bcd`` cannot, and does not send this.
+    """
 
     hangup_timeout_ms: int
     client: SocketAddress
     node: SocketAddress
+    routes: bool
 
 
 class Granted(NamedTuple):
@@ -79,10 +84,12 @@ def is_own_session(password: bytes) -> bool:
     return password.startswith(OWN_SESSION_PREFIX)
 
 
-def encode_negotiate(hangup_timeout_ms: int, client: SocketAddress, node: SocketAddress) -> bytes:
+def encode_negotiate(
+    hangup_timeout_ms: int, client: SocketAddress, node: SocketAddress, routes: bool = True
+) -> bytes:
     """The body of a ``negotiate`` request."""
     ends = [encode_buffer(host.encode()) + INT.pack(port) for host, port in (client, node)]
-    return INT.pack(hangup_timeout_ms) + b"".join(ends)
+    return INT.pack(hangup_timeout_ms) + b"".join(ends) + (b"\1" if routes else b"")
 
 
 def parse_negotiate(frame: bytes, at: int = 0) -> Negotiate:
@@ -92,7 +99,8 @@ def parse_negotiate(frame: bytes, at: int = 0) -> Negotiate:
         RemoteProtocolError: malformed; nothing happened.
     """
     reader = Reader(frame, at)
-    return Negotiate(reader.int32(), _read_address(reader), _read_address(reader))
+    hangup_ms, client, node = reader.int32(), _read_address(reader), _read_address(reader)
+    return Negotiate(hangup_ms, client, node, frame[reader.at : reader.at + 1] == b"\1")
 
 
 def _read_address(reader: Reader) -> SocketAddress:

@@ -28,6 +28,7 @@ class Connections:
         clients: by connection.
         handshake_due_ms: of those without a handshake; in connection order, so sorted by deadline.
         dirty: the clients that have output.
+        has_older_clients: some client of this group has negotiated that it does not route.
         full_before: those that filled their output in the last turn; it was flushed since.
     """
 
@@ -43,6 +44,7 @@ class Connections:
         self.clients: dict[int, Client] = {}
         self.handshake_due_ms: dict[int, int] = {}
         self.dirty: list[Client] = []
+        self.has_older_clients = False
         self.full_before: list[Client] = []
         self.admission = AdmissionControl(settings)
         self.barriers = ReadBarriers()
@@ -214,6 +216,10 @@ class Connections:
         for client in self._to_close:
             self.close(client, "too many watches")
         self._to_close.clear()
+        if self.has_older_clients:
+            for client in self.dirty:
+                if isinstance(client, GroupClient) and client.is_older:
+                    client.translate_errors()
         writes = []
         for client in self.dirty:
             out = client.out

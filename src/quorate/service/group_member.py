@@ -95,11 +95,12 @@ class GroupMember:
 
     # ---- the layout ----------------------------------------------------------------------------
 
-    def layout_for(self, client: Client) -> Layout | None:
+    def layout_for(self, client: Client, routes: bool) -> Layout | None:
         """For the reply to ``negotiate``; from then on the client is told of every change."""
         if isinstance(client, GroupClient):
-            client.has_layout = True
-        return self._layout()
+            client.has_layout, client.is_older = routes, not routes
+            self._connections.has_older_clients |= not routes
+        return self._layout() if routes else None
 
     def _layout(self) -> Layout | None:
         group = self._tree.state.group

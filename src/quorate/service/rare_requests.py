@@ -112,7 +112,7 @@ class RareRequests:
     def _negotiate(self, client: Client, xid: int, frame: bytes) -> None:
         asked, settings = parse_negotiate(frame, REQUEST_HEADER.size), self._settings
         hangup_ms = client.hangup_timeout_ms = grant_hangup_ms(client, asked)
-        layout = self._group.layout_for(client)
+        layout = self._group.layout_for(client, asked.routes)
         granted = Granted(hangup_ms, settings.frame_bytes_max, settings.reply_bytes_max, layout)
         client.notify(encode_reply(xid, _NO_ZXID, ErrorCode.OK, encode_granted(granted)))
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
+from quorate.protocol.extensions import is_own_session
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import (
     REQUEST_HEADER,
@@ -24,6 +25,7 @@ from quorate.protocol.zookeeper import (
     encode_reply,
 )
 from quorate.service.client import Client
+from quorate.service.group_client import GroupClient
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches, Kind
 
@@ -73,7 +75,10 @@ def _execute(
 def _may_watch(client: Client, path: bytes, kind: Kind, tree: Tree) -> bool:
     group, session = tree.state.group, client.session
     assert session is not None
-    return group is None or group.may_watch(session, path, is_recursive=kind is Kind.RECURSIVE)
+    is_older = isinstance(client, GroupClient) and client.is_older
+    if group is None or (is_own_session(session.password) and not is_older):
+        return True
+    return group.sees_all(path, is_recursive=kind is Kind.RECURSIVE)
 
 
 def _set_watches(

@@ -66,7 +66,9 @@ class ClientLink(Link):
                 asked = parse_negotiate(frame, 12)
                 if asked.client == self.outer.getpeername():  # else there is another proxy
                     ends = self.inner.getsockname(), self.inner.getpeername()
-                    body = frame[4:12] + encode_negotiate(asked.hangup_timeout_ms, *ends)
+                    body = frame[4:12] + encode_negotiate(
+                        asked.hangup_timeout_ms, *ends, asked.routes
+                    )
                     return len(body).to_bytes(4) + body
         return frame
 

@@ -387,6 +387,19 @@ def test_a_new_map_comes_before_the_replies_that_depend_on_it():
     assert [reply.error for reply in plain.replies()] == [ErrorCode.NO_AUTH]
 
 
+def test_an_older_client_of_quorate_is_treated_as_one_of_zookeeper(group):
+    """It would take MOVED for an unknown outcome, and miss the events of other groups."""
+    group.do(hand_over(group, b"/a"))
+    older = group.connected(2, password=OWN_CLIENT)
+    negotiate = zk.Part(OpCode.NEGOTIATE, encode_negotiate(0, ("", 0), ("", 0), routes=False))
+    assert parse_granted(older.ask(negotiate.frame(1))[0].body).layout is None
+    watch = zk.Part(OpCode.ADD_WATCH, encode_buffer(b"/") + INT.pack(1))
+    for part in (zk.set_data(b"/a", b""), zk.get(OpCode.GET_DATA, b"/a"), watch):
+        older.send(part.frame(2))
+        group.run()
+        assert [reply.error for reply in older.replies()] == [ErrorCode.NO_AUTH]
+
+
 def test_a_zookeeper_client_cannot_watch_what_it_would_never_hear_of(group):
     """A new persistent watch is refused and a restored one fires; a routing client may."""
     group.do(hand_over(group, b"/a"))

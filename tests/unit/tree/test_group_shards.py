@@ -109,7 +109,7 @@ def test_every_request_for_a_foreign_path_is_refused(space: Namespace, group, pa
 
 def test_no_group_gives_a_partial_answer(space: Namespace) -> None:
     """The owner of a spread path has its data, but neither its children nor their number."""
-    root, other = space.clients[1], Caller(space.trees[1], password=ZOOKEEPER)
+    root = space.clients[1]
     assert root.get(b"/s").data() == b"secret"
     assert root.get(b"/a", OpCode.GET_CHILDREN).names() == [b"top"]
     assert root.get(b"/s", OpCode.GET_CHILDREN2).error == ErrorCode.MOVED
@@ -117,16 +117,14 @@ def test_no_group_gives_a_partial_answer(space: Namespace) -> None:
     assert space.clients[2].get(b"/a/top", OpCode.GET_ALL_CHILDREN_NUMBER).error == 0
     assert space.clients[2].get(b"/a/top/x").error == ErrorCode.NO_NODE
     group = space.trees[1].state.group
-    for caller, path, is_recursive, is_accepted in [
-        (other, b"/a", False, True),
-        (other, b"/a", True, False),
-        (other, b"/s", False, False),
-        (other, b"/a/top", False, False),
-        (other, b"/x", True, True),
-        (root, b"/a/top", True, True),
+    for path, is_recursive, sees_all in [
+        (b"/a", False, True),
+        (b"/a", True, False),
+        (b"/s", False, False),
+        (b"/a/top", False, False),
+        (b"/x", True, True),
     ]:
-        session = caller.tree.sessions[caller.id]
-        assert group.may_watch(session, path, is_recursive=is_recursive) == is_accepted
+        assert group.sees_all(path, is_recursive=is_recursive) == sees_all
 
 
 def test_what_would_span_shards_is_refused(space: Namespace) -> None:

@@ -120,10 +120,8 @@ class Group:
                 raise Blocked(self.ledger.handing)
             raise moved(session)
 
-    def may_watch(self, session: Session, path: bytes, *, is_recursive: bool) -> bool:
-        """Whether a persistent watch is accepted: a ZooKeeper client must miss no event."""
-        if is_own_session(session.password):
-            return True
+    def sees_all(self, path: bytes, *, is_recursive: bool) -> bool:
+        """Whether a persistent watch in this group alone would miss no event."""
         if is_recursive:
             return self.owns_subtree(path)
         return self.owns(path) and path not in self.shards.spread
