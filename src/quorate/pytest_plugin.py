@@ -97,7 +97,7 @@ def quorate_server(request: pytest.FixtureRequest) -> Iterator[QuorateServer]:
     """A real, empty node for this test; connect to ``quorate_server.hosts``."""
     from quorate.testing import QuorateServer  # noqa: PLC0415 - lazy, see the module head
 
-    settings: dict[str, object] = {}
+    settings: dict[str, Any] = {}
     for marker in request.node.iter_markers("quorate_server"):  # the closest comes first
         if marker.args:
             pytest.fail("quorate_server: give settings by name, as in tick='1s'", pytrace=False)

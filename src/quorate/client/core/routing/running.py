@@ -15,7 +15,7 @@ from quorate.client.core.routing.sessions import Sessions
 from quorate.client.core.session import SessionCore
 from quorate.client.errors import ClientClosed, TimedOutUnreachable, Unreachable
 from quorate.client.values import State
-from quorate.errors import QuorateError
+from quorate.errors import InvariantBroken, QuorateError
 
 
 class _Run:
@@ -70,6 +70,8 @@ class Running:
             step = run.procedure.send(run.result)
         except StopIteration as stop:
             self._finish(run, stop.value, None)
+        except InvariantBroken:  # no caller may wait for this procedure, and it must not be lost
+            raise
         except QuorateError as error:
             self._finish(run, None, error.with_traceback(None))
         else:

@@ -65,6 +65,8 @@ class _Plan(StepPlan):
         plots = (self._reshard, self._expiry, self._recreation, self._relay, self._stalled_commit)
         chosen = rng.some((*plots, self._observed_commit), rng.draw(4))
         chosen += [self._reshard] * rng.pick((0, 0, 2))
+        if rng.chance(0.1):
+            self._late_decide(rng.draw(duration_us // 3))
         for at_us in sorted(rng.draw(duration_us) for _ in range(duration_us // BURST_EVERY_US)):
             if chosen and rng.chance(0.3):
                 rng.pick(chosen)(at_us)
@@ -196,6 +198,12 @@ class _Plan(StepPlan):
         verbs = [verb for verb in self._verbs if verb in ("transfer", "copy", "both", "census")]
         self._add(at_us, client, self._calls(self._rng.pick(verbs))[0])
         self._burst(at_us + 10 * MS, 8)
+
+    def _late_decide(self, at_us: int) -> None:
+        """Hold back a decide until a supervisor has asked, but not until its session expires."""
+        client = self._client()
+        self._add(at_us, client, f"pause when=prepared for={self._rng.between(1_150, 1_400)}ms")
+        self._add(at_us, client, f"both {' '.join(self._rng.some(self._kept, 2))}")
 
     def _observed_commit(self, at_us: int) -> None:
         """Write and read the cells of a commit that has stopped between its groups."""
