@@ -57,7 +57,7 @@ class LockWaits:
         return group is not None and bool(group.locks)
 
     def meets_lock(self, client: GroupClient, frame: bytes) -> bool:
-        """Whether this read must wait (rule 12). A read-only session accepts stale data."""
+        """Whether this read must wait. A read-only session accepts stale data."""
         session = client.session
         if session is None or client.is_read_only or not self._tree.must_wait(session, frame):
             return False

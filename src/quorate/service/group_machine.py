@@ -108,7 +108,7 @@ class GroupMachine:
     def stays_behind(
         self, group: Group, session_id: int, owner: tuple[int, int, int], frames: bytes
     ) -> bool:
-        """Park these frames if earlier ones of their connection are parked (rule 11)."""
+        """Park these frames if earlier ones of their connection are parked."""
         session = self._tree.sessions.get(session_id)
         is_owner = session is not None and session.owner == owner
         return is_owner and group.parking.keeps_behind(session_id, frames)

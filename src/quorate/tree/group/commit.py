@@ -93,17 +93,17 @@ def written_paths(parts: list[Part], created: list[bytes]) -> dict[bytes, None]:
 
 
 def changed_parents(parts: list[Part]) -> dict[bytes, None]:
-    """The znodes whose children these parts change (rule 9)."""
+    """The znodes whose children these parts change."""
     return {parent_of(part.path): None for part in parts if isinstance(part, (Create, Delete))}
 
 
 def checked_paths(parts: list[Part]) -> dict[bytes, None]:
-    """The znodes that must stay as they are until the transaction is finished (rule 9)."""
+    """The znodes that must stay as they are until the transaction is finished."""
     return {part.path: None for part in parts if isinstance(part, (Check, Unchanged))}
 
 
 def yield_to_parked(group: Group, paths: list[bytes]) -> None:
-    """Keep transactions from starving a parked write (rule 10)."""
+    """Keep transactions from starving a parked write."""
     if any(path in group.parking.waits for path in paths):
         raise Refused(ErrorCode.CONFLICT)
 

@@ -46,7 +46,7 @@ def across_shards(session: Session) -> Misplaced:
 
 
 def require_supervisor(session: Session) -> None:
-    """Refuse with NO_AUTH unless the session has shown the groups' secret (rule 28)."""
+    """Refuse with NO_AUTH unless the session has shown the groups' secret."""
     if not any(scheme == SUPERVISOR_SCHEME for scheme, _ in session.identities):
         raise Refused(ErrorCode.NO_AUTH)
 
@@ -114,7 +114,7 @@ class Group:
         return self.shards.groups_within(path) in ([self.number], [OWN_GROUP])
 
     def require_owned(self, session: Session, path: bytes) -> None:
-        """Refuse a foreign path (rule 2); wait if a prepared hand-over may change its owner."""
+        """Refuse a foreign path; wait if a prepared hand-over may change its owner."""
         if not self.owns(path):
             if self.is_handed_over(path):
                 raise Blocked(self.ledger.handing)
@@ -137,7 +137,7 @@ class Group:
         return bool(self.ledger.handing) and is_within(path, self.ledger.handing)
 
     def is_changing(self, path: bytes) -> bool:
-        """Whether a read of this path must wait (rule 12)."""
+        """Whether a read of this path must wait."""
         return self.locks.get(path, 0) == EXCLUSIVE or self.is_handed_over(path)
 
     def is_pinned(self, path: bytes) -> bool:
@@ -145,12 +145,12 @@ class Group:
         return self.is_locked(path) or self.is_locked(parent_of(path))
 
     def wait_for(self, path: bytes) -> None:
-        """Keep a write away from a locked znode (rule 11)."""
+        """Keep a write away from a locked znode."""
         if self.is_locked(path):
             raise Blocked(path)
 
     def admit_end(self, session: Session) -> None:
-        """Admit the end of a session, which deletes its ephemerals (rule 11)."""
+        """Admit the end of a session, which deletes its ephemerals."""
         for path in sorted(session.ephemerals) if self.locks else []:
             self.wait_for(path)
             self.wait_for(parent_of(path))

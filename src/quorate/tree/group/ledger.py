@@ -107,7 +107,7 @@ class Ledger:
                 self.locks[path] = count - 1
 
     def record_abort(self, txn: TransactionId) -> None:
-        """Keep a ``decide`` that is still on its way from committing (rule 13)."""
+        """Keep a ``decide`` that is still on its way from committing."""
         if not self.is_aborted(txn):
             numbers = [*self.aborted.get(txn.session, []), txn.number]
             self.aborted[txn.session] = sorted(numbers)[-ABORTED_MAX:]

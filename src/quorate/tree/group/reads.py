@@ -52,7 +52,7 @@ def _asked_in(frame: bytes, opcode: int) -> list[tuple[int, bytes]]:
 
 
 def must_wait(group: Group, session: Session, frame: bytes) -> bool:
-    """Whether a prepared transaction may change the answer to this read (rule 12)."""
+    """Whether a prepared transaction may change the answer to this read."""
     if not group.locks or len(frame) < _BODY_AT:
         return False
     opcode = header_at(frame, 0)[2]
