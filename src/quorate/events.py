@@ -614,7 +614,8 @@ SUPERVISOR_STUCK = Event(
     "supervisor_stuck",
     WARNING,
     "the supervisor cannot settle {subject}, and keeps trying: {reason}",
-    "a group is down, or an address, certificate or secret is wrong; paths may stay locked",
+    "a group is down or at its limit on connections, or an address, certificate or secret is "
+    "wrong; paths may stay locked",
 )
 SUPERVISOR_FAILED = Event(
     "supervisor_failed",

@@ -57,6 +57,22 @@ def test_a_killed_clients_transaction_happens_everywhere_or_nowhere(tmp_path):
             assert node.terminate() == 0
 
 
+def test_supervisors_get_sessions_where_clients_get_none(tmp_path):
+    """Both groups are at their limit when the transaction is overdue."""
+    with Groups(tmp_path) as groups:
+        groups.start()
+        with quorate.connect_sync(groups.servers) as client:
+            place_accounts(client)
+            assert accounts(client) == (b"old", b"old")
+            die_before("finish", groups.servers, *groups[1].nodes.values())
+            for node in groups.nodes:
+                node.kill()
+                node.options += ["--sessions-max", "1"]
+            groups.start()
+            assert accounts(client) == (b"new", b"new")
+            wait_settled(groups)
+
+
 def test_a_new_leader_waits_for_a_home_that_is_down_and_says_so(tmp_path):
     """The path stays locked until the home is back, and then has the committed value."""
     with Groups(tmp_path, size=3) as groups:

@@ -58,6 +58,7 @@ async def supervise(post: Post) -> None:
         request_timeout_ms=RETRY_MS,
         credentials=((SUPERVISOR_SCHEME, settings.groups_secret_file.secret),),
         exactly_once=True,
+        is_supervisor=True,
     )
     engine = _Engine(session, tls_for(settings))
     errors: list[BaseException] = []

@@ -23,6 +23,9 @@ from quorate.protocol.shards import Layout, encode_layout, read_layout
 OWN_CLIENT: Final = b"quorate client 1"
 """The password with which quorate's client asks for a new session."""
 
+OWN_SUPERVISOR: Final = b"quorate superv 1"
+"""In its place from a group's supervisor, which may pass ``sessions_max``. It grants no rights."""
+
 OWN_SESSION_PREFIX: Final = b"\xffquor"
 """Leaves 88 random bits. Not a prefix of ``OWN_CLIENT``, which another service might echo."""
 

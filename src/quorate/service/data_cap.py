@@ -8,7 +8,11 @@ What those writes will add, and what objects have grown by since their audits, a
 overwrite adds nothing. A write that only guesses keep out waits, and is checked again at each tick.
 Later writes then wait behind it, so that those on their way come to an end.
 
-Requests are parsed only if the bytes on their way could matter for the space that is left.
+In a group, a write also waits if only parked writes keep it out, or if it would be parked and there
+is no room for that (``parking_room.py``). That may last, so other clients' writes pass it.
+
+Requests are parsed only if the bytes on their way could matter for the space that is left, or while
+writes are parked.
 
 Invariants:
     * a write that adds nothing is never refused
@@ -24,7 +28,9 @@ from quorate.protocol.connection import FrameKind, FrameList
 from quorate.protocol.integers import int32_at
 from quorate.replication.log_state import LEVEL_WITH_REFUSALS
 from quorate.service.client import Client, RequestHandler
+from quorate.service.group_client import GroupClient
 from quorate.service.growth import WHOLE_RESERVE, Growth, growth_of
+from quorate.service.parking_room import ParkingRoom, is_commit_step
 from quorate.tree import unaudited
 from quorate.tree.once import over_cap_form
 from quorate.tree.sessions import Session
@@ -37,23 +43,30 @@ MARGIN_FACTOR: Final = 64
 
 RESERVE_DIVISOR: Final = 16
 
+LOCKED_RETRY_MS: Final = 250
+"""How often writes that wait for locks are parsed again, while there are any locks."""
+
 
 class DataCap:
     """Decides which writes still fit.
 
     Attributes:
         bytes_max: the cap in force; ``NO_CAP`` if there is none.
-        is_draining: a write waits for those on their way, and no other may pass it.
+        checks_all: every write must go through ``take_in``. Whoever parks a write sets it.
         refused: how many writes were refused.
         waiting: the clients that hold ``UNDECIDED`` writes, by connection.
     """
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, room: ParkingRoom | None = None) -> None:
         self.bytes_max = NO_CAP
-        self.is_draining = False
+        self.checks_all = False
         self.refused = 0
         self.waiting: dict[int, Client] = {}
         self._state = state
+        self._room = room
+        self._is_draining = False  # a write waits for those on their way, and no other may pass it
+        self._is_locked_out = False  # why the last ``split`` left a rest
+        self._retry_ms: dict[int, int] = {}  # of the waiting clients that are locked out
         self._admitted: deque[tuple[int, int]] = deque()  # size and growth, oldest first
         self._request_bytes = self._growth_bytes = 0  # their sums
 
@@ -61,7 +74,8 @@ class DataCap:
         self, client: Client, run: bytes, in_log_bytes: int, handler: RequestHandler
     ) -> None:
         """Hand a run of writes to its client's queue, split by whether they fit."""
-        if self.is_draining or client.number in self.waiting:
+        self._set_checks_all()
+        if self._is_draining or client.number in self.waiting or _is_behind_read(client):
             self.waiting[client.number] = client
             client.take_in(FrameKind.UNDECIDED, run, handler)
             return
@@ -75,15 +89,23 @@ class DataCap:
         """Measure the objects, and check the writes that wait again."""
         unaudited.measure(self._state)
         self._forget_applied(in_log_bytes)
-        self.is_draining = False
+        self._is_draining = False
+        if self._room is None or not self._room.has_locks:
+            self._retry_ms.clear()
         for client in list(self.waiting.values()):
+            if client.number in self._retry_ms:
+                if handler.now_ms < self._retry_ms[client.number]:
+                    continue
+                del self._retry_ms[client.number]
             held = client.held
-            while held and held[0][0] is FrameKind.UNDECIDED:
+            while held and held[0][0] is FrameKind.UNDECIDED and not _is_behind_read(client):
                 run = held[0][1]
                 runs = self.split(run, client.session)
                 if runs[0][0] is FrameKind.UNDECIDED:
-                    if self._growth_bytes:
-                        self.is_draining = True
+                    if self._is_locked_out:
+                        self._retry_ms[client.number] = handler.now_ms + LOCKED_RETRY_MS
+                    elif self._growth_bytes:
+                        self._is_draining = self.checks_all = True
                         return
                     break
                 del self.waiting[client.number]  # the others go first at the next tick
@@ -91,6 +113,10 @@ class DataCap:
                 client.replace_held(runs, handler)
             if not any(kind is FrameKind.UNDECIDED for kind, _frames in held):
                 del self.waiting[client.number]
+        self._set_checks_all()
+
+    def _set_checks_all(self) -> None:
+        self.checks_all = self._is_draining or not (self._room is None or self._room.is_empty)
 
     def _forget_applied(self, unapplied_bytes: int) -> None:
         admitted = self._admitted
@@ -105,14 +131,24 @@ class DataCap:
         logged: list[bytes] = []
         before_bytes = self._growth_bytes
         at = size = 0
+        room = self._room if self._room is not None and self._room.has_locks else None
+        parked_bytes = 0 if room is None else room.growth_bytes()
+        self._is_locked_out = False
         while at < len(run):
             frame = run[at : at + 4 + int32_at(run, at)]
+            if room is not None and room.keeps_out(session, frame, self.bytes_max):
+                self._is_locked_out = True
+                break
             growth = growth_of(self._state, session, frame)
-            excess_bytes = self._excess_bytes(growth)
+            excess_bytes = self._excess_bytes(growth, parked_bytes)
+            passing_bytes = self._growth_bytes + self._state.guessed_bytes
             if excess_bytes <= 0:
                 self._growth_bytes += growth.added_bytes
                 logged.append(frame)
-            elif excess_bytes <= self._growth_bytes + self._state.guessed_bytes:
+            elif excess_bytes <= passing_bytes:
+                break
+            elif excess_bytes <= passing_bytes + parked_bytes and not is_commit_step(frame):
+                self._is_locked_out = True
                 break
             else:
                 self.refused += 1
@@ -130,8 +166,8 @@ class DataCap:
             self._request_bytes += size
         return runs
 
-    def _excess_bytes(self, growth: Growth) -> int:
-        """By how much a write would pass its limit, after those on their way."""
+    def _excess_bytes(self, growth: Growth, parked_bytes: int) -> int:
+        """By how much a write would pass its limit, after those on their way or parked."""
         added_bytes = growth.added_bytes
         if not added_bytes:
             return 0
@@ -140,8 +176,13 @@ class DataCap:
         if growth.freed_bytes >= added_bytes:
             percent = max(percent, WHOLE_RESERVE)
         reserve_bytes = self.bytes_max // RESERVE_DIVISOR // WHOLE_RESERVE * percent
-        expected_bytes = self._state.size_bytes + self._growth_bytes + added_bytes
+        expected_bytes = self._state.size_bytes + self._growth_bytes + parked_bytes + added_bytes
         return expected_bytes - self.bytes_max - reserve_bytes
+
+
+def _is_behind_read(client: Client) -> bool:
+    """A write that is held for a read at a lock is not on its way, so it would not be counted."""
+    return isinstance(client, GroupClient) and bool(client.awaited)
 
 
 def _flush(frames: list[bytes], runs: FrameList) -> int:

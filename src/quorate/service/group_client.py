@@ -56,6 +56,13 @@ class LockWaits:
         group = self._state.group
         return group is not None and bool(group.locks)
 
+    def add(self, clients: dict[int, Client]) -> None:
+        """The held writes of these clients may wait for a lock, so their pings must overtake."""
+        if self.has_locks:
+            for number, client in clients.items():
+                if isinstance(client, GroupClient):
+                    self.clients[number] = client
+
     def meets_lock(self, client: GroupClient, frame: bytes) -> bool:
         """Whether this read must wait. A read-only session accepts stale data."""
         session = client.session

@@ -15,6 +15,7 @@ from quorate.protocol.connection import FrameKind
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.client import Client, Due, RequestHandler
 from quorate.service.connections import Connections
+from quorate.service.data_cap import DataCap
 from quorate.service.group_client import GroupClient
 from quorate.service.group_member import GroupMember
 from quorate.service.session_tracker import SessionTracker
@@ -36,6 +37,7 @@ class GroupMachine:
         submissions: Submissions,
         tracker: SessionTracker,
         member: GroupMember,
+        data_cap: DataCap,
     ) -> None:
         self._handler = handler
         self._tree = tree
@@ -44,6 +46,7 @@ class GroupMachine:
         self._submissions = submissions
         self._tracker = tracker
         self._member = member
+        self._data_cap = data_cap
 
     def apply_frames(
         self, session_id: int, number: int, frames: bytes, context: ApplyContext
@@ -90,6 +93,7 @@ class GroupMachine:
         blocked = self._tree.apply_frames(session_id, owner, frames, date_ms, out)
         if blocked is not None:
             parking.park(session_id, frames[blocked[0] :], blocked[1])
+            self._data_cap.checks_all = True
         if group.shards is not shards:
             self._member.tell_layout(client, before)
         if client is None or request is None:

@@ -6,11 +6,17 @@ A session is opened or attached through the log; ``machine.py`` then calls ``fin
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import islice
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.connection import FrameKind
-from quorate.protocol.extensions import OWN_CLIENT, OWN_SESSION_PREFIX, is_own_session
+from quorate.protocol.extensions import (
+    OWN_CLIENT,
+    OWN_SESSION_PREFIX,
+    OWN_SUPERVISOR,
+    is_own_session,
+)
 from quorate.protocol.handshake import (
     PASSWORD_BYTES,
     ConnectRequest,
@@ -33,6 +39,11 @@ from quorate.tree.sessions import Session
 from quorate.tree.tree import Tree
 
 _CHANGED_TIMEOUTS_MAX: Final = 100  # between two ticks; the log is rate-limited anyway
+_OWN: Final = (OWN_CLIENT, OWN_SUPERVISOR)
+_SUPERVISOR_SUFFIX: Final = b"sv"  # of its session's password; leaves 72 random bits
+
+SUPERVISOR_SESSIONS: Final = 8
+"""Above ``sessions_max``, for each group. A supervisor needs two, and may leave some to expire."""
 
 
 class Handshakes:
@@ -90,7 +101,7 @@ class Handshakes:
     def _connect(self, client: Client, request: ConnectRequest) -> None:
         client.has_read_only = request.has_read_only
         client.asks_read_only = request.is_read_only
-        is_own = request.password == OWN_CLIENT or is_own_session(request.password)
+        is_own = request.password in _OWN or is_own_session(request.password)
         client.timeout_ms = self._settings.negotiate_timeout_ms(
             request.timeout_ms, is_own_client=is_own
         )
@@ -122,19 +133,31 @@ class Handshakes:
             self._connections.close(client, "nobody leads")  # handshakes would only pile up
         elif self._availability.is_disk_full:  # opening or moving a session is a write
             self._connections.close(client, "the disk is full")
-        elif session_id == 0 and len(self._tree.sessions) >= self._settings.sessions_max:
+        elif session_id == 0 and not self._has_room(request.password):
             self._connections.close(client, "too many sessions")
         elif session_id == 0 or session_id > self._tree.zxid or session_id in self._tree.sessions:
             self._submit_handshake(client, request)
         else:  # its id is the zxid that opened it, which is applied here: the session has ended
             self.refuse(client)
 
+    def _has_room(self, password: bytes) -> bool:
+        """Only supervisors use up their reserve: handshakes on their way can pass the limit too."""
+        sessions = self._tree.sessions
+        excess = len(sessions) - self._settings.sessions_max
+        if excess < 0 or password != OWN_SUPERVISOR:
+            return excess < 0
+        newest = islice(reversed(sessions.values()), excess)
+        used = sum([each.password.endswith(_SUPERVISOR_SUFFIX) for each in newest])
+        return used < SUPERVISOR_SESSIONS * len(self._settings.group_servers)
+
     def _submit_handshake(self, client: Client, request: ConnectRequest) -> None:
         identities = self._authenticator.introduce(client.credentials, client.address)
         session_id, number, timeout_ms = request.session_id, client.number, client.timeout_ms
         if session_id == 0:
-            prefix = OWN_SESSION_PREFIX if request.password == OWN_CLIENT else b""
+            prefix = OWN_SESSION_PREFIX if request.password in _OWN else b""
             password = prefix + self._random_bytes(PASSWORD_BYTES - len(prefix))
+            if request.password == OWN_SUPERVISOR:
+                password = password[: -len(_SUPERVISOR_SUFFIX)] + _SUPERVISOR_SUFFIX
             self._submissions.add_run(Open(number, timeout_ms, password, identities))
             changed = self.changed_timeouts
             if timeout_ms != request.timeout_ms and len(changed) < _CHANGED_TIMEOUTS_MAX:

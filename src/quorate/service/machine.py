@@ -32,6 +32,7 @@ from quorate.service.batch import (
 from quorate.service.client import RequestHandler
 from quorate.service.config_znode import WRITER_CONNECTION, ConfigZnodeWriter
 from quorate.service.connections import Connections
+from quorate.service.data_cap import DataCap
 from quorate.service.group_machine import GroupMachine
 from quorate.service.group_member import GroupMember
 from quorate.service.handshake import Handshakes
@@ -66,6 +67,7 @@ class TreeMachine:
         expiry: SessionExpiry,
         members: ConfigZnodeWriter,
         member: GroupMember,
+        data_cap: DataCap,
     ) -> None:
         self.is_catching_up = False
         self._handler = handler
@@ -77,8 +79,9 @@ class TreeMachine:
         self._expiry = expiry
         self._members = members
         self._member = member
+        self._data_cap = data_cap
         self._in_group = GroupMachine(
-            handler, tree, connections, submissions, expiry.tracker, member
+            handler, tree, connections, submissions, expiry.tracker, member, data_cap
         )
         self._state = tree.state
         self._clients = connections.clients
@@ -124,6 +127,8 @@ class TreeMachine:
         self._submissions.in_log_runs = 0
         self._tree.restore(chunks)
         self._tree.bind_classes()
+        if self._state.group is not None:
+            self._data_cap.checks_all = True  # writes may be parked
         self.is_catching_up = True
         self._members.forget()
         if self._tracker.is_leading:

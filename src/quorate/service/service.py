@@ -33,6 +33,7 @@ from quorate.service.group_client import LockWaits
 from quorate.service.group_member import GroupMember
 from quorate.service.handshake import Handshakes
 from quorate.service.machine import TreeMachine
+from quorate.service.parking_room import ParkingRoom
 from quorate.service.rare_requests import RareRequests
 from quorate.service.read_only_mode import ReadOnlyMode
 from quorate.service.reconfigurations import Reconfigurations
@@ -79,11 +80,12 @@ class ClientService(RequestHandler):
             settings.watches_per_connection_max, settings.watches_max
         )
         self.tree = tree = make_tree(watches, settings) if tree is None else tree
-        self.data_cap = DataCap(tree.state)
         self.authenticator = authenticator = Authenticator(settings, random_bytes)
         self.reconfigurations = reconfigs = Reconfigurations(is_allowed=settings.reconfigurable)
         self.members = ConfigZnodeWriter(random_bytes, settings)
         self.submissions = log = Submissions(settings.overload_bytes)
+        room = ParkingRoom(tree.state, log, settings.outstanding_bytes_max)
+        self.data_cap = DataCap(tree.state, room if settings.group else None)
         self._lock_waits = waits = LockWaits(tree)
         self.connections = connections = Connections(self, settings, log, watches, reconfigs, waits)
         self.group = group = GroupMember(node_id, incarnation, settings, tree, connections)
@@ -116,6 +118,7 @@ class ClientService(RequestHandler):
             self.expiry,
             self.members,
             group,
+            self.data_cap,
         )
         self.barriers = connections.barriers
         # Each request uses these.
@@ -146,7 +149,7 @@ class ClientService(RequestHandler):
             elif kind is _READ and client.may_wait:
                 client.wait_for_barrier(frames)
             elif kind is _WRITES and (
-                self.data_cap.is_draining
+                self.data_cap.checks_all
                 or (self.submissions.in_log_bytes + client.outstanding_bytes + len(frames))
                 * MARGIN_FACTOR
                 > self.data_cap.bytes_max - self._state.size_bytes
@@ -243,6 +246,7 @@ class ClientService(RequestHandler):
             self.watches.sweep()
         if self.data_cap.waiting:
             self.data_cap.decide_waiting(self.submissions.in_log_bytes, self)
+            self._lock_waits.add(self.data_cap.waiting)
         if self._lock_waits.clients:
             self._lock_waits.answer_pings(self)
         self.connections.close_overdue(now_ms)

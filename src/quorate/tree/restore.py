@@ -103,7 +103,8 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
             elif kind == KIND_GROUP:
                 group.append(payload[1:])
             elif kind == KIND_END:
-                state.group = read_group(state.znodes, Reader(b"".join(group))) if group else None
+                group = [b"".join(group)] if group else []  # frees the pieces
+                state.group = read_group(state.znodes, Reader(group.pop())) if group else None
                 expected = END.unpack_from(payload, 1)
             else:
                 raise _Damaged(f"a block of kind {kind} is unknown")

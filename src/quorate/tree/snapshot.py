@@ -20,7 +20,7 @@ Format, version 1, all big-endian. A snapshot is a sequence of blocks::
                  some of them (``results.encode_results``)
     kind 6     = classes of feature level 1 (``object_tables.py``)  one, if there are any
     kind 7     = classes of level 2, frozen objects and rests       one, if there are any
-    kind 8     = a piece of ``Group.encode``                        in a group, one or more
+    kind 8     = a piece of ``Group.rows``                          in a group, one or more
     kind 4     = u64 znodes, u64 sessions                           exactly one, last
 
 Blocks of other kinds than 8 hold whole records. The counts at the end tell a truncated snapshot
@@ -185,6 +185,7 @@ class Capture:
     Args:
         loose, pages, sessions, zxid: the state to capture, as it is now.
         tables: small blocks that precede them, by kind.
+        group: the rows of the group; none on a single cluster.
         on_done: called once, after the last chunk or on abort.
     """
 
@@ -195,9 +196,11 @@ class Capture:
         sessions: dict[int, Session],
         zxid: int,
         tables: dict[int, bytes],
+        group: list[bytes],
         on_done: Callable[[], None],
     ) -> None:
         self._tables = tables
+        self._group = group
         self._zxid = zxid
         self._znodes = _Znodes(loose, zxid, is_in_order=pages.is_unused())
         self._pages = pages
@@ -246,11 +249,9 @@ class Capture:
     def _walk(self) -> Generator[bytes, None, None]:
         yield _block(KIND_HEAD, [HEAD.pack(MAGIC, VERSION, self._zxid)])
         for kind, table in self._tables.items():
-            if kind == KIND_GROUP:
-                for at in range(0, len(table), CHUNK_SIZE):
-                    yield _block(kind, [table[at : at + CHUNK_SIZE]])
-            elif table:
+            if table:
                 yield _block(kind, [table])
+        yield from _blocks(KIND_GROUP, _pieces(self._group))
         yield from _blocks(KIND_SESSIONS, self._sessions.walk())
         yield from _blocks(KIND_RESULTS, self._results.walk(), self._results_head)
         yield from _blocks(KIND_ZNODES, self._znodes.walk())
@@ -261,6 +262,12 @@ class Capture:
 def _block(kind: int, records: list[bytes]) -> bytes:
     payload = bytes((kind,)) + b"".join(records)
     return BLOCK.pack(len(payload), crc32(payload)) + payload
+
+
+def _pieces(rows: list[bytes]) -> Iterator[bytes]:
+    for row in rows:
+        for at in range(0, len(row), CHUNK_SIZE):
+            yield row[at : at + CHUNK_SIZE]
 
 
 def _encode_results(session: Session) -> bytes:

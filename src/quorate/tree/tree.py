@@ -49,7 +49,7 @@ from quorate.tree.refused import Blocked, Refused
 from quorate.tree.requests import TABLES, apply_set_data
 from quorate.tree.restore import restore_state
 from quorate.tree.sessions import Owner, Session
-from quorate.tree.snapshot import KIND_AUDITED, KIND_CLASSES, KIND_GROUP, Capture
+from quorate.tree.snapshot import KIND_AUDITED, KIND_CLASSES, Capture
 from quorate.tree.state import ROOT, State, Transaction
 from quorate.tree.table import DEFAULT_PACKING, Packing, Table
 from quorate.tree.watch_events import NullWatches, Watches
@@ -451,8 +451,8 @@ class Tree:
             {
                 KIND_CLASSES: object_tables.encode_level_1(state),
                 KIND_AUDITED: object_tables.encode_level_2(state),
-                KIND_GROUP: b"" if state.group is None else state.group.encode(),
             },
+            [] if state.group is None else state.group.rows(),
             self._forget_capture,
         )
         return state.capture
@@ -515,5 +515,5 @@ class Tree:
         digest = state.digest_notes.fold(state.znodes.loose, state.sessions, state.zxid)
         table = object_tables.encode_level_1(state) + object_tables.encode_classes(state)
         if state.group is not None:
-            table += state.group.encode(for_digest=True)
+            table += b"".join(state.group.rows(for_digest=True))
         return digest ^ hash_record(table) if table else digest

@@ -1,12 +1,19 @@
 """The clients of a group: parked writes, waiting reads, the layout, and the supervisors' secret."""
 
 import random
+import tracemalloc
 from collections import deque
 
 import pytest
 
 from quorate.protocol import zookeeper_client as zk
-from quorate.protocol.extensions import OWN_CLIENT, encode_negotiate, parse_granted
+from quorate.protocol.extensions import (
+    OWN_CLIENT,
+    OWN_SUPERVISOR,
+    encode_negotiate,
+    is_own_session,
+    parse_granted,
+)
 from quorate.protocol.groups import TransactionId, encode_id, encode_longs
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
 from quorate.protocol.shards import LAYOUT_EVENT, read_layout
@@ -15,6 +22,7 @@ from quorate.service.audit_trail import take_records
 from quorate.service.batch import Found
 from quorate.service.group_client import GroupClient, LockWaits
 from quorate.service.group_member import GroupMember
+from quorate.service.handshake import SUPERVISOR_SESSIONS
 from quorate.tree.group import parking
 from quorate.tree.state import check_state
 from support.mutants import catches
@@ -225,7 +233,122 @@ def test_a_finish_passes_parked_writes_that_fill_the_node():
         client.ask(zk.set_data(b"/a", bytes(40 << 10)).frame(1))
     assert [client.paused for client in (*clients, group.committer)] == [True] * 4 + [False]
     group.do(finish(1))
+    group.pass_ms(500)
     assert [(len(client.replies()), client.paused) for client in clients] == [(1, False)] * 4
+
+
+@pytest.mark.parametrize("limit", ["data", "outstanding"])
+@pytest.mark.parametrize(
+    "write",
+    [
+        zk.set_data(b"/a", bytes(10_000)),
+        zk.once(zk.multi([zk.check(b"/b", -1), zk.set_data(b"/a", bytes(10_000))]), 1, 1),
+        zk.create(b"/a/n", bytes(10_000), flags=2),
+    ],
+    ids=["set", "numbered-multi", "create"],
+)
+def test_writes_wait_on_their_nodes_when_a_share_is_parked(limit, write):
+    """They are only delayed; pings, free paths and the steps of commits go on meanwhile."""
+    is_capped = limit == "data"
+    group = Group() if is_capped else Group(outstanding_bytes_max=400_000)
+    for service in group.services.values() if is_capped else ():
+        service.data_cap.bytes_max = 400_000
+    group.do(zk.set_data(b"/a", bytes(10_000)), prepare(1, SHARED))
+    clients = [group.connected(1 + number % 2) for number in range(20)]
+    for client in clients:
+        assert client.ask(write.frame(1) + PING) == []
+    clients[0].send(zk.set_data(b"/b", b"behind a parked one").frame(2))
+    parked_bytes, free = group.parking.size_bytes, group.connected(2)
+    for _ in range(4):
+        group.pass_ms(100)
+        assert error_of(free, zk.create(b"/b/n", flags=2)) == 0
+    assert 100_000 < parked_bytes == group.parking.size_bytes < 111_000
+    assert [[reply.xid for reply in client.replies()] for client in clients] == [[-2]] * 20
+    assert error_of(group.committer, prepare(2, EXCLUSIVE)) == ErrorCode.CONFLICT
+    assert error_of(group.committer, decide(group.committer, EXCLUSIVE)) == ErrorCode.CONFLICT
+    group.do(OUTCOME, zk.once(finish(1), 1, 1))
+    group.pass_ms(100)
+    assert [reply.error for client in clients for reply in client.replies()] == [0] * 21
+    assert not any(service.data_cap.checks_all for service in group.services.values())
+    group.check()
+
+
+@pytest.mark.parametrize("is_reloaded", [False, True])
+def test_parked_writes_count_against_the_cap_on_every_node(group, is_reloaded):
+    """Writes that they keep out wait, a prepare is refused, and the finish passes."""
+    cap_bytes = group.service().tree.state.size_bytes + 100_000
+    for service in group.services.values():
+        service.data_cap.bytes_max = cap_bytes
+    group.do(prepare(1, SHARED))
+    first = group.connected(1)
+    first.ask(run_of(*[zk.create(b"/a/n", flags=2)] * 145))
+    assert group.parking.size_bytes < 10_000
+    if is_reloaded:
+        group.reload(2)
+    clients = [group.connected(2) for _ in range(20)]
+    for client in clients:
+        client.ask(zk.create(b"/b/n", bytes(500), flags=2).frame(1))
+        group.pass_ms(100)
+    large = zk.create(b"/b/large", bytes(5_000))
+    assert error_of(group.committer, prepare(2, large)) == ErrorCode.QUOTA_EXCEEDED
+    group.do(finish(1))
+    group.pass_ms(300)
+    assert [reply.error for reply in first.replies()] == [0] * 145
+    assert cap_bytes - 1_500 < group.service().tree.state.size_bytes <= cap_bytes
+    assert not group.service(2).data_cap.waiting
+    group.do(*[zk.delete(path) for path in group.service().tree.state.children_of(b"/a")])
+    group.do(large)
+
+
+def test_writes_behind_a_waiting_read_do_not_pass_the_cap(group):
+    """They are checked when the read is answered."""
+    cap_bytes = group.service().data_cap.bytes_max = group.service().tree.state.size_bytes + 50_000
+    group.do(prepare(1, EXCLUSIVE))
+    clients = [group.connected() for _ in range(10)]
+    for client in clients:
+        client.ask(run_of(get(b"/a"), zk.create(b"/b/n", bytes(20_000), flags=2)))
+        group.pass_ms(100)
+    group.do(finish(1))
+    group.pass_ms(300)
+    errors = [client.replies()[1].error for client in clients]
+    assert sorted(errors) == [ErrorCode.QUOTA_EXCEEDED] * 8 + [0] * 2
+    assert group.service().tree.state.size_bytes <= cap_bytes
+
+
+def test_a_snapshot_makes_no_copy_of_what_is_parked_or_prepared(group):
+    """Nor does the digest; and the snapshot is of its start, whatever is parked later."""
+    large = zk.set_data(b"/a", bytes(900_000))
+    group.do(prepare(1, large))
+    client = group.connected()
+    client.ask(run_of(large, large))
+    tracemalloc.start()
+    try:
+        digest = group.service().tree.digest()
+        assert sum(map(len, group.service().machine.snapshot())) > 2_700_000
+        assert tracemalloc.get_traced_memory()[1] < 600_000
+    finally:
+        tracemalloc.stop()
+    snapshot = group.service().machine.snapshot()
+    client.ask(large.frame(3))
+    group.service(2).machine.restore(snapshot)
+    assert group.service(2).tree.digest() == digest
+    group.reload(2)
+
+
+def test_supervisors_have_a_reserve_of_sessions():
+    """It is bounded, and not used up by handshakes that passed the limit together."""
+    group, reserve = Group(sessions_max=2), SUPERVISOR_SESSIONS * len(SERVERS)
+    for _ in range(2 * reserve):
+        group.client().send(Frames().connect())
+    group.run()
+    clients = [group.client(2) for _ in range(reserve + 2)]
+    for client, password in zip(
+        clients, [OWN_CLIENT] + [OWN_SUPERVISOR] * (reserve + 1), strict=True
+    ):
+        client.connect(password=password, timeout_ms=3_000)
+    assert [client.timeout_ms for client in clients] == [0] + [3_000] * reserve + [0]
+    assert is_own_session(clients[1].password)
+    assert error_of(clients[1], OUTCOME) == ErrorCode.NO_AUTH
 
 
 # ---- the end of a session ------------------------------------------------------------------------

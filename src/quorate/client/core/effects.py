@@ -43,6 +43,7 @@ class SessionSettings(NamedTuple):
         request_bytes_max: largest request that a node accepts, unless it says otherwise.
         hangup_timeout_ms: the session ends this long after the client hangs up; 0: only by its
             timeout. None: 0 until the first participant enters, then ``HANGUP_TIMEOUT_MS``.
+        is_supervisor: ask for one of the sessions that groups reserve for their supervisors.
     """
 
     endpoints: tuple[Endpoint, ...]
@@ -54,6 +55,7 @@ class SessionSettings(NamedTuple):
     outstanding_max: int = 1_000
     request_bytes_max: int = FRAME_SIZE_MAX
     hangup_timeout_ms: int | None = None
+    is_supervisor: bool = False
 
 
 class Effects(NamedTuple):

@@ -37,7 +37,13 @@ from quorate.client.core.watching import WatchInbox, Watching
 from quorate.client.errors import ClientClosed
 from quorate.client.values import EventKind, Session, State
 from quorate.errors import QuorateError
-from quorate.protocol.extensions import OWN_CLIENT, Granted, SocketAddress, is_own_session
+from quorate.protocol.extensions import (
+    OWN_CLIENT,
+    OWN_SUPERVISOR,
+    Granted,
+    SocketAddress,
+    is_own_session,
+)
 from quorate.protocol.handshake import encode_connect, parse_connected
 from quorate.protocol.jute import Reader
 from quorate.protocol.shards import LAYOUT_EVENT, Layout, read_layout
@@ -107,7 +113,8 @@ class SessionCore:
         self._is_new_session = False  # made by the latest handshake
         self._hangup_timeout_ms = settings.hangup_timeout_ms
         self._ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS
-        self._password = OWN_CLIENT
+        self._greeting = OWN_SUPERVISOR if settings.is_supervisor else OWN_CLIENT
+        self._password = self._greeting
         self.rng = rng
         self._hosts = HostSelector(settings.endpoints, rng)
         self.now_ms = now_ms
@@ -204,7 +211,7 @@ class SessionCore:
     @property
     def is_foreign(self) -> bool:
         """Whether the service is known to lack quorate's extensions."""
-        return self._password != OWN_CLIENT and not is_own_session(self._password)
+        return self._password != self._greeting and not is_own_session(self._password)
 
     @property
     def is_quiet(self) -> bool:
@@ -502,7 +509,7 @@ class SessionCore:
             self.layout = layout
         elif objection := self.sibling.objection_to(layout):
             if self._is_new_session:  # nothing was done in it, and it is unknown elsewhere
-                self.session, self._password = Session(0, self.settings.timeout_ms), OWN_CLIENT
+                self.session, self._password = Session(0, self.settings.timeout_ms), self._greeting
                 self.traffic.last_zxid = 0
                 self.lease.end()
             raise Reconnect(objection, retry_same_node=False)
@@ -534,7 +541,7 @@ class SessionCore:
                 # The cluster may have been restored. Reads cannot go back otherwise, because
                 # quorate's handshakes pass through the log.
                 self.traffic.last_zxid = 0
-            self._password = OWN_CLIENT
+            self._password = self._greeting
             self._set_state(State.LOST)
             self.participants.end_session()
             self.lease.end()

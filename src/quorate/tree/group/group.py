@@ -221,20 +221,21 @@ class Group:
             or (committed is not None and committed.time_ms <= due_ms)
         )
 
-    def encode(self, *, for_digest: bool = False) -> bytes:
-        """For snapshots and the digest."""
+    def rows(self, *, for_digest: bool = False) -> list[bytes]:
+        """For snapshots and the digest, in pieces: the large ones are shared, not copied."""
         rows = [INT.pack(self.number), INT.pack(self.count), encode_buffer(self.namespace)]
-        rows += (encode_map(self.shards), self.ledger.encode(), INT.pack(len(self.reshards)))
+        rows.append(encode_map(self.shards))
+        rows += self.ledger.rows(for_digest=for_digest)
+        rows.append(INT.pack(len(self.reshards)))
         rows += [encode_buffer(path) + INT.pack(group) for path, group in self.reshards.items()]
-        rows.append(self.parking.encode(for_digest=for_digest))
-        return b"".join(rows)
+        return rows + self.parking.rows(for_digest=for_digest)
 
     def check(self, znodes: Table) -> bool:
         """Whether the tree has the shells, empty, and else only what it owns. Slow: for tests."""
         shells = [path for path in znodes if not self.owns(path)]
         tops = [path for path in self.borders if self.owns(path)]
         ledger = Ledger()
-        ledger.read(Reader(self.ledger.encode()))
+        ledger.read(Reader(b"".join(self.ledger.rows())))
         return (
             sorted(shells) == list(self.shells)
             and not any(data_size_of(znodes[path]) for path in shells)
@@ -244,7 +245,7 @@ class Group:
 
 
 def read_group(znodes: Table, reader: Reader) -> Group:
-    """Decode what ``Group.encode`` made; raises ``RemoteProtocolError`` if it is malformed."""
+    """Decode what ``Group.rows`` made; raises ``RemoteProtocolError`` if it is malformed."""
     group = Group(znodes, reader.int32(), reader.int32(), reader.string(), read_map(reader))
     if not 1 <= group.number <= group.count:
         raise RemoteProtocolError(f"there is no group {group.number} of {group.count}")

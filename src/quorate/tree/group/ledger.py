@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from quorate.fast_zlib import crc32
 from quorate.protocol.groups import (
     OpenTransaction,
     TransactionId,
@@ -24,8 +25,10 @@ from quorate.tree.acl import Identities
 EXCLUSIVE: Final = -1
 
 PREPARED_MAX: Final = 4_000
-PREPARED_BYTES_MAX: Final = 32 << 20
-"""Of all prepared transactions; the last one admitted may exceed it."""
+PREPARED_BYTES_MAX: Final = 16 << 20
+"""Of all prepared transactions; the last one admitted may exceed it. A prepare cannot wait for
+room, so this suits the smallest nodes.
+"""
 
 COMMITTED_MAX: Final = 20_000
 ABORTED_MAX: Final = 32
@@ -133,13 +136,14 @@ class Ledger:
                 found.append(OpenTransaction(txn, time_ms - done.time_ms, done.others, 0))
         return sorted(found, key=lambda each: -each.age_ms)
 
-    def encode(self) -> bytes:
-        """For snapshots and the digest."""
+    def rows(self, *, for_digest: bool = False) -> list[bytes]:
+        """For a snapshot, without a copy of the parts; or with checksums in their place."""
         rows = [INT.pack(len(self.prepared))]
         for txn, each in self.prepared.items():
             texts = [text.encode() for identity in each.identities for text in identity]
             rows += (encode_id(txn), LONG.pack(each.session_id), encode_strings(texts))
-            rows += (LONG.pack(each.time_ms), encode_buffer(each.parts))
+            parts = LONG.pack(crc32(each.parts)) if for_digest else each.parts
+            rows += (LONG.pack(each.time_ms), INT.pack(len(parts)), parts)
             rows += (encode_strings(each.exclusive), encode_strings(each.shared))
             rows.append(bytes([each.is_hand_over]))
         rows.append(INT.pack(len(self.committed)))
@@ -147,10 +151,10 @@ class Ledger:
             rows += (encode_id(txn), LONG.pack(done.time_ms), encode_buffer(done.others))
         rows.append(INT.pack(len(self.aborted)))
         rows += [LONG.pack(key) + encode_longs(numbers) for key, numbers in self.aborted.items()]
-        return b"".join(rows)
+        return rows
 
     def read(self, reader: Reader) -> None:
-        """Add what ``encode`` made; raises ``RemoteProtocolError`` if it is malformed."""
+        """Add what ``rows`` made; raises ``RemoteProtocolError`` if it is malformed."""
         for _ in range(reader.count(53)):
             txn, session_id = read_id(reader), reader.int64()
             texts = [text.decode() for text in reader.strings()]

@@ -20,9 +20,10 @@ from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import OpCode, encode_request
 
-PARKED_BYTES_MAX: Final = 256 << 20
-"""Four times what a node admits by default. A session that would pass it loses its parked writes,
-and its connection.
+PARKED_BYTES_MAX: Final = 128 << 20
+"""A last resort, for writes that were on their way when a lock was taken: nodes hold back others
+long before (``service/parking_room.py``). A session that would pass it loses its parked writes, and
+its connection.
 """
 
 _CLOSE: Final = int(OpCode.CLOSE_SESSION)
@@ -39,14 +40,15 @@ class Parked:
         runs: the frames. None at all: they were over the limit, and later ones are lost too.
         size_bytes: of the frames.
         checksum: of the frames, for the digest.
+        growth_bytes: its part of ``Parking.growth_bytes``.
     """
 
-    __slots__ = ("checksum", "paths", "runs", "size_bytes")
+    __slots__ = ("checksum", "growth_bytes", "paths", "runs", "size_bytes")
 
     def __init__(self) -> None:
         self.paths: list[bytes] = []
         self.runs: list[bytes] = []
-        self.size_bytes = self.checksum = 0
+        self.size_bytes = self.checksum = self.growth_bytes = 0
 
     @property
     def is_ending(self) -> bool:
@@ -61,14 +63,17 @@ class Parking:
         sessions: in the order of parking.
         waits: how many sessions wait for each path; a prepare must not lock it.
         size_bytes: of all frames.
+        growth_bytes: this node's estimate of what they add to the data; not replicated.
+        unsized: by session, the runs that this estimate lacks.
     """
 
-    __slots__ = ("sessions", "size_bytes", "waits")
+    __slots__ = ("growth_bytes", "sessions", "size_bytes", "unsized", "waits")
 
     def __init__(self) -> None:
         self.sessions: dict[int, Parked] = {}
         self.waits: dict[bytes, int] = {}
-        self.size_bytes = 0
+        self.unsized: dict[int, list[bytes]] = {}
+        self.size_bytes = self.growth_bytes = 0
 
     def park(self, session_id: int, frames: bytes, path: bytes) -> None:
         """The first of these frames has met the lock of ``path``."""
@@ -76,7 +81,7 @@ class Parking:
         parked = self.sessions[session_id] = Parked()
         self._wait_for(parked, path)
         if int32_at(frames, _OPCODE_AT) == _CLOSE:
-            self._append(parked, frames[: 4 + int32_at(frames, 0)])
+            self._append(session_id, parked, frames[: 4 + int32_at(frames, 0)])
         else:
             self._append_within_limit(session_id, parked, frames)
 
@@ -97,6 +102,8 @@ class Parking:
         parked = self.sessions.pop(session_id, None)
         if parked is not None:
             self.size_bytes -= parked.size_bytes
+            self.growth_bytes -= parked.growth_bytes
+            self.unsized.pop(session_id, None)
             for path in parked.paths:
                 self.waits[path] -= 1
                 if not self.waits[path]:
@@ -125,30 +132,36 @@ class Parking:
 
     def _append_within_limit(self, session_id: int, parked: Parked, frames: bytes) -> None:
         if self.size_bytes + len(frames) <= PARKED_BYTES_MAX:
-            self._append(parked, frames)
+            self._append(session_id, parked, frames)
         else:
             self.drop(session_id)
             self.sessions[session_id] = Parked()
 
-    def _append(self, parked: Parked, frames: bytes) -> None:
+    def _append(self, session_id: int, parked: Parked, frames: bytes) -> None:
+        self.unsized.setdefault(session_id, []).append(frames)
         parked.runs.append(frames)
         parked.size_bytes += len(frames)
         parked.checksum = crc32(frames, parked.checksum)
         self.size_bytes += len(frames)
 
-    def encode(self, *, for_digest: bool = False) -> bytes:
-        """For a snapshot; or with checksums in place of the frames."""
+    def rows(self, *, for_digest: bool = False) -> list[bytes]:
+        """For a snapshot, without a copy of the frames; or with checksums in their place."""
         rows = [INT.pack(len(self.sessions))]
         for session_id, parked in self.sessions.items():
-            frames = LONG.pack(parked.checksum) if for_digest else b"".join(parked.runs)
-            rows += (LONG.pack(session_id), encode_strings(parked.paths), encode_buffer(frames))
-        return b"".join(rows)
+            rows += (LONG.pack(session_id), encode_strings(parked.paths))
+            if for_digest:
+                rows.append(encode_buffer(LONG.pack(parked.checksum)))
+            else:
+                rows.append(INT.pack(parked.size_bytes))
+                rows += parked.runs
+        return rows
 
     def read(self, reader: Reader) -> None:
-        """Add what ``encode`` made; raises ``RemoteProtocolError`` if it is malformed."""
+        """Add what ``rows`` made; raises ``RemoteProtocolError`` if it is malformed."""
         for _ in range(reader.count(16)):
-            parked = self.sessions[reader.int64()] = Parked()
+            session_id = reader.int64()
+            parked = self.sessions[session_id] = Parked()
             for path in reader.strings():
                 self._wait_for(parked, path)
             if frames := reader.string():
-                self._append(parked, frames)
+                self._append(session_id, parked, frames)

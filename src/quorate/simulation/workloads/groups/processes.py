@@ -185,6 +185,7 @@ class NodeSupervisor:
             timeout_ms=3_000,
             request_timeout_ms=3_000,
             credentials=((SUPERVISOR_SCHEME, SECRET),),
+            is_supervisor=True,
         )
         route = Route(f"10.0.0.{host.number}", space.world.rng(f"{name} at {space.world.now_us}"))
         self.process = ClientProcess(name, settings, space.sockets, route)

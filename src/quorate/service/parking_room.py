@@ -1,0 +1,115 @@
+"""Keeps writes out of the log while too much is parked, and sizes what is (docs/limits.md).
+
+Parked writes are replicated, so every node sees those of all others. ``DataCap`` asks here, and
+does the holding: a write that is held must be checked against the cap afterwards.
+
+Invariant: a step of a commit never waits for a lock, or it could wait for a ``finish`` behind it.
+"""
+
+from __future__ import annotations
+
+from struct import error as struct_error
+from typing import Final
+
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.integers import int32_at
+from quorate.protocol.jute import Reader
+from quorate.protocol.zookeeper import OpCode
+from quorate.service.growth import growth_of
+from quorate.service.submissions import Submissions
+from quorate.tree.group.group import Group
+from quorate.tree.multi import Create, Delete, read_parts
+from quorate.tree.sessions import Session
+from quorate.tree.state import State
+
+SHARE_DIVISOR: Final = 4
+"""Parked writes may fill this part of ``data_max`` or ``outstanding_max``, whichever is less."""
+
+_OPCODE_AT: Final = 8
+_ONCE_BYTES: Final = 20  # from its opcode to that of the write inside
+_STEPS: Final = frozenset(
+    {OpCode.PREPARE, OpCode.DECIDE, OpCode.FINISH, OpCode.OUTCOME, OpCode.FORGET, OpCode.RESHARD}
+)
+
+
+class ParkingRoom:
+    """What is parked in this node's tree, against what its settings allow."""
+
+    def __init__(self, state: State, submissions: Submissions, outstanding_bytes_max: int) -> None:
+        self._state = state
+        self._submissions = submissions
+        self._outstanding_bytes_max = outstanding_bytes_max
+
+    @property
+    def has_locks(self) -> bool:
+        """Whether anything is or could be parked."""
+        group = self._state.group
+        return group is not None and bool(group.locks)
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether nothing is parked."""
+        group = self._state.group
+        return group is None or not group.parking.size_bytes
+
+    def keeps_out(self, session: Session | None, frame: bytes, cap_bytes: int) -> bool:
+        """Whether this write would be parked, and there is no room: all on their way may be too."""
+        group = self._state.group
+        if group is None or not group.locks or is_commit_step(frame):
+            return False
+        share_bytes = min(cap_bytes, self._outstanding_bytes_max) // SHARE_DIVISOR
+        if group.parking.size_bytes + self._submissions.in_log_bytes <= share_bytes:
+            return False
+        is_behind = session is not None and session.session_id in group.parking.sessions
+        return is_behind or _meets_lock(group, frame)
+
+    def growth_bytes(self) -> int:
+        """What the parked writes will add to the data; each is parsed once."""
+        group = self._state.group
+        if group is None:
+            return 0
+        parking = group.parking
+        while parking.unsized:
+            session_id, runs = parking.unsized.popitem()
+            session = self._state.sessions.get(session_id)
+            growth_bytes = sum([self._growth_of(session, run) for run in runs])
+            parking.sessions[session_id].growth_bytes += growth_bytes
+            parking.growth_bytes += growth_bytes
+        return parking.growth_bytes
+
+    def _growth_of(self, session: Session | None, run: bytes) -> int:
+        at = added_bytes = 0
+        while at < len(run):
+            frame = run[at : at + 4 + int32_at(run, at)]
+            added_bytes += growth_of(self._state, session, frame).added_bytes
+            at += len(frame)
+        return added_bytes
+
+
+def _opcode_at(frame: bytes) -> int:
+    is_numbered = int32_at(frame, _OPCODE_AT) == OpCode.ONCE
+    is_whole = len(frame) >= _OPCODE_AT + _ONCE_BYTES + 4
+    return _OPCODE_AT + _ONCE_BYTES if is_numbered and is_whole else _OPCODE_AT
+
+
+def is_commit_step(frame: bytes) -> bool:
+    """Whether this write is answered at a lock, and not parked."""
+    return int32_at(frame, _opcode_at(frame)) in _STEPS
+
+
+def _meets_lock(group: Group, frame: bytes) -> bool:
+    reader = Reader(frame, _opcode_at(frame))
+    try:
+        opcode = reader.int32()
+        if opcode == OpCode.MULTI:
+            parts = read_parts(reader, opcode)
+            paths = [(part.path, isinstance(part, (Create, Delete))) for part in parts]
+        else:
+            paths = [(reader.string(), opcode != OpCode.SET_DATA)]
+    except (struct_error, RemoteProtocolError):
+        return False  # apply reports the error
+    return any(
+        group.is_handed_over(path)
+        or (group.is_pinned(path) if needs_parent else group.is_locked(path))
+        for path, needs_parent in paths
+    )
