@@ -75,7 +75,10 @@ class DataCap:
     ) -> None:
         """Hand a run of writes to its client's queue, split by whether they fit."""
         self._set_checks_all()
-        if self._is_draining or client.number in self.waiting or _is_behind_read(client):
+        left_bytes = self.bytes_max - self._state.size_bytes
+        is_large = (client.outstanding_bytes + len(run)) * MARGIN_FACTOR > left_bytes
+        is_early = is_large and _is_behind_read(client)  # small ones are not worth a tick's delay
+        if self._is_draining or client.number in self.waiting or is_early:
             self.waiting[client.number] = client
             client.take_in(FrameKind.UNDECIDED, run, handler)
             return
