@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 from collections import defaultdict, deque
 from typing import NamedTuple
@@ -132,8 +133,9 @@ class Script:
         elif isinstance(step, SessionIn):
             run[2] = self.sessions[step.group]
         elif isinstance(step, Await):
-            run[0], run[2] = self.now_ms if step.signal.is_set else step.due_ms, None
-            step.signal.waiters.append(lambda: run.__setitem__(0, self.now_ms))
+            is_over = step.signal.is_set or self.is_closing
+            run[0], run[2] = self.now_ms if is_over else step.due_ms or math.inf, step
+            step.signal.waiters.append(lambda: run[2] is step and run.__setitem__(0, self.now_ms))
         else:
             self.rounds.append([_parsed(*send) for send in step])
             run[2] = [self._answer(each) for each in self.rounds[-1]]

@@ -60,7 +60,7 @@ class LockWaits:
         """The held writes of these clients may wait for a lock, so their pings must overtake."""
         if self.has_locks:
             for number, client in clients.items():
-                if isinstance(client, GroupClient):
+                if isinstance(client, GroupClient) and client.session is not None:
                     self.clients[number] = client
 
     def meets_lock(self, client: GroupClient, frame: bytes) -> bool:

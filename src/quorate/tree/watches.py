@@ -312,10 +312,12 @@ class ClientWatches(Watches):
         self, holders: dict[Any, int], event_type: int, path: bytes, zxid: int, acl: Acl
     ) -> None:
         for watcher, bits in list(holders.items()):
+            is_own = watcher not in self.unswept and is_own_session(watcher.session.password)
+            routes = is_own and not getattr(watcher, "is_older", False)
             if (
                 watcher not in self.unswept
                 and acl.permits(READ, watcher.session.identities)
-                and (bits & _ONE_SHOT or not is_own_session(watcher.session.password))
+                and (bits & _ONE_SHOT or not routes)
             ):
                 watcher.notify(encode_event(event_type, path, zxid))
 

@@ -8,6 +8,7 @@ from quorate.client.core import requests
 from quorate.client.core.requests import Kind, Multi
 from quorate.client.core.routing import commit, messages
 from quorate.client.core.routing.procedure import Role
+from quorate.client.core.routing.turns import TURN_MS
 from quorate.client.errors import (
     BadVersion,
     ClientClosed,
@@ -464,16 +465,47 @@ def test_commits_that_need_the_same_lock_take_turns():
     assert steps[1].paths in (["/g2/a"], ["/g3/b"])
 
 
-def test_a_commit_whose_turn_does_not_come_ends_in_words():
-    """Nothing of it was sent."""
+def slow_line(count):
+    """So many commits on the same paths, each of whose prepares takes a long time."""
     script = Script()
-    for group in (2, 3):
-        script.on(PREPARE, group, SILENCE)
-    first = script.procedures.of(Multi([put("/g2/a"), put("/g3/a")]))
-    script.spawn(first)
-    with pytest.raises(Conflict, match="behind this client's other transactions that change /g2/a"):
-        script.call(Multi([put("/g2/a"), put("/g3/b")]))
-    assert len(script.sent) == 1
+
+    def slowly(_sent):
+        script.now_ms += 50
+
+    script.on(PREPARE, 2, *[slowly] * count)
+    return script, [guarded(put("/g2/a")) for _ in range(count)]
+
+
+def test_under_overload_commits_end_in_words_and_none_is_cut_short():
+    """Those that fit in their time succeed, one at a time; nothing of the others is sent."""
+    script, multis = slow_line(30)
+    for multi in multis:
+        multi.due_ms = 600
+    outcomes = [script.start(multi) for multi in multis]
+    script.settle()
+    errors = [each for (each,) in outcomes if isinstance(each, Exception)]
+    assert len(script.of(PREPARE)) == len(script.of(DECIDE)) == 30 - len(errors) in range(7, 12)
+    assert all(type(each) is Conflict and "that change /g2/a" in str(each) for each in errors)
+
+
+def test_a_commit_that_waits_for_its_turn_fails_with_its_hold():
+    """Nothing of it is sent once the session that it relies on has expired."""
+    script, multis = slow_line(2)
+    for multi in multis:
+        multi.is_bound = True
+    outcomes = [script.start(multi) for multi in multis]
+    script.expiries += 1
+    script.settle()
+    assert ([type(each) for (each,) in outcomes], script.of(DECIDE)) == ([ExpiredBefore] * 2, [])
+
+
+def test_a_commit_that_keeps_meeting_a_lock_lets_the_next_one_pass():
+    """That one shares a path with it, but not the locked one."""
+    script = Script()
+    script.on(PREPARE, 2, *[lambda sent: CONFLICT if "/g2/locked" in sent.paths else None] * 99)
+    stuck = script.start(guarded(put("/g2/locked"), put("/g2/a")))
+    script.call(guarded(put("/g2/a")))
+    assert (stuck, script.now_ms < 2 * TURN_MS) == ([], True)
 
 
 def test_a_commit_does_not_wait_for_one_whose_other_group_is_down():
@@ -482,6 +514,5 @@ def test_a_commit_does_not_wait_for_one_whose_other_group_is_down():
     script.on(PREPARE, 3, SILENCE)
     stuck = script.procedures.of(guarded(put("/g2/a"), put("/g3/a")))
     script.spawn(stuck)
-    script.settle()
     script.call(guarded(put("/g2/a")))
     assert script.now_ms < 100

@@ -605,3 +605,25 @@ def test_the_map_goes_back_when_all_groups_were_restored():
     assert versions == [LATER.version, SHARDS.version]
     story[1].announce(SHARDS.placing(b"/other", 3))
     assert (story.client.group_of(b"/other"), story.client.group_of(b"/late")) == (3, 1)
+
+
+def test_sync_goes_to_its_paths_group_if_none_is_connected():
+    """The entry group may be the one that is down."""
+    story = GroupStory()
+    story[1].break_off()
+    story.submit(requests.sync(b"/two/a", "/two/a"))
+    assert story[2].accept().opcodes == ["SYNC"]
+
+
+def test_a_stream_of_abandoned_calls_costs_few_reconnects():
+    """Each connection gets its own time to answer."""
+    story, calls, accepted = with_groups(2), [], 1
+    for _ in range(200):
+        calls.append(story.submit(write("/two/locked")))
+        if len(calls) > 60:
+            story.client.time_out(calls.pop(0))
+        story.pass_time(50)
+        if len(story[2].dialled) > accepted:
+            accepted += 1
+            story[2].accept()
+    assert 2 < accepted <= 10_000 // HELD_UP_MS

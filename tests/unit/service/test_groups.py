@@ -523,6 +523,28 @@ def test_an_older_client_of_quorate_is_treated_as_one_of_zookeeper(group):
         assert [reply.error for reply in older.replies()] == [ErrorCode.NO_AUTH]
 
 
+def test_an_older_clients_watch_fires_when_its_path_leaves(group):
+    """It reads again, and learns that the path is no longer there."""
+    older = group.connected(2, password=OWN_CLIENT)
+    negotiate = zk.Part(OpCode.NEGOTIATE, encode_negotiate(0, ("", 0), ("", 0), routes=False))
+    for part in (negotiate, zk.Part(OpCode.ADD_WATCH, encode_buffer(b"/a") + INT.pack(0))):
+        older.ask(part.frame(1))
+    group.do(hand_over(group, b"/a"))
+    assert older.replies()[0].event[:2] == (EventType.DATA_CHANGED, b"/a")
+
+
+def test_a_ping_behind_a_held_write_waits_for_its_session():
+    """A tick may come before the handshake is applied."""
+    group = Group(outstanding_bytes_max=400_000)
+    group.do(prepare(1, SHARED))
+    for _ in range(12):
+        group.connected().ask(zk.set_data(b"/a", bytes(10_000)).frame(1))
+    client, service = group.client(1), group.service(1)
+    client.send(Frames().connect() + zk.set_data(b"/a", b"x").frame(1) + PING)
+    service.tick(service.now_ms + 60)
+    assert client.replies() == []
+
+
 def test_a_zookeeper_client_cannot_watch_what_it_would_never_hear_of(group):
     """A new persistent watch is refused and a restored one fires; a routing client may."""
     group.do(hand_over(group, b"/a"))

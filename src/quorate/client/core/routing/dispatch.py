@@ -26,6 +26,7 @@ from quorate.client.errors import ExpiredBefore, ExpiredMeanwhile, Moved, Unreac
 from quorate.client.values import State
 from quorate.errors import QuorateError
 from quorate.protocol.jute import INT, Reader, encode_buffer
+from quorate.protocol.shards import OWN_GROUP
 from quorate.protocol.zookeeper import OpCode
 
 Finished: TypeAlias = list[tuple[Request[Any], Any, QuorateError | None]]
@@ -162,10 +163,11 @@ class Dispatch:
         else:
             self._sync(wire_path, request)
 
-    def _connected_group(self) -> int:
+    def _connected_group(self, preferred: int = OWN_GROUP) -> int:
+        """That one, unless only others are connected."""
         mains = self._sessions.mains.items()
-        connected = (group for group, core in mains if core.state is State.CONNECTED)
-        return next(connected, self._sessions.entry_group)
+        connected = [group for group, core in mains if core.state is State.CONNECTED]
+        return preferred if preferred in connected or not connected else connected[0]
 
     def _sync(self, wire_path: bytes, request: Request[Any]) -> None:
         """Sync one group now, the path's if it can, and each of the others before its next read."""
@@ -173,9 +175,7 @@ class Dispatch:
         sessions.news += 1
         sessions.milestones += 1
         request.body = encode_buffer(SYNC_PATH)  # a refused sync would not cover later reads
-        core = sessions.mains.get(sessions.shards.owner_of(wire_path))
-        is_usable = core is not None and core.state is State.CONNECTED
-        core = sessions.main(core.group if core and is_usable else self._connected_group())
+        core = sessions.main(self._connected_group(sessions.shards.owner_of(wire_path)))
         call = self._calls[request] = _Call(())
         call.core = core
         core.submit(request, sessions.now_ms)

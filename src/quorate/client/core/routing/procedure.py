@@ -64,10 +64,10 @@ class Signal:
 
 
 class Await(NamedTuple):
-    """Wait for a signal, as a ``Pause`` that ends at ``due_ms`` at the latest."""
+    """Wait for a signal, at most until ``due_ms`` if there is one; otherwise like a ``Pause``."""
 
     signal: Signal
-    due_ms: int
+    due_ms: int | None
 
 
 Step: TypeAlias = list[Send] | SessionIn | Pause | Await

@@ -43,7 +43,7 @@ class Running:
         self._runs: dict[_Run | Request[Any], None] = {}  # by its caller's request, if it has one
         self.timers: dict[_Run | Request[Any], tuple[int, Callable[[], None]]] = {}
         self._connecting: dict[_Run, SessionCore] = {}
-        self._paused: dict[_Run, None] = {}
+        self._paused: dict[_Run, Await | None] = {}
 
     def __len__(self) -> int:
         return len(self._runs)
@@ -132,17 +132,17 @@ class Running:
             self.timers[run] = (due_ms, partial(self._resume, run, None))
 
     def _await(self, run: _Run, step: Await) -> None:
-        if step.signal.is_set:
+        if step.signal.is_set or self.is_closing:
             self._resume(run, None)
             return
-        self._pause(run, step.due_ms - self._sessions.now_ms)
-        timer = self.timers.get(run)
+        self._paused[run] = step
+        if step.due_ms is not None:
+            self.timers[run] = (step.due_ms, partial(self._resume, run, None))
+        step.signal.waiters.append(partial(self._wake, run, step))
 
-        def wake() -> None:
-            if timer is not None and self.timers.get(run) is timer:  # it is still in this step
-                self._resume(run, None)
-
-        step.signal.waiters.append(wake)
+    def _wake(self, run: _Run, step: Await) -> None:
+        if self._paused.get(run) is step:
+            self._resume(run, None)
 
     def _connect(self, run: _Run, step: SessionIn) -> None:
         core = self._connecting[run] = self._sessions.session_for(step.group, Role.COMMIT)

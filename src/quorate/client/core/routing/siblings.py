@@ -69,7 +69,7 @@ class Sibling:
     def __init__(self, siblings: Siblings, core: SessionCore, group: int, role: Role) -> None:
         self.group, self.role = group, role
         self._siblings, self._core = siblings, core
-        self._own_news = 0
+        self._own_news = self._connected_ms = 0
         self._synced_news = 0  # of the others, when it sent its last sync
         self._servers: list[str] = []
         core.sibling = core.traffic.sibling = self
@@ -94,12 +94,14 @@ class Sibling:
         oldest = self._core.traffic.oldest_sent
         if oldest is None or not oldest.sent_ms:
             return due_ms
-        return min(due_ms, max(oldest.sent_ms + HELD_UP_MS, self._siblings.now_ms + _LOOK_MS))
+        held_up_ms = max(oldest.sent_ms, self._connected_ms) + HELD_UP_MS
+        return min(due_ms, max(held_up_ms, self._siblings.now_ms + _LOOK_MS))
 
     def free(self) -> None:
         """Keep a request that its caller has given up from holding up all later ones."""
         oldest, since_ms = self._core.traffic.oldest_sent, self._siblings.now_ms - HELD_UP_MS
-        if oldest is not None and oldest.is_settled and 0 < oldest.sent_ms <= since_ms:
+        is_abandoned = oldest is not None and oldest.is_settled and 0 < oldest.sent_ms <= since_ms
+        if oldest is not None and is_abandoned and self._connected_ms <= since_ms:
             self._core.reconnect(f"it still holds back an abandoned {oldest.name}")
 
     # ---- the layout ----------------------------------------------------------------------------
@@ -120,6 +122,7 @@ class Sibling:
     def learn(self, layout: Layout) -> None:
         """Keep the newer map, and the addresses that a group gives for itself."""
         siblings, core = self._siblings, self._core
+        self._connected_ms = core.now_ms
         core.last_failure = (
             f"group {self.group}, {core.endpoint}: this call or an earlier one may wait for a "
             "transaction; see quorate groups show"

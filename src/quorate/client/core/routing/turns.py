@@ -7,18 +7,21 @@ succeed. This is only for speed: the locks decide.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from quorate.client.core.alarms import parent_of
 from quorate.client.core.requests import Kind, Multi, Request
 from quorate.client.core.routing import messages
 from quorate.client.core.routing.commit import end_ms_of
 from quorate.client.core.routing.procedure import Await, Context, Procedure, Signal
-from quorate.client.errors import ClientClosed, Conflict, shown_path
+from quorate.client.errors import ClientClosed, Conflict, ExpiredBefore, shown_path
 from quorate.protocol.shards import ShardMap
 from quorate.protocol.zookeeper import OpCode
 
 T = TypeVar("T")
+
+TURN_MS: Final = 200
+"""A commit that takes longer may be waiting for another lock, which the next does not need."""
 
 
 class Line(NamedTuple):
@@ -43,32 +46,56 @@ def lines_of(shards: ShardMap, parts: Sequence[Request[Any]]) -> list[Line]:
 
 
 class Turns:
-    """For each line, the end of the latest commit in it."""
+    """For each line, the end of the latest turn in it."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._latest: dict[Line, Signal] = {}
+        self._usual_ms = 0  # what a commit takes
 
     def in_turn(self, multi: Multi, commit: Procedure[T]) -> Procedure[T]:
-        """Run a commit once the earlier ones with any of its locks have ended."""
-        context, latest, ended = self._context, self._latest, Signal()
+        """Run a commit once the earlier ones with any of its locks have had their turns."""
+        context, latest, turn, done = self._context, self._latest, Signal(), Signal()
         lines = lines_of(context.shards, multi.parts)
-        earlier = {latest[line]: line.path for line in lines if line in latest}
-        latest.update(dict.fromkeys(lines, ended))
-        try:
-            for signal, path in earlier.items():
-                yield Await(signal, end_ms_of(multi))
-                if context.is_closing:
-                    raise ClientClosed(f"{multi.name}: the client was closed")
-                if context.now_ms >= end_ms_of(multi):
-                    raise Conflict(
-                        f"{multi.name}: its time ended behind this client's other transactions "
-                        f"that change {shown_path(path.decode())} or its children; "
-                        "make fewer at once"
-                    )
+        if not lines:
             return (yield from commit)
+        earlier = {latest[line]: line.path for line in lines if line in latest}
+        latest.update(dict.fromkeys(lines, turn))
+        context.spawn(self._pass_on(lines, list(earlier), done, turn))
+        try:
+            yield from self._wait(multi, earlier)
+            began_ms = context.now_ms
+            result = yield from commit
+            self._usual_ms += (min(context.now_ms - began_ms, TURN_MS) - self._usual_ms + 3) // 4
+            return result
         finally:
-            for line in lines:
-                if latest.get(line) is ended:
-                    del latest[line]
-            ended.set()
+            done.set()
+
+    def _wait(self, multi: Multi, earlier: dict[Signal, bytes]) -> Procedure[None]:
+        """A commit that its timeout cuts short has an unknown outcome, and leaves locks behind."""
+        context = self._context
+        expiries, left_ms = context.expiries, end_ms_of(multi) - context.now_ms
+        last_ms = end_ms_of(multi) - min(max(4 * self._usual_ms, TURN_MS // 2), left_ms // 2)
+        for signal, path in earlier.items():
+            yield Await(signal, last_ms)
+            if context.is_closing:
+                raise ClientClosed(f"{multi.name}: the client was closed")
+            if multi.is_bound and context.expiries != expiries:
+                raise ExpiredBefore(f"{multi.name}: the session has expired")
+            if context.now_ms >= last_ms:
+                raise Conflict(
+                    f"{multi.name}: its time ended behind this client's other transactions "
+                    f"that change {shown_path(path.decode())} or its children; make fewer at once"
+                )
+
+    def _pass_on(
+        self, lines: list[Line], earlier: list[Signal], done: Signal, turn: Signal
+    ) -> Procedure[None]:
+        """End a turn with its commit, but not before the earlier turns, and not too late."""
+        for signal in earlier:
+            yield Await(signal, None)
+        yield Await(done, self._context.now_ms + max(TURN_MS, 4 * self._usual_ms))
+        for line in lines:
+            if self._latest.get(line) is turn:
+                del self._latest[line]
+        turn.set()
