@@ -253,6 +253,26 @@ def test_a_local_cluster_serves_with_tls(quorate: Installation) -> None:
     assert up.wait(PATIENCE) == 0
 
 
+@runs("up", "groups spread", "groups place", "groups show")
+def test_local_groups_commit_a_transaction(quorate: Installation) -> None:
+    """The supervisors change the map, and a client of the installation commits across groups."""
+    port = free_base_port(2)
+    up = quorate.spawn("up", "--dir", "local", "--groups", 2, "--nodes", 1, "--base-port", port)
+    quorate.wait_for(up, "ready")
+    servers = ("--servers", f"{HOST}:{port}")
+    quorate("groups", "spread", "/wide", *servers)
+    quorate("groups", "place", "/far", "--to", 2, *servers)
+    program = (
+        f"import quorate\nwith quorate.connect_sync('{HOST}:{port}') as client:\n"
+        "    client.transact(lambda t: t.set('/far', b'%d' % len(t.children('/wide'))))\n"
+        "    print(client.get('/far').data)"
+    )
+    assert quorate.python(program).strip() == "b'0'"
+    assert quorate.json("groups", "show", *servers)["map_version"] == 2
+    up.send_signal(signal.SIGINT)
+    assert up.wait(PATIENCE) == 0
+
+
 # ---- clients ------------------------------------------------------------------------------------
 
 

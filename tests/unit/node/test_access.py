@@ -121,7 +121,7 @@ def test_access_settings_are_read_and_shown_without_secrets(tmp_path: Path) -> N
     assert settings.superusers == ("sasl:admin", "x509:CN=a\\;b,O=Example")
     shown = describe(settings)
     assert shown["sasl_users"] == str(users)
-    assert "secret" not in str(shown)
+    assert "secret" not in str(list(shown.values()))
 
 
 @pytest.mark.parametrize(

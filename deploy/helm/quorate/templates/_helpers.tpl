@@ -49,7 +49,7 @@
 {{- $key := first . -}}
 {{- $value := last . -}}
 {{- $items := list -}}
-{{- if and (kindIs "slice" $value) (has $key (list "admin_subjects" "superusers")) -}}
+{{- if and (kindIs "slice" $value) (has $key (list "admin_subjects" "superusers" "groups")) -}}
 {{- /* These items contain commas. */ -}}
 {{- range $value }}{{ $items = append $items (toString . | replace "\\;" ";" | replace ";" "\\;") }}{{ end -}}
 {{- join ";" $items -}}

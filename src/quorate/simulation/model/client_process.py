@@ -47,7 +47,7 @@ class ClientProcess:
     Attributes:
         core: its first session.
         client: what the program calls: that session, or the router once there is one.
-        send: writes to a socket; a fault may take its place.
+        write: writes to a socket; a fault may take its place.
         heard_us: when its bytes last reached a node.
         disturbed_until_us: the end of the latest fault that hit it.
         died_us: when it died; None while it lives.
@@ -62,7 +62,7 @@ class ClientProcess:
         self.core = SessionCore(settings, _WideRng(route.rng), self._world.now_ms)
         self.router: Router | None = None
         self.client: SessionCore | Router = self.core
-        self.send: Callable[[Socket, bytes], None] = Socket.send
+        self.write: Callable[[Socket, bytes], None] = Socket.send
         self.heard_us = self.disturbed_until_us = self._world.now_us
         self.died_us: int | None = None
         self.has_hung_up = False
@@ -209,4 +209,4 @@ class ClientProcess:
             for observer in self._world.observers:
                 observer.on_dial(link.socket.number, self.name)
         if effects.out and link.socket is not None:
-            self.send(link.socket, effects.out)
+            self.write(link.socket, effects.out)

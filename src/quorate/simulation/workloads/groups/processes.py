@@ -90,7 +90,7 @@ class Client:
             if (_BEFORE | _AFTER)[point] not in _opcodes(data):
                 socket.send(data)
                 return
-            process.send = Socket.send
+            process.write = Socket.send
             if point in _BEFORE:
                 strike(socket.host.group)
             if process.died_us is None:
@@ -98,7 +98,7 @@ class Client:
             if point in _AFTER:
                 strike(socket.host.group)
 
-        process.send = send
+        process.write = send
 
     def _strike(self, step: GroupStep, program: Program, group: int) -> None:
         process, verb, now_us = program.process, step.verb, self._world.now_us
