@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from itertools import cycle
 from pathlib import Path
 
 import against
@@ -113,12 +114,15 @@ def measure_commits(server: str, paths: list[str], seconds: float, results: Resu
                 change.set(path, b"")
 
     with quorate.connect_sync(server) as client:
-        calls = {path: partial(client.set, path, b"") for path in paths}
-        found = median_ms(calls | {"commit": commit}, seconds)
+        calls, turns = {path: partial(client.set, path, b"") for path in paths}, cycle(paths)
+        calls |= {"commit": commit, "in turn": lambda: client.set(next(turns), b"")}
+        found = median_ms(calls, seconds)
     lone_ms = statistics.mean(found[path] for path in paths)
     results.add(kind="", title="a lone write, ms", value=lone_ms)
     title = "a commit across two groups, in lone writes"
     results.add(kind="commit", title=title, value=found["commit"] / lone_ms)
+    title = "the same, if the lone writes go to both in turn"
+    results.add(kind="", title=title, value=found["commit"] / found["in turn"])
 
 
 def seconds_until_free(server: str, paths: list[str]) -> float:
@@ -182,7 +186,7 @@ def measure_cpu(args: argparse.Namespace, count: int, results: Results, progress
         group = first_group(stack, args.dir, count, args.keys)
         for name, load in LOADS:
             work, rounds = WORKS[name], 3 * args.rotations
-            title = f"CPU in one of {count} groups / in one cluster: {work.title}, {load}"
+            title = f"CPU with {count} groups / with none: {work.title}, {load}"
             for alone, among in against.alternate(
                 single, group, work, Load.parse(load), rounds, progress, 0.6 * args.seconds
             ):

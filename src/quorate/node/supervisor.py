@@ -20,6 +20,7 @@ from quorate.protocol.groups import Pending
 from quorate.service.server import CoordinationServer
 
 CHECK_SECONDS: Final = 0.1
+FOLLOWER_CHECK_SECONDS: Final = 0.5  # waking up is most of an idle node's cost
 RESTART_SECONDS: Final = 1.0
 
 
@@ -57,9 +58,10 @@ class SupervisorThread:
         self._wake.set()
 
     def _check(self) -> None:
-        self._timer = asyncio.get_running_loop().call_later(CHECK_SECONDS, self._check)
         server = self._server
         self.is_wanted = server.replica.leadership.established
+        seconds = CHECK_SECONDS if self.is_wanted else FOLLOWER_CHECK_SECONDS
+        self._timer = asyncio.get_running_loop().call_later(seconds, self._check)
         self.work = server.pending() if server.has_supervisor_work() else None
         if self.work is not None:
             self._wake.set()
