@@ -18,7 +18,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from itertools import cycle
 from pathlib import Path
 
 import against
@@ -108,21 +107,23 @@ def median_ms(calls: dict[str, Callable[[], object]], seconds: float) -> dict[st
 
 
 def measure_commits(server: str, paths: list[str], seconds: float, results: Results) -> None:
-    def commit() -> None:
+    """Commits follow each other without a pause, so each meets the last one's third write."""
+
+    def commit(kept: int) -> None:
         with client.transaction() as change:
-            for path in paths:
-                change.set(path, b"")
+            stats = [change.set(path, b"") for path in paths]
+            del stats[kept:]
 
     with quorate.connect_sync(server) as client:
-        calls, turns = {path: partial(client.set, path, b"") for path in paths}, cycle(paths)
-        calls |= {"commit": commit, "in turn": lambda: client.set(next(turns), b"")}
-        found = median_ms(calls, seconds)
+        calls = {path: partial(client.set, path, b"") for path in paths}
+        found = median_ms(
+            calls | {"commit": partial(commit, 0), "kept": partial(commit, 2)}, seconds
+        )
     lone_ms = statistics.mean(found[path] for path in paths)
     results.add(kind="", title="a lone write, ms", value=lone_ms)
     title = "a commit across two groups, in lone writes"
     results.add(kind="commit", title=title, value=found["commit"] / lone_ms)
-    title = "the same, if the lone writes go to both in turn"
-    results.add(kind="", title=title, value=found["commit"] / found["in turn"])
+    results.add(kind="commit", title="the same, with its results", value=found["kept"] / lone_ms)
 
 
 def seconds_until_free(server: str, paths: list[str]) -> float:
