@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from itertools import cycle
 from pathlib import Path
 
 import against
@@ -107,23 +108,21 @@ def median_ms(calls: dict[str, Callable[[], object]], seconds: float) -> dict[st
 
 
 def measure_commits(server: str, paths: list[str], seconds: float, results: Results) -> None:
-    """Commits follow each other without a pause, so each meets the last one's third write."""
-
-    def commit(kept: int) -> None:
+    def commit() -> None:
         with client.transaction() as change:
-            stats = [change.set(path, b"") for path in paths]
-            del stats[kept:]
+            for path in paths:
+                change.set(path, b"")
 
     with quorate.connect_sync(server) as client:
-        calls = {path: partial(client.set, path, b"") for path in paths}
-        found = median_ms(
-            calls | {"commit": partial(commit, 0), "kept": partial(commit, 2)}, seconds
-        )
+        calls, turns = {path: partial(client.set, path, b"") for path in paths}, cycle(paths)
+        calls |= {"commit": commit, "in turn": lambda: client.set(next(turns), b"")}
+        found = median_ms(calls, seconds)
     lone_ms = statistics.mean(found[path] for path in paths)
     results.add(kind="", title="a lone write, ms", value=lone_ms)
     title = "a commit across two groups, in lone writes"
     results.add(kind="commit", title=title, value=found["commit"] / lone_ms)
-    results.add(kind="commit", title="the same, with its results", value=found["kept"] / lone_ms)
+    title = "the same, if the lone writes go to both in turn"
+    results.add(kind="", title=title, value=found["commit"] / found["in turn"])
 
 
 def seconds_until_free(server: str, paths: list[str]) -> float:

@@ -320,21 +320,6 @@ async def test_a_recursive_delete_above_a_shard_deletes_nothing(ann, bob):
     assert await ann.children("/far") == ["kept"]
 
 
-@in_both_clients
-async def test_all_of_a_commit_is_read_once_it_is_answered(ann, bob):
-    """Whether its results are kept, which makes it wait for the other group, or not."""
-    await ann.create("/near")
-    for number in range(40):
-        async with ann.transaction() as change:
-            kept = [change.set(path, b"%d" % number) for path in ("/near", "/far")]
-            del kept[number % 3 :]
-        await bob.sync()
-        for client in (ann, bob):
-            znodes = [await client.get(path) for path in ("/near", "/far")]
-            assert [znode.data for znode in znodes] == [b"%d" % number] * 2
-        assert [each.value for each in kept] == [znode.stat for znode in znodes[: len(kept)]]
-
-
 def test_many_creates_under_the_same_parents_all_commit(groups, hosts):
     """Each locks both parents, so without turns they would abort each other."""
 

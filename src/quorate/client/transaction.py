@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import inspect
 import random
-import weakref
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, Generic, Self, TypeVar
 
@@ -85,7 +84,7 @@ class Transaction:
 
     def _begin(self) -> None:
         self._draft = Draft(self._engine.core.traffic.request_bytes_max)
-        self._results: list[weakref.ref[Result[Any]]] = []
+        self._results: list[Result[Any]] = []
 
     def _due_ms(self) -> int | None:
         return due(self._timeout_ms)
@@ -210,9 +209,8 @@ class Transaction:
         sequential: bool = False,
     ) -> Result[Any]:
         self._open_draft().add(part, wire_path, data, if_unchanged, sequential=sequential)
-        result: Result[Any] = Result()
-        self._results.append(weakref.ref(result))
-        return result
+        self._results.append(Result())
+        return self._results[-1]
 
     # ---- committing ----------------------------------------------------------------------------
 
@@ -224,21 +222,18 @@ class Transaction:
             Conflict: something that it read has changed; nothing happened.
             HoldLostBefore: the hold given as ``under`` is over; nothing happened.
         """
-        draft, results = self._draft, [kept() for kept in self._results]
+        draft, results = self._draft, self._results
         self._begin()
         if not (draft.parts or draft.checks):
             return
         under = self._under
         multi = draft.multi(None if under is None else under.contender.guard())
-        multi.needs_results = any(result is not None for result in results)
         values = await (
             self._send(draft, multi) if under is None else self._send_under(under, draft, multi)
         )
         # The reply has no Stat for a new znode, but everything except its date is known.
         date_ms = next((value.mtime for value in values if isinstance(value, Stat)), 0)
         for at, (part, result) in enumerate(zip(draft.parts, results, strict=True), -multi.first):
-            if result is None:
-                continue
             value = values[at]
             if isinstance(value, str):
                 zxid = multi.zxids[at] if multi.zxids else multi.zxid

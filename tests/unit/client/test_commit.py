@@ -516,13 +516,3 @@ def test_a_commit_does_not_wait_for_one_whose_other_group_is_down():
     script.spawn(stuck)
     script.call(guarded(put("/g2/a")))
     assert script.now_ms < 100
-
-
-def test_a_commit_whose_results_nobody_reads_is_answered_at_its_decision():
-    """Its finish has been sent by then, and it is forgotten only when that is answered."""
-    script, multi = Script(), guarded(put("/g2/a"))
-    multi.needs_results = False
-    script.on(OpCode.FINISH, 2, SILENCE)
-    script.call(multi)
-    script.settle()
-    assert script.story == ["prepare 2", "decide 1", "commit 2"]

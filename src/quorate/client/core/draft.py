@@ -189,7 +189,7 @@ class Draft:
     def validation(self) -> Multi:
         """A request that only checks the reads."""
         multi = Multi(self.checks, -len(self.checks) - len(self._conditions))
-        multi.kind, multi.needs_results = Kind.READ, False
+        multi.kind = Kind.READ
         return multi
 
     def is_stale(self, error: BaseException) -> bool:

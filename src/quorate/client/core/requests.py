@@ -555,10 +555,9 @@ class Multi(Request[list[str | Stat | None]]):
         zxid: of the transaction, once it is answered.
         zxids: across groups, that of each part instead; 0 if it is unknown.
         labels: for some positions, the operation and the number that an error names instead.
-        needs_results: false if nobody will read them; a commit across groups then ends sooner.
     """
 
-    __slots__ = ("first", "labels", "needs_results", "parts", "zxid", "zxids")
+    __slots__ = ("first", "labels", "parts", "zxid", "zxids")
 
     def __init__(self, parts: Sequence[Request[Any]], first: int = 0) -> None:
         clue = next((part.clue for part in parts if part.clue is not None), None)
@@ -566,7 +565,6 @@ class Multi(Request[list[str | Stat | None]]):
         super().__init__("transaction", "", request, _results, Kind.WRITE, clue)
         self.parts, self.first, self.zxid = tuple(parts), first, 0
         self.zxids: list[int] = []
-        self.needs_results = True
         self.labels: dict[int, tuple[str, int | None]] = {}
         self.is_ephemeral = any(part.is_ephemeral for part in parts)
         self.answer_bytes = sum(part.answer_bytes for part in parts)

@@ -172,12 +172,7 @@ class Committer:
             if not is_in_doubt(error):
                 self._context.spawn(self._abort(txn, shares.maybe_prepared()))
             raise
-        if others and isinstance(caller, Multi) and not caller.needs_results:
-            # It has happened: reads wait at its locks, and later steps queue behind the finish.
-            for group in others:
-                shares.finished(group, None)
-            self._context.spawn(self._finish(txn, shares, None))
-        elif others:
+        if others:
             yield from self._finish(txn, shares, due_ms)
         return shares.results()
 

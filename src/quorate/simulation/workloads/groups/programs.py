@@ -255,9 +255,7 @@ class Program:
     def _both(self, *paths: str) -> Waits[None]:
         call = self._begin_call()
         sets = [_set(path, call.put(path)) for path in dict.fromkeys(paths)]
-        multi = requests.Multi(sets)
-        multi.needs_results = call.number % 3 == 0
-        return self._write(call, multi)
+        return self._write(call, requests.Multi(sets))
 
     def _race(self, *paths: str) -> Waits[None]:
         whole, calls = self._begin_call(), {path: self._begin_call() for path in paths}
@@ -324,7 +322,6 @@ class Program:
             change = _Change(self, self._begin_call())
             yield from function(change)
             multi = change.draft.multi(hold.guard() if hold else None)
-            multi.needs_results = change.call.number % 3 == 0
             if hold:
                 self.space.checker.on_guarded(change.call, hold.parent, hold.fence)
             (result,) = yield from self._ask_all(multi)
