@@ -202,6 +202,9 @@ class GroupsWorkload(ServerWorkload):
         yield from self._open_work()
         maps = set()
         for cluster in self._clusters:
+            # Without a leader, a node that has restarted may not have applied its own log.
+            if not any(host.replica.leadership.established for host in cluster.members()):
+                yield f"group {cluster.group} has no leader"
             trees = [host.core.service.tree for host in cluster.members()]
             if len({tree.digest() for tree in trees}) != 1:
                 yield f"the replicas of group {cluster.group} differ"
