@@ -312,13 +312,10 @@ class ClientWatches(Watches):
         self, holders: dict[Any, int], event_type: int, path: bytes, zxid: int, acl: Acl
     ) -> None:
         for watcher, bits in list(holders.items()):
-            is_own = watcher not in self.unswept and is_own_session(watcher.session.password)
-            routes = is_own and not getattr(watcher, "is_older", False)
-            if (
-                watcher not in self.unswept
-                and acl.permits(READ, watcher.session.identities)
-                and (bits & _ONE_SHOT or not routes)
-            ):
+            if watcher in self.unswept or not acl.permits(READ, watcher.session.identities):
+                continue
+            is_own = is_own_session(watcher.session.password)
+            if bits & _ONE_SHOT or not is_own or getattr(watcher, "is_older", False):
                 watcher.notify(encode_event(event_type, path, zxid))
 
     def _take(self, table: Table, path: bytes, *, in_data: bool) -> dict[Watcher, int]:

@@ -17,7 +17,7 @@ from quorate.client.core.requests import Listing, Pinned, Request
 from quorate.client.core.routing import messages
 from quorate.client.core.routing.commit import end_ms_of
 from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send
-from quorate.client.errors import ClientClosed, Moved, TimedOutBefore, Unreachable, shown_path
+from quorate.client.errors import ClientClosed, Moved, TimedOutBefore, Unreachable, where_of
 from quorate.client.values import Acl, Stat, Znode
 from quorate.errors import QuorateError
 from quorate.protocol.groups import ANY_ZXID, STAT_CURSOR
@@ -142,7 +142,7 @@ def await_map(
     context: Context, caller: Request[Any], pause_ms: int = RETRY_MS, reason: str = _DISAGREE
 ) -> Procedure[None]:
     """Pause while the groups' maps disagree; raise if the caller cannot wait any longer."""
-    where = f"{caller.name} {shown_path(caller.path)}"
+    where = where_of(caller.name, caller.path)
     if context.is_closing or caller.is_settled:
         raise ClientClosed(f"{where}: the client was closed")
     left_ms = end_ms_of(caller) - context.now_ms

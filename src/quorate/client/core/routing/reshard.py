@@ -20,7 +20,7 @@ from quorate.client.errors import (
     QuotaExceeded,
     SessionExpired,
     as_unknown,
-    shown_path,
+    where_of,
 )
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, Refused, UsageError
 from quorate.protocol.groups import SPREAD, STAT_CURSOR
@@ -62,7 +62,7 @@ def reshard(context: Context, caller: Request[Any]) -> Procedure[None]:
 def require_possible(context: Context, caller: Request[Any]) -> None:
     """Raise a ``UsageError`` if the map rules this request out."""
     if reason := _why_not(context, messages.path_of(caller), *INT.unpack(caller.body[-4:])):
-        raise UsageError(f"{caller.name} {shown_path(caller.path)}: {reason}")
+        raise UsageError(f"{where_of(caller.name, caller.path)}: {reason}")
 
 
 def _is_done(shards: ShardMap, wire_path: bytes, group: int) -> bool:
@@ -101,7 +101,7 @@ def _explained(
     context: Context, caller: Request[Any], error: QuorateError, group: int
 ) -> QuorateError:
     """The owner's error, with what to do about it."""
-    where = f"{caller.name} {shown_path(caller.path)}"
+    where = where_of(caller.name, caller.path)
     if isinstance(error, NotEmpty):
         reason = f"it has children, and data is not moved; {caller.name} a path before filling it"
         return NotEmpty(f"{where}: {reason}", caller.path)
