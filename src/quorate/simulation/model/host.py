@@ -128,6 +128,7 @@ class Host:
     """A node that can crash and start again on the same disk.
 
     Attributes:
+        checkers: those of its cluster, or of its party if it is an outsider.
         send: sends a message; set by the cluster.
         on_turn: called after every turn.
         on_open: called just after the data directory is opened.
@@ -212,7 +213,7 @@ class Host:
         self.stopped: str | None = None
         self.timing = DiskTiming(world)
         self._world = world
-        self._checkers = checkers
+        self.checkers = checkers
         self.gauge = SpaceGauge(SMALL_STORAGE.reserve_bytes)
         self._settings = settings
         self._build = build
@@ -304,7 +305,7 @@ class Host:
             if isinstance(error, UnknownFormat) or not self._settings.may_repair:
                 raise
             found = error
-        self._checkers.conduct.damage_is_reported_only_if_there_is_some(
+        self.checkers.conduct.damage_is_reported_only_if_there_is_some(
             self.node_id,
             Damage(is_hard_state_known=True, reason=str(found)),
             self.is_harmed or self.may_stop,
@@ -318,7 +319,7 @@ class Host:
 
     def _check_cluster(self, identity: Identity, recovered: Recovered) -> Task[None]:
         self.waits_for, started_us = CHECKING, self._world.now_us
-        checking, checker = check_listed_peers(self, identity, recovered), self._checkers.identity
+        checking, checker = check_listed_peers(self, identity, recovered), self.checkers.identity
         if self.is_foreign:
             yield from checking
             checker.wrong_volumes_do_not_serve(self.node_id, self._world.now_us - started_us)
@@ -355,10 +356,10 @@ class Host:
 
     def _run(self, store: Store, recovered: Recovered) -> None:
         self.damage = recovered.damage
-        self._checkers.conduct.damage_is_reported_only_if_there_is_some(
+        self.checkers.conduct.damage_is_reported_only_if_there_is_some(
             self.node_id, recovered.damage, self.is_harmed
         )
-        self._checkers.durability.on_start(self.node_id, recovered)
+        self.checkers.durability.on_start(self.node_id, recovered)
 
         def make_engine(name: str, **arguments: Any) -> Engine:
             engine = create_engine(name, **arguments)
@@ -369,7 +370,7 @@ class Host:
                     observer.on_outsider(self.node_id, self.outsider)
                 else:
                     engine = observer.wrap_engine(self.node_id, engine, recovered)
-            return self._checkers.engine.observe(
+            return self.checkers.engine.observe(
                 self.node_id, engine, recovered, self.clock.now_ms, arguments["settings"]
             )
 
@@ -414,7 +415,7 @@ class Host:
 
     def _stop(self, reason: str, *, is_excused: bool = False) -> None:
         """Stop after a disk failure. A full disk is a valid reason only at start-up."""
-        self._checkers.conduct.nodes_stop_only_for_a_fault(
+        self.checkers.conduct.nodes_stop_only_for_a_fault(
             self.node_id, reason, self.is_harmed or self.may_stop or is_excused
         )
         self.stopped = reason
@@ -431,7 +432,7 @@ class Host:
 
     def retire(self, reason: str) -> None:
         """Stop permanently: this node or its peers refuse its data directory."""
-        self._checkers.conduct.directories_are_refused_only_if_damaged(
+        self.checkers.conduct.directories_are_refused_only_if_damaged(
             self.node_id, reason, self.is_harmed
         )
         self.give_up(reason)
@@ -450,7 +451,7 @@ class Host:
             self.give_up(reason)
 
     def _check_end(self, reason: str) -> None:
-        self._checkers.identity.healthy_nodes_stop_for_nobody(
+        self.checkers.identity.healthy_nodes_stop_for_nobody(
             self.node_id, reason, is_excused=self.is_harmed or self.is_leaving
         )
 
@@ -462,7 +463,7 @@ class Host:
 
     def _down(self) -> None:
         was_alive, self.alive = self.alive, False
-        self._checkers.engine.on_down(self.node_id)
+        self.checkers.engine.on_down(self.node_id)
         self._end_process()
         self._backlog, self.paused = deque(), False
         if self.disk.silent_damage:
@@ -619,7 +620,7 @@ class Host:
         try:
             core.peer_received(sender, channel, payload)
         except RemoteProtocolError as error:
-            self._checkers.conduct.peers_speak_properly(self.node_id, sender, str(error))
+            self.checkers.conduct.peers_speak_properly(self.node_id, sender, str(error))
         if not core.is_quiet():
             self.drive()
 
@@ -685,7 +686,7 @@ class Host:
         store = self._store
         assert store is not None
         if turn.fatal is not None:
-            self._checkers.conduct.replicas_agree_with_themselves(self.node_id, turn.fatal)
+            self.checkers.conduct.replicas_agree_with_themselves(self.node_id, turn.fatal)
         if self.members is not None and not self._guarded(partial(_report, self.members, turn)):
             return False
         for peer, channel, payload in turn.sends:
@@ -693,7 +694,7 @@ class Host:
             if channel == Channel.FORWARD:
                 self.on_moment(FORWARDS, self.node_id)
         if turn.persists:
-            self._checkers.durability.on_asked(self.node_id, turn.persists)
+            self.checkers.durability.on_asked(self.node_id, turn.persists)
             self._queue += turn.persists
             self._pump_disk()
         if turn.announce_soon:
@@ -767,11 +768,11 @@ class Host:
         sequence = steps[-1].sequence
         if is_ahead:
             self._soon(DISK_FULL_RETRY_US, self._disk_done)
-            self._checkers.durability.on_hard_state_confirmed(self.node_id, steps[-1])
+            self.checkers.durability.on_hard_state_confirmed(self.node_id, steps[-1])
             self.core.control(HardStatePersisted(sequence))
         else:
             self._disk_busy = False
-            self._checkers.durability.on_confirmed(self.node_id, sequence)
+            self.checkers.durability.on_confirmed(self.node_id, sequence)
             self.core.persisted(sequence)
             self._pump_disk()
         self.drive()

@@ -81,7 +81,7 @@ class ServerWorkload(Workload):
             make_engine,
             configuration=cluster.first_configuration(host),
             settings=self._settings(host),
-            checkers=cluster.checkers,
+            checkers=host.checkers,
             make=self._make_server,
         )
         self._watch(host, server)
