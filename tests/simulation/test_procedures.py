@@ -218,8 +218,7 @@ def test_a_thousand_transactions_of_a_dead_client_are_settled_together(groups):
     groups.call(guarded("/g1", put("/g2")))
     for path in paths:
         groups.start(guarded("/g1", put(path)))
-    send = groups.client.send
-    groups.client.send = lambda socket, data: b"/g1" in data or send(socket, data)
+    groups.client.write = lambda socket, data: b"/g1" in data or socket.send(data)
     groups.until(lambda: len(groups.group(2).ledger.prepared) == 1000)
     groups.client.die(hangs_up=True)
     died_ms = groups.run.world.now_ms
