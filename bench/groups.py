@@ -190,9 +190,9 @@ def measure_cpu(args: argparse.Namespace, count: int, results: Results, progress
             for alone, among in against.alternate(
                 single, group, work, Load.parse(load), rounds, progress, 0.6 * args.seconds
             ):
-                results.add(
-                    kind="cpu", title=title, value=among.cpu_s_per_1000 / alone.cpu_s_per_1000
-                )
+                if alone.cpu_s_per_1000 and among.cpu_s_per_1000:  # a short turn may see no reply
+                    ratio = among.cpu_s_per_1000 / alone.cpu_s_per_1000
+                    results.add(kind="cpu", title=title, value=ratio)
 
 
 def main() -> None:
