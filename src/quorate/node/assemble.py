@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from quorate.node.classes.kept_code import KeptCode
 
 _BOOT_NONCE_BITS = 63
+_FIRST_LEVEL_WAIT_MS = 3_000
 
 
 def make_hello(settings: NodeSettings, store: Store, bootstrap: Bootstrap) -> Hello:
@@ -186,6 +187,7 @@ def _server_settings(settings: NodeSettings, code: KeptCode | None) -> ServerSet
     limits, secret = settings.limits, settings.groups_secret_file
     return ServerSettings(
         engine_name=settings.engine,
+        first_level_wait_ms=_FIRST_LEVEL_WAIT_MS,
         engine=EngineSettings(
             election_timeout_ms=settings.election_timeout_ms,
             heartbeat_ms=settings.heartbeat_ms,

@@ -74,12 +74,15 @@ class ServerSettings:
 
     Attributes:
         engine_name: which consensus engine (``consensus/registry.py``).
+        first_level_wait_ms: how long a new cluster with a leader may wait for its feature level
+            before it opens sessions. Otherwise the first calls could be refused as unsupported.
     """
 
     engine_name: str = "raft"
     engine: EngineSettings = field(default_factory=EngineSettings)
     replica: ReplicaSettings = field(default_factory=ReplicaSettings)
     service: ServiceSettings = field(default_factory=ServiceSettings)
+    first_level_wait_ms: int = 0
 
 
 class ServerTurn(Turn):
@@ -157,9 +160,14 @@ class CoordinationServer:
         )
         self._objects: ObjectUpkeep | None = None
         self._why_not_objects = ""
+        batches = [entry for entry in recovered.entries if entry.kind == EntryKind.BATCH]
+        self._open_sessions_ms: int | None = None
+        is_new = recovered.snapshot is None and not batches
+        self._awaits_level = is_new and settings.first_level_wait_ms > 0
+        if self._awaits_level:
+            self.service.handshakes.held = []
         if settings.service.objects or settings.service.kept_names:
             self._objects = ObjectUpkeep(node_id, self.service.tree.state, settings.service)
-            batches = [entry for entry in recovered.entries if entry.kind == EntryKind.BATCH]
             if settings.service.earlier_environment and batches:
                 self._objects.doubt_replay(batches[-1].index, decode_entry(batches[-1].payload)[0])
         self._state = self.service.tree.state
@@ -218,6 +226,18 @@ class CoordinationServer:
             self._keep_objects(self._objects)
         if self._is_in_group or self._state.group is not None:
             self._keep_group()
+        if self._awaits_level:
+            self._await_level()
+
+    def _await_level(self) -> None:
+        replica, now_ms = self.replica, self._now_ms
+        replica.timekeeper.hurry()
+        if self._open_sessions_ms is None and replica.leadership.leader != NO_LEADER:
+            self._open_sessions_ms = now_ms + self.settings.first_level_wait_ms
+        is_late = self._open_sessions_ms is not None and now_ms >= self._open_sessions_ms
+        if is_late or replica.log_state.level or not replica.timekeeper.level_offered:
+            self._awaits_level = False
+            self.service.handshakes.release()
 
     def _keep_group(self) -> None:
         member, replica = self.service.group, self.replica
