@@ -51,7 +51,7 @@ def confirms_before_the_fsync(patches: Patches) -> None:
         original(self)
 
     def early(self: Host, sequence: int) -> None:
-        self._checkers.durability.on_confirmed(self.node_id, sequence)
+        self.checkers.durability.on_confirmed(self.node_id, sequence)
         self.core.persisted(sequence)
         self.drive()
 
