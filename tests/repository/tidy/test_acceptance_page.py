@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import acceptance
+import pytest
 
 from support.tidy.source import Source, python_sources
 
@@ -14,11 +15,13 @@ PLANTED = Source.parse(
 )
 
 
+@pytest.mark.long
 def test_the_page_is_what_the_tests_say() -> None:
     """The committed page equals the generated one; ``make acceptance`` writes it again."""
     assert acceptance.PAGE.read_text(encoding="utf-8") == acceptance.current_page()
 
 
+@pytest.mark.long
 def test_tests_name_only_points_on_the_list() -> None:
     """An id that stands in no list proves nothing; a typing error is found here."""
     points = acceptance.read_points(acceptance.POINTS.read_text(encoding="utf-8"))

@@ -18,9 +18,13 @@ DURATION_US = 20_000_000
 LINES = (Path(__file__).parent / "caught.txt").read_text().splitlines()
 TABLE = [line.split(maxsplit=2) for line in LINES if line and not line.startswith("#")]
 SHOWN = [(name, int(seed), broken) for name, seed, broken in TABLE if seed != "-"]
+RUNS = [  # as with sweeps of seeds, the short tier has a fifth
+    pytest.param(*row, id=row[0], marks=[pytest.mark.long] if number % 5 else [])
+    for number, row in enumerate(SHOWN)
+]
 
 
-@pytest.mark.parametrize(("name", "seed", "broken"), SHOWN, ids=[row[0] for row in SHOWN])
+@pytest.mark.parametrize(("name", "seed", "broken"), RUNS)
 def test_th_8_pl_11_mutant_is_caught(name, seed, broken):
     """Without this rule the run breaks a property."""
     mutant = mutant_named(name)

@@ -103,13 +103,14 @@ def check(seeds: range, pythons: Sequence[str | Path], directory: Path) -> None:
             assert not found, "\n".join([f"seed {case.seed}, {found}", *case.texts])
 
 
-def test_replicas_do_what_a_plain_instance_does(tmp_path: Path) -> None:
+@pytest.mark.parametrize("first", range(0, 60, 12))
+def test_replicas_do_what_a_plain_instance_does(first: int, tmp_path: Path) -> None:
     """Results, exceptions and states are those of an instance that is copied before each call.
 
     The replicas also agree on the bytes of every answer and on their audits, whatever their hash
     seeds, snapshots and restarts.
     """
-    check(range(60), [sys.executable] * 3, tmp_path)
+    check(range(first, first + 12), [sys.executable] * 3, tmp_path)
 
 
 @pytest.mark.long
