@@ -89,7 +89,9 @@ class Trio:
                 waits.append((node, turn.propose_soon))
             self.watch(turn)
 
-    def connect(self, count: int) -> list[tuple[CoordinationServer, int]]:
+    def connect(
+        self, count: int, handshake: bytes = HANDSHAKE
+    ) -> list[tuple[CoordinationServer, int]]:
         """Open sessions, a single one at the leader, more at all nodes in turn."""
         servers = list(self.servers.values())
         if count == 1:
@@ -99,7 +101,7 @@ class Trio:
             server = servers[number % len(servers)]
             self.connections += 1
             server.client_opened(self.connections, "127.0.0.1")
-            server.client_received(self.connections, HANDSHAKE)
+            server.client_received(self.connections, handshake)
             clients.append((server, self.connections))
         self.settle()
         return clients

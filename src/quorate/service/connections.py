@@ -8,6 +8,7 @@ Invariants:
 from __future__ import annotations
 
 from quorate.protocol.extensions import SocketAddress
+from quorate.protocol.handshake import ConnectRequest
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, encode_reply
 from quorate.service.admission import AdmissionControl
 from quorate.service.authenticator import Credentials
@@ -27,6 +28,7 @@ class Connections:
     Attributes:
         clients: by connection.
         handshake_due_ms: of those without a handshake; in connection order, so sorted by deadline.
+        held_handshakes: those that wait for a new cluster's feature level, by connection.
         dirty: the clients that have output.
         has_older_clients: some client of this group has negotiated that it does not route.
         full_before: those that filled their output in the last turn; it was flushed since.
@@ -43,6 +45,7 @@ class Connections:
     ) -> None:
         self.clients: dict[int, Client] = {}
         self.handshake_due_ms: dict[int, int] = {}
+        self.held_handshakes: dict[int, ConnectRequest] = {}
         self.dirty: list[Client] = []
         self.has_older_clients = False
         self.full_before: list[Client] = []
@@ -185,6 +188,7 @@ class Connections:
         )
         del self.clients[client.number]
         self.handshake_due_ms.pop(client.number, None)
+        self.held_handshakes.pop(client.number, None)
         self._paused.pop(client.number, None)
         self.admission.leave()
         self._reconfigurations.forget(client.number)

@@ -52,7 +52,8 @@ class Handshakes:
     Attributes:
         changed_timeouts: session timeouts that were not granted as requested, for logs.
         is_skipped: whether a zxid is from before a restore.
-        held: the requests for a session that wait for ``release``; None if they do not wait.
+        awaits_level: quorate's own clients get no new session before ``release``. Others need no
+            feature level, and may send requests behind their handshake, which must not linger.
     """
 
     def __init__(
@@ -70,7 +71,7 @@ class Handshakes:
     ) -> None:
         self.changed_timeouts: list[ChangedTimeout] = []
         self.is_skipped: Callable[[int], bool] | None = None
-        self.held: list[tuple[Client, ConnectRequest]] | None = None
+        self.awaits_level = False
         self.lost_history = LostHistory(settings.sessions_max)
         self._handler = handler
         self._settings = settings
@@ -137,8 +138,8 @@ class Handshakes:
             self._connections.close(client, "the disk is full")
         elif session_id == 0 and not self._has_room(request.password):
             self._connections.close(client, "too many sessions")
-        elif session_id == 0 and self.held is not None:
-            self.held.append((client, request))
+        elif session_id == 0 and self.awaits_level and request.password in _OWN:
+            self._connections.held_handshakes[client.number] = request
         elif session_id == 0 or session_id > self._tree.zxid or session_id in self._tree.sessions:
             self._submit_handshake(client, request)
         else:  # its id is the zxid that opened it, which is applied here: the session has ended
@@ -146,15 +147,17 @@ class Handshakes:
 
     def release(self) -> None:
         """Open the sessions that were held back, and hold back no more."""
-        held, self.held = self.held or [], None
-        for client, request in held:
-            if not client.ended:
-                self._connect_through_log(client, request)
+        self.awaits_level = False
+        connections = self._connections
+        held, connections.held_handshakes = connections.held_handshakes, {}
+        for number, request in held.items():
+            self._connect_through_log(connections.clients[number], request)
 
     def _has_room(self, password: bytes) -> bool:
         """Only supervisors use up their reserve: handshakes on their way can pass the limit too."""
         sessions = self._tree.sessions
-        excess = len(sessions) - self._settings.sessions_max
+        held = len(self._connections.held_handshakes)
+        excess = len(sessions) + held - self._settings.sessions_max
         if excess < 0 or password != OWN_SUPERVISOR:
             return excess < 0
         newest = islice(reversed(sessions.values()), excess)

@@ -75,7 +75,7 @@ class ServerSettings:
     Attributes:
         engine_name: which consensus engine (``consensus/registry.py``).
         first_level_wait_ms: how long a new cluster with a leader may wait for its feature level
-            before it opens sessions. Otherwise the first calls could be refused as unsupported.
+            before it opens sessions for quorate's clients, whose first calls may need that level.
     """
 
     engine_name: str = "raft"
@@ -163,9 +163,7 @@ class CoordinationServer:
         batches = [entry for entry in recovered.entries if entry.kind == EntryKind.BATCH]
         self._open_sessions_ms: int | None = None
         is_new = recovered.snapshot is None and not batches
-        self._awaits_level = is_new and settings.first_level_wait_ms > 0
-        if self._awaits_level:
-            self.service.handshakes.held = []
+        self.service.handshakes.awaits_level = is_new and settings.first_level_wait_ms > 0
         if settings.service.objects or settings.service.kept_names:
             self._objects = ObjectUpkeep(node_id, self.service.tree.state, settings.service)
             if settings.service.earlier_environment and batches:
@@ -226,7 +224,7 @@ class CoordinationServer:
             self._keep_objects(self._objects)
         if self._is_in_group or self._state.group is not None:
             self._keep_group()
-        if self._awaits_level:
+        if self.service.handshakes.awaits_level:
             self._await_level()
 
     def _await_level(self) -> None:
@@ -236,7 +234,6 @@ class CoordinationServer:
             self._open_sessions_ms = now_ms + self.settings.first_level_wait_ms
         is_late = self._open_sessions_ms is not None and now_ms >= self._open_sessions_ms
         if is_late or replica.log_state.level or not replica.timekeeper.level_offered:
-            self._awaits_level = False
             self.service.handshakes.release()
 
     def _keep_group(self) -> None:
