@@ -183,3 +183,17 @@ def test_a_fault_hits_one_of_several_groups(quorate_server):
             with pytest.raises(quorate.errors.DidNotHappen):
                 client.get("/far", timeout_ms=200)
         assert client.get("/far").data == b"kept"
+
+
+@pytest.mark.quorate_server(groups=2)
+def test_a_fault_refuses_a_client_of_another_group(quorate_server):
+    """Its session id would name somebody else there."""
+    first, second = quorate_server.groups.values()
+    kazoo = KazooClient(second.hosts)
+    with quorate.connect_sync(first.hosts) as near, quorate.connect_sync(second.hosts) as far:
+        with pytest.raises(quorate.errors.UsageError, match=r"use groups\[1\]"):
+            second.expire(near)
+        for client in (far, kazoo):
+            with pytest.raises(quorate.errors.UsageError, match=r"use groups\[2\]"):
+                first.cut(client)
+        second.expire(far)

@@ -92,6 +92,7 @@ class QuorateServer:
         self.groups = dict(enumerate(servers, 1))
         with ExitStack() as stack:
             for server in servers:
+                server.groups = self.groups
                 server._prepare(stack, settings)  # noqa: SLF001
             if groups > 1:
                 self._make_groups()
@@ -209,6 +210,10 @@ class QuorateServer:
         return selects
 
     def _session_of(self, client: object) -> int:
+        for group, server in self.groups.items():
+            if server is not self and server.port in _ports_of(client):
+                # Session ids repeat across groups, so its id would name another client here.
+                raise UsageError(f"{client!r} connected to group {group}; use groups[{group}]")
         if isinstance(client, int):
             session_id = client
         elif hasattr(client, "client_id"):  # kazoo, which reports None while it is disconnected
@@ -271,6 +276,14 @@ class QuorateServer:
         if process is not None:
             with process:
                 process.kill()
+
+
+def _ports_of(client: object) -> list[int]:
+    """The ports that a client has connected to."""
+    if hasattr(client, "client_id"):
+        return [port for _host, port in getattr(client, "hosts", ())]
+    port = str(getattr(client, "server", "")).rpartition(":")[2]
+    return [int(port)] if port.isdecimal() else []
 
 
 def _reserve_port(stack: ExitStack) -> int:
