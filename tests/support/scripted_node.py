@@ -25,7 +25,7 @@ class ScriptedNode:
     """Node 1 leads, and node 3 is silent. It is its own replica, engine and link table."""
 
     def __init__(self, configuration=THREE, *, met=None, founders=None, own=OWN, files_id="c1"):
-        self.now, self.leader, self.is_serving, self.level = configuration, 1, True, 0
+        self.now, self.leader, self.can_commit, self.level = configuration, 1, True, 0
         self.membership = SimpleNamespace(index=7, is_committed=True, in_progress="", standing="")
         self.peers = [SimpleNamespace(node_id=node, is_active=node != 3) for node in (2, 3)]
         self.outcomes = [ChangeOutcome.ACCEPTED]  # of each change
@@ -42,7 +42,7 @@ class ScriptedNode:
             ),
             replica=self,
             control=self.control,
-            is_serving=lambda: self.is_serving,
+            can_commit=lambda: self.can_commit,
             status=dict,
             links=self,
             rows=MemberRows(era_of(own.incarnation), own.node_id, configuration),

@@ -27,7 +27,8 @@ class LocalNode:
         identity: of its data directory, with the directories of the peers that it has met.
         replica: only to be read; input goes through ``control``, where it can be recorded.
         control: passes an input to the server, and schedules a turn.
-        is_serving: whether it serves clients.
+        can_commit: whether writes can commit. Also before its group is founded, which may need the
+            removal of a dead member.
         status: its status page.
         links: to its peers.
         rows: what the log should record about node ids.
@@ -41,7 +42,7 @@ class LocalNode:
     identity: Callable[[], Identity]
     replica: Replica
     control: Callable[[Control], None]
-    is_serving: Callable[[], bool]
+    can_commit: Callable[[], bool]
     status: Callable[[], Message]
     links: LinkTable[Any]
     rows: MemberRows
@@ -64,7 +65,7 @@ class LocalNode:
 
     def leads(self) -> bool:
         """Whether this node leads, and has applied all that was decided before."""
-        return self.engine().leader == self.own.node_id and self.is_serving()
+        return self.engine().leader == self.own.node_id and self.can_commit()
 
     def addresses(self) -> dict[int, Address]:
         """The logged addresses of members and founders."""

@@ -46,7 +46,7 @@ class MemberChanges:
                 requested(configuration, change)
             except ChangeRefused as refused:
                 return response(409, str(refused))
-        if not self._node.is_serving():
+        if not self._node.can_commit():
             return response(503, NOT_ESTABLISHED)
         if len(self._waiting) >= _WAITING_MAX:
             return response(409, "too many concurrent change requests", retry=True)

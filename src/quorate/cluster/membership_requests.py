@@ -117,7 +117,7 @@ class MembershipRequests:
         named = {*change.remove, *change.promote, *change.demote}
         named |= {node for node, _ in (*change.priorities, *change.addresses)}
         unknown = named - {*configuration.members, *(new.node_id for new in change.add)}
-        if unknown and not configuration.is_changing and self._node.is_serving():
+        if unknown and not configuration.is_changing and self._node.can_commit():
             return response(404, f"node {min(unknown)} is not a member")
         if reason := self._why_not_these_ids(change):
             return response(409, reason)

@@ -227,7 +227,7 @@ class Node:
             identity=lambda: self._store.identity,
             replica=self._server.replica,
             control=self._control,
-            is_serving=self._server.is_serving,
+            can_commit=self._server.can_commit,
             status=self.status,
             links=self._peers.table,
             rows=rows,

@@ -24,7 +24,7 @@ from quorate.service.server import CoordinationServer, ServerTurn
 
 QUERIES: Final = (
     *("configuration", "health", "incarnation_of", "is_idle", "is_quiet", "is_serving", "mode"),
-    *("progress", "status", "why_not_level", "why_not_serving"),
+    *("can_commit", "progress", "status", "why_not_level", "why_not_serving"),
     *("has_calls_to_replay", "has_left_environment", "has_supervisor_work", "pending"),
 )
 """Methods that change nothing."""

@@ -509,13 +509,17 @@ class CoordinationServer:
     # ---- status ---------------------------------------------------------------------------------
 
     def is_serving(self) -> bool:
-        """Whether this node serves clients: it is a member with data, and writes can commit.
+        """Whether this node serves clients: writes can commit, and it is in the right group."""
+        return not self._why_not_group and self.can_commit()
+
+    def can_commit(self) -> bool:
+        """Whether this node is a member with data, and writes can commit.
 
         That needs a known leader (on the leader: established leadership). A node that was removed,
         or is not yet a member, receives no commits.
         """
         role = self.configuration().role(self.node_id)
-        if role in ("none", "witness") or self._why_not_objects or self._why_not_group:
+        if role in ("none", "witness") or self._why_not_objects:
             return False
         leadership = self.replica.leadership
         if leadership.leader == self.node_id:

@@ -59,12 +59,12 @@ def test_what_cannot_be_asked_now_is_not_asked() -> None:
     """A leader not established, no leader, nonsense: the engine is left alone."""
     leader = ScriptedNode()
     request = {"ask": "change", "change": {"remove": [2]}}
-    leader.is_serving = False
+    leader.can_commit = False
     assert leader.ask(request)["code"] == 503
     leader.leader = 0
     assert leader.ask(request)["code"] == 503
     assert leader.ask({"ask": "riddle"})["code"] == 400
-    leader.leader, leader.is_serving = 1, True
+    leader.leader, leader.can_commit = 1, True
     nonsense = leader.ask({"ask": "change", "change": {"remove": [9]}})
     assert (nonsense["code"], nonsense["words"]) == (404, "node 9 is not a member")
     assert not nonsense.get("retry")
@@ -236,7 +236,7 @@ def test_a_leader_that_cannot_write_adds_nobody() -> None:
     leader = ScriptedNode()
     leader.note = lambda *_: None
     assert leader.ask(JOIN | {"incarnation": 5})["code"] == 503
-    leader.is_serving = False  # what was decided before may not be applied here yet
+    leader.can_commit = False  # what was decided before may not be applied here yet
     assert leader.ask(JOIN)["code"] == 503
     assert leader.changes == []
 

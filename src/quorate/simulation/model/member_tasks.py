@@ -62,7 +62,7 @@ class MemberTasks:
             identity=lambda: host.identity,
             replica=replica,
             control=self._control,
-            is_serving=getattr(host.core, "is_serving", lambda: replica.leadership.established),
+            can_commit=getattr(host.core, "can_commit", lambda: replica.leadership.established),
             status=dict,
             links=links,
             rows=rows,
@@ -82,7 +82,7 @@ class MemberTasks:
 
     def _confirm(self) -> Task[None]:
         node = self._node
-        if not (yield from confirm_membership(node, node.is_serving, join_settings(self._host))):
+        if not (yield from confirm_membership(node, node.can_commit, join_settings(self._host))):
             self._stop(WasRemoved(f"node {node.own.node_id} has missed its removal"))
 
     def _run(self) -> Task[None]:
