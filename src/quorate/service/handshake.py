@@ -151,7 +151,11 @@ class Handshakes:
         connections = self._connections
         held, connections.held_handshakes = connections.held_handshakes, {}
         for number, request in held.items():
-            self._connect_through_log(connections.clients[number], request)
+            client = connections.clients[number]
+            if client.outstanding_bytes:  # the cap on data has not counted them meanwhile
+                connections.close_malformed(client, "requests before the reply to its handshake")
+            else:
+                self._connect_through_log(client, request)
 
     def _has_room(self, password: bytes) -> bool:
         """Only supervisors use up their reserve: handshakes on their way can pass the limit too."""

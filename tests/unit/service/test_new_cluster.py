@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import OWN_CLIENT
 from quorate.protocol.handshake import encode_connect
 from quorate.replication.log_state import LEVEL_MAX
@@ -64,6 +65,16 @@ def test_a_zookeeper_client_does_not_wait():
     trio = Trio(settings=WAITING)
     ((server, _),) = trio.connect(1)
     assert (server.replica.log_state.level, len(server.service.tree.sessions)) == (0, 1)
+
+
+def test_writes_behind_a_handshake_that_waits_never_happen():
+    """They would pass the cap on data. quorate's client sends none."""
+    trio = Trio(settings=WAITING)
+    (server, connection), _ = connect(trio, 1) + connect(trio, 1)
+    trio.ask((server, connection), wire.create(b"/early", b""))
+    run_until_session(trio, lambda _: (1, 2, 3))
+    assert connection not in server.service.connections.clients
+    assert b"/early" not in server.service.tree.znodes
 
 
 def test_clients_that_wait_count_as_sessions():
