@@ -338,7 +338,11 @@ async def _confirm(settings: NodeSettings, node: Node, disk: Disk, security: Sec
     from quorate.cluster.auto_id import confirm_membership  # noqa: PLC0415 - only with --id auto
     from quorate.node.assemble import join_settings  # noqa: PLC0415
 
-    task = confirm_membership(node.local, lambda: not node.why_not_ready(), join_settings(settings))
+    def is_member() -> bool:
+        waits_for_group = node.server.can_commit() and not node.server.is_serving()
+        return waits_for_group or not node.why_not_ready()
+
+    task = confirm_membership(node.local, is_member, join_settings(settings))
     if not await _work(task, security)():
         node.was_removed(f"node {settings.node_id} was removed from its cluster")
         return
