@@ -22,7 +22,7 @@ if os.environ.setdefault(VARIABLE, "1"):  # for processes that are started from 
 # pytest --hypothesis-profile default
 settings.load_profile("ci")
 
-pytest_plugins = ["support.tiers", "support.failures"]
+pytest_plugins = ["support.tiers", "support.alone", "support.failures"]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -13,7 +13,7 @@ import quorate
 from support.hall import Hall
 from support.harness import Cluster
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.alone]
 
 CALLERS = 8
 """For each kind of call."""

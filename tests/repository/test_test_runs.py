@@ -49,6 +49,18 @@ def test_fails(shared, tmp_path, tmp_path_factory):
     assert False
 """
 
+CROWDED = """
+import pathlib, time, pytest
+def note(line):
+    with pathlib.Path("order").open("a") as order:
+        order.write(line + "\\n")
+@pytest.mark.parametrize("name", ["a", pytest.param("alone", marks=pytest.mark.alone), *"bcdefg"])
+def test_it(name):
+    note(f"begin {name}")
+    time.sleep(0.3 if name == "alone" else 0.1)
+    note(f"end {name}")
+"""
+
 
 def run_pytest(directory, text, *arguments):
     (directory / "test_it.py").write_text(text)
@@ -70,6 +82,15 @@ def test_the_two_tiers_run_every_test(tmp_path):
     assert short == {"plain", "both[ours]", "sweep[0]", "sweep[1]", "chosen[47]", "chosen[11]"}
     late = {f"sweep[{seed}]" for seed in range(2, 6)}
     assert long == {"slow", "real", "both[ours]", "both[theirs]", *late}
+
+
+@pytest.mark.long
+def test_no_test_runs_beside_one_marked_alone(tmp_path):
+    """Those that have begun end first, and the others wait."""
+    assert "8 passed" in run_pytest(tmp_path, CROWDED, "-p", "support.alone", "-n", "2")
+    before, after = (tmp_path / "order").read_text().split("begin alone\n")
+    assert before.count("begin") == before.count("end")
+    assert after.startswith("end alone\n")
 
 
 def test_a_failure_leaves_its_logs_and_is_named_last(tmp_path):
