@@ -95,7 +95,7 @@ async def test_the_layout_is_shown_within_the_chroot(ann, bob):
     assert await ann.groups() == before
     assert (before.placed, list(before.servers), before.entry) == ({"/far": 2}, [1, 2, 3], 3)
     assert before.spread == {"/wide": {1: 86, 2: 85, 3: 85}}
-    with pytest.raises(quorate.UsageError, match="no group 4; the groups are 1 to 3"):
+    with pytest.raises(quorate.UsageError, match="no group 4; the groups are 1, 2, 3"):
         await ann.place("/other", group=4)
     await ann.create("/full/child", make_parents=True)
     with pytest.raises(quorate.NotEmpty):

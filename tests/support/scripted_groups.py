@@ -19,7 +19,7 @@ from quorate.protocol.zookeeper_client import ONCE_HEADER
 
 PASSWORD = OWN_SESSION_PREFIX + b"0123456789a"
 SERVERS = [f"g{group}a:1,g{group}b:1" for group in (1, 2, 3)]
-SHARDS = first_map().placing(b"/two", 2).placing(b"/three", 3).spreading(b"/wide", 3)
+SHARDS = first_map(3).placing(b"/two", 2).placing(b"/three", 3).spreading(b"/wide")
 TIMEOUT_MS = 9_000
 
 

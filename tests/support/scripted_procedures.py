@@ -69,7 +69,7 @@ class Script:
         self.now_ms, self.rng, self.groups = 0, random.Random(seed), groups
         self.entry_group, self.request_bytes_max = 1, 1 << 20
         self.expiries, self.is_closing = 0, False
-        self.shards = first_map().spreading(b"/s", groups)
+        self.shards = first_map(groups).spreading(b"/s")
         for group in range(2, groups + 1):
             self.shards = self.shards.placing(b"/g%d" % group, group)
         self.sessions = {group: 100 + group for group in range(1, groups + 1)}

@@ -3,7 +3,8 @@
 A *shard* is a subtree, or one of 256 *ranges* of the children of a *spread* path, less the shards
 below it. The root group owns ``/``. Each group has a ``/zookeeper`` of its own.
 
-    shard map   long version | int count | (string top | int group | buffer ranges) ...
+    shard map   long version | buffer groups | int last group
+                | int count | (string top | int group | buffer ranges) ...
     layout      int group | buffer namespace | int count | string servers ... | shard map
 
 A node of a group appends its layout to the reply to ``negotiate``. When its map changes, it sends
@@ -24,6 +25,9 @@ OWN_GROUP: Final = 0
 """The owner of ``/zookeeper``: whichever group is asked."""
 
 GROUPS_MAX: Final = 64
+GROUP_NUMBER_MAX: Final = 255
+"""Numbers are never used again, and each fits a byte."""
+
 RANGES: Final = 256
 SHARDS_MAX: Final = 1_000
 """Placed and spread paths together. With ``TOP_BYTES_MAX``, a layout stays below 600 KB."""
@@ -52,25 +56,36 @@ def is_within(path: bytes, top: bytes) -> bool:
 
 
 class ShardMap:
-    """The owners of all paths. It never changes; ``placing`` and ``spreading`` make new ones.
+    """The owners of all paths. It never changes; its methods make new ones.
 
     Attributes:
         version: rises by one with each change.
         placed: the owner of each subtree that is not with its parent, by its top.
         spread: for each spread path, a byte per range: the owner of the children in it.
+        groups: the numbers of all groups, in ascending order; removed groups leave gaps.
+        last_group: the highest number that a group has ever had.
     """
 
-    __slots__ = ("placed", "spread", "version")
+    __slots__ = ("groups", "last_group", "placed", "spread", "version")
 
-    def __init__(self, version: int, placed: dict[bytes, int], spread: dict[bytes, bytes]) -> None:
+    def __init__(
+        self,
+        version: int,
+        placed: dict[bytes, int],
+        spread: dict[bytes, bytes],
+        groups: list[int],
+        last_group: int,
+    ) -> None:
+        self.groups = groups
+        self.last_group = last_group
         self.version = version
         self.placed = placed
         self.spread = spread
 
     def equals(self, other: ShardMap) -> bool:
-        """Whether both have the same version and the same shards."""
+        """Whether both have the same version, groups and shards."""
         is_same = self.placed == other.placed and self.spread == other.spread
-        return is_same and self.version == other.version
+        return is_same and self.version == other.version and self.groups == other.groups
 
     def owner_of(self, path: bytes) -> int:
         """The group that owns a path, whether or not it exists; or ``OWN_GROUP``."""
@@ -110,17 +125,56 @@ class ShardMap:
         placed = {path: owner for path, owner in self.placed.items() if path != top}
         if group != self.lister_of(top):
             placed[top] = group
-        return ShardMap(self.version + 1, placed, self.spread)
+        return ShardMap(self.version + 1, placed, self.spread, self.groups, self.last_group)
 
-    def spreading(self, path: bytes, groups: int) -> ShardMap:
-        """The next map, in which this many groups share the children of ``path`` evenly."""
-        ranges = bytes([1 + number * groups // RANGES for number in range(RANGES)])
-        return ShardMap(self.version + 1, self.placed, {**self.spread, path: ranges})
+    def owners_of_ranges(self, path: bytes) -> bytes:
+        """The owner of each range of the children of ``path``, whether or not it is spread."""
+        return self.spread.get(path) or bytes([self.owner_of(path)]) * RANGES
+
+    def spreading(self, path: bytes) -> ShardMap:
+        """The next map, in which all groups share the children of ``path`` evenly."""
+        return self._with_ranges(path, evened(self.owners_of_ranges(path), self.groups))
+
+    def moving(self, path: bytes, ranges: bytes, group: int) -> ShardMap:
+        """The next map: ``path`` is spread, and ``group`` owns these ranges, a byte each."""
+        owners = bytearray(self.owners_of_ranges(path))
+        for number in ranges:
+            owners[number] = group
+        return self._with_ranges(path, bytes(owners))
+
+    def _with_ranges(self, path: bytes, owners: bytes) -> ShardMap:
+        spread = {**self.spread, path: owners}
+        return ShardMap(self.version + 1, self.placed, spread, self.groups, self.last_group)
+
+    def with_groups(self, groups: list[int]) -> ShardMap:
+        """The next map, which has these groups."""
+        last_group = max([self.last_group, *groups])
+        return ShardMap(self.version + 1, self.placed, self.spread, sorted(groups), last_group)
 
 
-def first_map() -> ShardMap:
-    """The map of new groups: the root group owns everything."""
-    return ShardMap(0, {}, {})
+def evened(owners: bytes, groups: list[int]) -> bytes:
+    """Owners of the ranges, with even shares for these groups; as few as possible differ."""
+    if owners.count(owners[:1]) == RANGES:
+        return bytes([groups[number * len(groups) // RANGES] for number in range(RANGES)])
+    share, larger = divmod(RANGES, len(groups))
+    ranked = sorted([(-owners.count(bytes([group])), group) for group in groups])
+    room = {group: share + int(rank < larger) for rank, (_, group) in enumerate(ranked)}
+    result = bytearray(owners)
+    free: list[int] = []
+    for number, owner in enumerate(owners):
+        if room.get(owner, 0):
+            room[owner] -= 1
+        else:
+            free.append(number)
+    takers = [group for group in groups for _ in range(room[group])]
+    for number, taker in zip(free, takers, strict=True):
+        result[number] = taker
+    return bytes(result)
+
+
+def first_map(count: int) -> ShardMap:
+    """The map of this many new groups: the root group owns everything."""
+    return ShardMap(0, {}, {}, list(range(1, count + 1)), count)
 
 
 def encode_map(shards: ShardMap) -> bytes:
@@ -132,7 +186,8 @@ def encode_map(shards: ShardMap) -> bytes:
         + encode_buffer(shards.spread.get(top, b""))
         for top in tops
     ]
-    return LONG.pack(shards.version) + INT.pack(len(rows)) + b"".join(rows)
+    groups = encode_buffer(bytes(shards.groups)) + INT.pack(shards.last_group)
+    return LONG.pack(shards.version) + groups + INT.pack(len(rows)) + b"".join(rows)
 
 
 def read_map(reader: Reader) -> ShardMap:
@@ -141,10 +196,15 @@ def read_map(reader: Reader) -> ShardMap:
     Raises:
         RemoteProtocolError: malformed.
     """
-    shards = ShardMap(reader.int64(), {}, {})
+    shards = ShardMap(reader.int64(), {}, {}, list(reader.string()), reader.int32())
+    groups = set(shards.groups)
+    is_ordered = shards.groups == sorted(groups) and shards.groups[:1] == [ROOT_GROUP]
+    if not is_ordered or not shards.groups[-1] <= shards.last_group <= GROUP_NUMBER_MAX:
+        raise RemoteProtocolError("a shard map has no valid list of groups")
     for _ in range(reader.count(12)):
         top, group, ranges = reader.string(), reader.int32(), reader.string()
-        if len(ranges) not in (0, RANGES) or not 0 <= group <= GROUPS_MAX:
+        is_owned = (not group or group in groups) and set(ranges) <= groups
+        if len(ranges) not in (0, RANGES) or not is_owned:
             raise RemoteProtocolError("a shard map has a shard without a valid owner")
         if group:
             shards.placed[top] = group
@@ -185,6 +245,6 @@ def read_layout(reader: Reader) -> Layout:
     group, namespace = reader.int32(), reader.string()
     servers = [each.decode(errors="replace") for each in reader.strings()]
     layout = Layout(group, namespace, servers, read_map(reader))
-    if not 1 <= group <= len(servers) or layout.shards.groups_within(_ROOT)[-1] > len(servers):
+    if not 1 <= group <= len(servers) or layout.shards.groups[-1] > len(servers):
         raise RemoteProtocolError("a layout names a group without servers")
     return layout

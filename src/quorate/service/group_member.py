@@ -58,10 +58,11 @@ class GroupMember:
         """Why this node must give no client a session; empty if it may."""
         group, number, count = self._tree.state.group, self._wanted.number, self._wanted.groups
         if group is not None:
-            if (group.number, group.count) == (number, count):
+            if (group.number, len(group.shards.groups)) == (number, count):
                 return ""
             told = f"make it group {number} of {count}" if number else "name no group"
-            return f"this cluster is group {group.number} of {group.count}, but the settings {told}"
+            known = f"group {group.number} of {len(group.shards.groups)}"
+            return f"this cluster is {known}, but the settings {told}"
         if not number:
             return ""
         if not self._tree.may_become_group(number):

@@ -49,7 +49,7 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
     is_founded = group is not None
     if group is None:
         count = len(settings.group_servers)
-        group = Group(service.tree.state.znodes, settings.group, count, b"", first_map())
+        group = Group(service.tree.state.znodes, settings.group, b"", first_map(count))
     ledger, waiting = group.ledger, service.connections.lock_waits.clients.values()
     transactions = [
         {
@@ -65,7 +65,7 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
     ]
     fields = {
         "number": group.number,
-        "count": group.count,
+        "count": len(group.shards.groups),
         "founded": is_founded,
         "why_not_serving": service.group.why_not_serving(),
         "map_version": group.shards.version,

@@ -210,7 +210,7 @@ class Tree:
         state = self._state
         if not 1 <= number <= count <= GROUPS_MAX or not self.may_become_group(number):
             return False
-        state.group = Group(state.znodes, number, count, namespace, first_map())
+        state.group = Group(state.znodes, number, namespace, first_map(count))
         return True
 
     # ---- sessions ------------------------------------------------------------------------------

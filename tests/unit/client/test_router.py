@@ -263,7 +263,7 @@ def test_a_listing_that_a_spread_overtakes_is_made_again():
     """One group's share of the children is not taken for all of them."""
     story = with_groups(2, 3)
     request = story.submit(requests.children(b"/a", "/a"))
-    story[1].announce(SHARDS.spreading(b"/a", 3))
+    story[1].announce(SHARDS.spreading(b"/a"))
     story[1].answer(encode_strings([b"share"]))
     assert story.outcome(request) is None
     assert all("LIST" in story[group].opcodes for group in (1, 2, 3))

@@ -158,7 +158,7 @@ def test_spreading_twice_changes_nothing():
 @pytest.mark.parametrize(
     ("path", "group", "code", "kind", "words"),
     [
-        ("/p", 4, None, UsageError, "no group 4; the groups are 1 to 3"),
+        ("/p", 4, None, UsageError, "no group 4; the groups are 1, 2, 3"),
         ("/", SPREAD, None, UsageError, "neither spread nor placed"),
         ("/zookeeper/quota", 2, None, UsageError, "neither spread nor placed"),
         ("/s", 2, None, UsageError, "it is spread"),

@@ -58,7 +58,11 @@ def test_a_group_serves_once_its_leader_has_founded_it():
     servers.pass_ms(100)
     for server in servers.servers.values():
         group = server.service.tree.state.group
-        assert (group.number, group.count, group.namespace) == (2, 2, namespace_of(SECRET))
+        assert (group.number, group.shards.groups, group.namespace) == (
+            2,
+            [1, 2],
+            namespace_of(SECRET),
+        )
         assert server.is_serving()
         assert len(server.service.tree.sessions) == 3
 

@@ -52,7 +52,7 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     txn_id, session, ledger = read_id(reader), txn.session, group.ledger
     parts_at = reader.at
     parts = read_multi(reader, ALL_PARTS)
-    if txn_id.home == group.number or not 1 <= txn_id.home <= group.count:
+    if txn_id.home == group.number or txn_id.home not in group.shards.groups:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if txn_id in ledger.prepared or ledger.is_full:
         raise Refused(ErrorCode.CONFLICT)
@@ -131,7 +131,7 @@ def _admit_parts(
 def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     txn_id, others, forgotten = read_id(reader), reader.string(), read_longs(reader)
     parts, session, ledger = read_multi(reader, ALL_PARTS), txn.session, group.ledger
-    is_known = all(1 <= other <= group.count and other != group.number for other in others)
+    is_known = all(other in group.shards.groups and other != group.number for other in others)
     if txn_id.home != group.number or not is_known or len(set(others)) < len(others):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if txn_id in ledger.committed:  # not CONFLICT, upon which the client would abort it
@@ -144,7 +144,7 @@ def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
     moving = _admit_parts(state, group, session, parts, group.number)
     if moving is None:
         happened, results = apply_multi(state, txn, parts)
-    elif len(others) == group.count - 1:
+    elif len(others) == len(group.shards.groups) - 1:
         hand_over.hand_over(state, group, txn, moving)
         happened, results = True, _HANDED_OVER
     else:

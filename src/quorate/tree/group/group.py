@@ -55,7 +55,7 @@ class Group:
     """The replicated state of a group, and what follows from it.
 
     Attributes:
-        number, count, namespace: as founded.
+        number, namespace: as founded.
         shards: replaced by each hand-over.
         locks: those of the ledger.
         reshards: the group, or ``SPREAD``, that clients have asked for, by path.
@@ -68,12 +68,9 @@ class Group:
         listings: this node's; not state.
     """
 
-    def __init__(
-        self, znodes: Table, number: int, count: int, namespace: bytes, shards: ShardMap
-    ) -> None:
+    def __init__(self, znodes: Table, number: int, namespace: bytes, shards: ShardMap) -> None:
         self._loose = znodes.loose
         self.number = number
-        self.count = count
         self.namespace = namespace
         self.ledger = Ledger()
         self.locks = self.ledger.locks
@@ -223,7 +220,7 @@ class Group:
 
     def rows(self, *, for_digest: bool = False) -> list[bytes]:
         """For snapshots and the digest, in pieces: the large ones are shared, not copied."""
-        rows = [INT.pack(self.number), INT.pack(self.count), encode_buffer(self.namespace)]
+        rows = [INT.pack(self.number), encode_buffer(self.namespace)]
         rows.append(encode_map(self.shards))
         rows += self.ledger.rows(for_digest=for_digest)
         rows.append(INT.pack(len(self.reshards)))
@@ -246,9 +243,9 @@ class Group:
 
 def read_group(znodes: Table, reader: Reader) -> Group:
     """Decode what ``Group.rows`` made; raises ``RemoteProtocolError`` if it is malformed."""
-    group = Group(znodes, reader.int32(), reader.int32(), reader.string(), read_map(reader))
-    if not 1 <= group.number <= group.count:
-        raise RemoteProtocolError(f"there is no group {group.number} of {group.count}")
+    group = Group(znodes, reader.int32(), reader.string(), read_map(reader))
+    if group.number < 1:
+        raise RemoteProtocolError(f"there is no group {group.number}")
     group.ledger.read(reader)
     for _ in range(reader.count(8)):
         path = reader.string()

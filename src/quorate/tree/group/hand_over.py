@@ -119,7 +119,7 @@ def raise_zxid(txn: Transaction, top: Znode) -> None:
 
 def _require_valid(group: Group, path: bytes, target: int) -> None:
     if (
-        not 0 <= target <= group.count
+        (target != SPREAD and target not in group.shards.groups)
         or len(path) > TOP_BYTES_MAX
         or path.count(b"/") > TOP_LEVELS_MAX
         or not is_valid_path(path)
@@ -144,7 +144,7 @@ def _require_movable(
 
 def _next_map(group: Group, path: bytes, target: int) -> ShardMap:
     shards = group.shards
-    return shards.spreading(path, group.count) if target == SPREAD else shards.placing(path, target)
+    return shards.spreading(path) if target == SPREAD else shards.placing(path, target)
 
 
 def existing(state: State, path: bytes) -> Znode:

@@ -96,11 +96,6 @@ class Context(Protocol):
         ...
 
     @property
-    def groups(self) -> int:
-        """How many groups there are."""
-        ...
-
-    @property
     def entry_group(self) -> int:
         """The group that the client connected to first."""
         ...

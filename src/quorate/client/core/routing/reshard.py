@@ -72,7 +72,7 @@ def _is_done(shards: ShardMap, wire_path: bytes, group: int) -> bool:
 def _await_all(context: Context, caller: Request[Any]) -> Procedure[None]:
     """Wait until every group's map is as new as the client's."""
     version = context.shards.version
-    for group in range(1, context.groups + 1):
+    for group in context.shards.groups:
         while True:
             request = messages.page(caller, b"/zookeeper", STAT_CURSOR)
             (answer,) = yield [Send(group, Role.MAIN, request)]
@@ -86,8 +86,8 @@ def _await_all(context: Context, caller: Request[Any]) -> Procedure[None]:
 def _why_not(context: Context, wire_path: bytes, group: int) -> str:
     """What the map has against the request; "" if nothing."""
     shards = context.shards
-    if not 0 <= group <= context.groups:
-        return f"there is no group {group}; the groups are 1 to {context.groups}"
+    if group != SPREAD and group not in shards.groups:
+        return f"there is no group {group}; the groups are {', '.join(map(str, shards.groups))}"
     if wire_path == b"/" or is_within(wire_path, b"/zookeeper"):
         return "/ and /zookeeper can be neither spread nor placed; use a path of your own"
     if len(wire_path) > TOP_BYTES_MAX or wire_path.count(b"/") > TOP_LEVELS_MAX:

@@ -52,7 +52,6 @@ class Router:
     def __init__(self, entry: SessionCore, now_ms: int) -> None:
         assert entry.layout is not None
         self.entry, self.entry_group = entry, entry.layout.group
-        self.groups = len(entry.layout.servers)
         self.rng: Rng = entry.rng
         self.failure: QuorateError | None = None
         self.is_closing = False

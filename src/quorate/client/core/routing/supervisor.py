@@ -145,7 +145,7 @@ class Supervisor:
         if isinstance(exported, QuorateError):
             raise exported
         request = messages.hand_over(wire_path, path, group, exported)
-        return [Part(each, request) for each in range(1, self._context.groups + 1)]
+        return [Part(each, request) for each in self._context.shards.groups]
 
 
 def _ask(group: int, request: Request[Any], role: Role = Role.COMMIT) -> Procedure[Any]:

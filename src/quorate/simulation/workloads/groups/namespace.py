@@ -58,9 +58,9 @@ class Namespace:
         self.checker = GroupChecker(self.ledger)
         self.watchers: list[Watcher] = []
         self.released_at: dict[str, int] = {}
-        self._first_shards = first_map()
+        self._first_shards = first_map(self.groups)
         for path in SPREAD_PATHS:
-            self._first_shards = self._first_shards.spreading(path.encode(), self.groups)
+            self._first_shards = self._first_shards.spreading(path.encode())
 
     def path(self, name: str) -> str:
         """The path for a name in a step."""

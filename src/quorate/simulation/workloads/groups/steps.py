@@ -126,7 +126,7 @@ def path_of(name: str, groups: int) -> str:
     folder, _, child = name.rpartition("/")
     parent = "/" + folder if folder else _PARENTS.get(name[0], CELLS)
     group = group_among("xy".index(child) + 1 if folder else int(name[1]), groups)
-    shards = first_map().spreading(parent.encode(), groups)
+    shards = first_map(groups).spreading(parent.encode())
     paths = (f"{parent}/{child}-{number}".removesuffix("-0") for number in count())
     return next(path for path in paths if shards.owner_of(path.encode()) == group)
 
