@@ -28,6 +28,10 @@ from quorate.printable import printable_lines
 _COMMANDS = {
     "up": ("quorate.cli.up", "Run a local cluster, one process per node, until Ctrl-C."),
     "serve": ("quorate.cli.serve", "Run one node in the foreground."),
+    "machine": (
+        "quorate.cli.machine",
+        "Run the replicas of groups that are placed on this machine.",
+    ),
     "status": ("quorate.cli.status", "Show the leader, replication lag and fault tolerance."),
     "shell": (
         "quorate.cli.shell.group",
@@ -64,7 +68,7 @@ _COMMANDS = {
     ),
     "learn": ("quorate.cli.learn.command", "Learn how consensus works, from narrated runs."),
 }
-_NEED_POSIX = ("up", "serve", "import", "snapshot", "log", "compile", "replay")
+_NEED_POSIX = ("up", "serve", "machine", "import", "snapshot", "log", "compile", "replay")
 _NEED_LINUX = ("lock", "lead")
 
 

@@ -1,0 +1,1 @@
+"""The process of ``quorate machine``: files, sockets and child processes; ``machines/`` decides."""

@@ -1,0 +1,163 @@
+"""The settings of a machine, and those that it gives to its nodes.
+
+A machine has one address, ``HOST:P``. All its ports follow from that:
+
+    replica of group g    clients P + g - 1, peers P + 100 + g - 1, admin P + 200 + g - 1
+    the machine itself    other machines P + 99, admin P + 299
+
+Invariant: the nodes' settings are checked before any node starts, so a mistake is one error.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from quorate.cluster.addresses import Address, parse_address
+from quorate.errors import SettingsError
+from quorate.node.settings.group_settings import GroupsSecret
+from quorate.node.settings.node_settings import BY_KEY, NodeSettings
+from quorate.node.settings.sources import DEFAULT, gather, load_settings
+
+DEFAULT_PORT: Final = 2181
+PEER_OFFSET: Final = 100
+ADMIN_OFFSET: Final = 200
+OWN_PEER_OFFSET: Final = 99
+OWN_ADMIN_OFFSET: Final = 299
+PORTS: Final = 300
+
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_PER_NODE: Final = (
+    *("id", "data", "listen", "peer_listen", "peer_address", "admin_listen", "client_address"),
+    *("client_tls_listen", "cluster", "join", "join_as", "other_members", "rejoin_ticket"),
+    *("group", "groups", "groups_secret_file", "empty_data", "engine"),
+)
+_OUTPUTS: Final = ("audit_log", "record", "profile")
+
+
+def parse_name(text: str) -> str:
+    """Check the name of a machine or a zone.
+
+    Raises:
+        SettingsError: it is too long, or has other characters than a host name.
+    """
+    if not _NAME.fullmatch(text):
+        raise SettingsError(f"{text!r:.80} is not a name: use up to 63 letters, digits and . _ -")
+    return text
+
+
+def parse_machine_address(text: str) -> Address:
+    """Read ``HOST`` or ``HOST:PORT``.
+
+    Raises:
+        SettingsError: other machines could not dial it.
+    """
+    text = text.strip()
+    has_port = ":" in text.rpartition("]")[2]
+    address = parse_address(text if has_port else f"{text}:{DEFAULT_PORT}")
+    if address.is_wildcard:
+        raise SettingsError(f"{text} is every interface; name one that others dial, and use --bind")
+    if address.port + PORTS > 1 << 16:
+        raise SettingsError(f"{text}: a machine needs {PORTS} ports from this one on")
+    return address
+
+
+def parse_founders(text: str) -> dict[str, Address]:
+    """Read ``NAME=HOST[:PORT],...``.
+
+    Raises:
+        SettingsError: it is malformed, or two machines would share a name or a port.
+    """
+    founders: dict[str, Address] = {}
+    for item in text.split(","):
+        name, equals, rest = item.strip().partition("=")
+        if not equals:
+            raise SettingsError(f"{item!r:.80} is not NAME=HOST[:PORT], as in db1=10.0.0.1")
+        address = parse_machine_address(rest)
+        if parse_name(name) in founders:
+            raise SettingsError(f"{name} is named twice")
+        for other, taken in founders.items():
+            if taken.host == address.host and abs(taken.port - address.port) < PORTS:
+                raise SettingsError(
+                    f"{other} and {name} are on one host, so their ports must be {PORTS} apart"
+                )
+        founders[name] = address
+    return founders
+
+
+def shifted(address: Address, offset: int) -> Address:
+    """Another port of the same host."""
+    return Address(address.host, address.port + offset)
+
+
+@dataclass(frozen=True, slots=True)
+class MachineSettings:
+    """What ``quorate machine`` was told; its options have the meanings.
+
+    Attributes:
+        flags: for every node, by key.
+        environ: the nodes' environment, without the machine's own variables.
+    """
+
+    name: str
+    zone: str
+    data: Path
+    secret: GroupsSecret
+    address: Address
+    founders: Mapping[str, Address]
+    join: tuple[Address, ...]
+    groups: int
+    replicas: int
+    rebuild_after_ms: int
+    bind: str
+    admin_bind: str
+    config: Path | None
+    flags: Mapping[str, str]
+    environ: Mapping[str, str]
+
+    def load_own(self) -> NodeSettings:
+        """The nodes' settings with the machine's own ports: for its TLS, admin rule and log.
+
+        Raises:
+            SettingsError: a node would refuse them.
+        """
+        origins = gather(self.flags, self.environ, self.config).origins
+        for key in _PER_NODE:
+            if origins.get(key, DEFAULT) != DEFAULT:
+                raise SettingsError(
+                    f"{origins[key]}: a machine chooses {key} for each of its nodes; leave it out"
+                )
+        flags = self.node_flags(1, 1, self.data / "group") | {
+            "peer_listen": self._bound(OWN_PEER_OFFSET),
+            "peer_address": str(shifted(self.address, OWN_PEER_OFFSET)),
+            "admin_listen": str(Address(self.admin_bind, self.address.port + OWN_ADMIN_OFFSET)),
+        }
+        return load_settings(flags, self.environ, self.config)
+
+    def node_flags(self, group: int, node_id: int, data: Path) -> dict[str, str]:
+        """A node's flags by key, except for those that name other nodes."""
+        values, at = gather(self.flags, self.environ, self.config).values, group - 1
+        has_tls = any(values.get(key) for key in ("tls_cert", "client_tls_cert"))
+        return {
+            **self.flags,
+            **{key: f"{values[key]}.group-{group}" for key in _OUTPUTS if values.get(key)},
+            "id": str(node_id),
+            "data": str(data),
+            "listen": "none",
+            "client_tls_listen" if has_tls else "listen": self._bound(at),
+            "client_address": str(shifted(self.address, at)),
+            "peer_listen": self._bound(PEER_OFFSET + at),
+            "peer_address": str(shifted(self.address, PEER_OFFSET + at)),
+            "admin_listen": str(Address(self.admin_bind, self.address.port + ADMIN_OFFSET + at)),
+        }
+
+    def arguments(self, flags: Mapping[str, str]) -> list[str]:
+        """The command line of ``quorate serve`` for these flags."""
+        config = [f"--config={self.config}"] if self.config else []
+        return [*(f"{BY_KEY[key].flag}={text}" for key, text in flags.items()), *config]
+
+    def _bound(self, offset: int) -> str:
+        return str(Address(self.bind, self.address.port + offset))
