@@ -12,6 +12,7 @@ from quorate.learn.experiments import (
     linearizability,
     liveness,
     state_machines,
+    true_time,
 )
 from quorate.learn.stories import elections, engines, logs, partitions, transactions
 from quorate.learn.story import Story
@@ -45,6 +46,7 @@ EXPERIMENTS = (
     checkers.ALWAYS_42,
     checkers.SMALL_RUNS,
     engine_comparison.ENGINES,
+    true_time.TRUE_TIME,
 )
 LESSONS: tuple[Story | Experiment, ...] = (*STORIES, *EXPERIMENTS)
 

@@ -347,6 +347,36 @@ def test_ra_8_no_read_by_lease_is_stale(story: Callable[[], None]) -> None:
     story()
 
 
+@pytest.mark.parametrize("is_transfer", [True, False])
+def test_sp_8_leases_are_disjoint(is_transfer: bool) -> None:
+    """After no message or millisecond of a transfer or a partition do two nodes hold a lease."""
+    cluster = leased()
+    holders: list[int] = []
+
+    def look() -> None:
+        now = [
+            node
+            for node, engine in cluster.nodes.items()
+            if engine.state.leading and engine.state.leading.lease.is_held(cluster.now_ms)
+        ]
+        assert len(now) <= 1
+        holders.extend(node for node in now if holders[-1:] != now)
+
+    look()
+    if is_transfer:
+        cluster.transfer(1, 2)
+    else:
+        cluster.isolate([1], [2, 3])
+    for _ in range(5 * TIMEOUT_MS):
+        while cluster.network:
+            cluster.deliver_one()
+            look()
+        cluster.settle()
+        cluster.advance(1)
+        look()
+    assert holders == [1, new_leader(cluster)]
+
+
 def only_dropped_at_a_transfer(patches: Patches) -> None:
     patches.put(Lease, "bar", Lease.drop)
 
