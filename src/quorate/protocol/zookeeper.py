@@ -69,6 +69,10 @@ class OpCode(IntEnum):
     PENDING = 0x71750023
     UNCHANGED = 0x71750030
     HAND_OVER = 0x71750031
+    # quorate extensions for snapshots, see cuts.py
+    CUT = 0x71750040
+    IN_VIEW = 0x71750041
+    MAP = 0x71750042
 
 
 WRITES: Final = frozenset(
@@ -164,6 +168,11 @@ class ErrorCode(IntEnum):
     MOVED = -7004
     CONFLICT = -7005
     ACROSS_SHARDS = -7006
+    # quorate extensions, sent only in reply to a read in a view.
+    VIEW_PENDING = -7010
+    VIEW_MISSING = -7011
+    VIEW_EXPIRED = -7012
+    OBJECT_NOT_KEPT = -7013
 
 
 class EventType(IntEnum):

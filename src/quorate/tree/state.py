@@ -2,8 +2,9 @@
 
 Everything here is state that all replicas share; requests, replies and watches are elsewhere.
 Every change of a znode goes through ``touch`` (inlined in ``writes.set_data``), so that a running
-snapshot keeps the old znode and the digest rehashes it. A writer gets a packed znode from
-``find``, which unpacks it; only ``setData`` may rewrite the record instead (``table.py``).
+snapshot keeps the old znode, listeners hear of it, and the digest rehashes it. A writer gets a
+packed znode from ``find``, which unpacks it; only ``setData`` may rewrite the record instead
+(``table.py``).
 
 Invariants (``check_state`` verifies them in tests):
     1. every znode but ``/`` has a parent, and is in its parent's ``children``, and vice versa;
@@ -30,6 +31,7 @@ from quorate.objects.time_share import Rests
 from quorate.objects.wire import pack_call
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
+from quorate.tree.changes import ChangeListener
 from quorate.tree.digest import Digest
 from quorate.tree.footprint import acl_bytes, data_factor, footprint_bytes
 from quorate.tree.group.group import Group
@@ -88,6 +90,8 @@ class State:
         replies: encoded ``getData`` replies; a cache, not state.
         digest_notes: the digest, with the znodes and sessions to rehash.
         capture: the running snapshot, if any.
+        listeners: of changes (``changes.py``); not state.
+        is_observed: whether there is one of these two; one check on the hot path.
         excesses: exceeded quota limits; for logs, not state.
         exists_needs_read: a setting of this node that only reads consult; not state.
         quotas: ``None`` while no subtree is counted and nothing is below ``QUOTA``.
@@ -128,6 +132,8 @@ class State:
     def reset(self) -> None:
         """Remove everything, including the system znodes, before a restore."""
         assert self.capture is None
+        self.listeners: list[ChangeListener] = []
+        self.is_observed = False
         self.zxid = self.size_bytes = self.guessed_bytes = 0
         self.guesses: dict[bytes, int] = {}
         self.sessions: dict[int, Session] = {}
@@ -172,10 +178,37 @@ class State:
         znode = self.znodes.loose.get(path)
         return (znode.children or ()) if isinstance(znode, Znode) else ()
 
-    def touch(self, path: bytes, znode: Znode) -> None:
-        """Call before changing ``znode``: informs a running snapshot and the digest."""
+    def listen(self, listener: ChangeListener) -> None:
+        """Tell ``listener`` of all changes from now on, until a snapshot is loaded."""
+        if listener not in self.listeners:
+            self.listeners = [*self.listeners, listener]
+        self.is_observed = True
+
+    def stop_listening(self, listener: ChangeListener) -> None:
+        """Undo ``listen``; a listener may call this while it is being told."""
+        self.listeners = [each for each in self.listeners if each is not listener]
+        self.set_capture(self.capture)
+
+    def set_capture(self, capture: Capture | None) -> None:
+        """Begin or end a running snapshot."""
+        self.capture = capture
+        self.is_observed = capture is not None or bool(self.listeners)
+
+    def announce(self, path: bytes, znode: Stored | None) -> None:
+        """Tell the listeners of a change that is about to happen."""
+        for listener in self.listeners:
+            listener.before_change(path, znode)
+
+    def preserve(self, path: bytes, znode: Znode) -> None:
+        """The part of ``touch`` that only ``is_observed`` needs."""
         if self.capture is not None:
             self.capture.keep_znode(path, znode)
+        self.announce(path, znode)
+
+    def touch(self, path: bytes, znode: Znode) -> None:
+        """Call before changing ``znode``: informs a running snapshot, listeners and the digest."""
+        if self.is_observed:
+            self.preserve(path, znode)
         self.digest_notes.znodes.setdefault(path, znode.folded)
 
     def touch_session(self, session: Session) -> None:
@@ -189,6 +222,8 @@ class State:
         if parent.children is None and self.quotas is None and path.startswith(BELOW_QUOTA):
             self.quotas = Quotas(self.excesses)
             self.needs_accounting = True
+        if self.is_observed:
+            self.announce(path, None)
         self.znodes.add(path, znode, parent, self.capture)
         self.size_bytes += footprint_bytes(path, znode)
         if isinstance(znode, Znode):
@@ -207,6 +242,9 @@ class State:
     def remove_znode(self, path: bytes, znode: Stored, parent: Znode) -> None:
         """Remove ``znode`` from ``path``; the caller updates the parent's counters."""
         assert isinstance(znode, bytes) or not znode.children
+        if self.is_observed:
+            for listener in self.listeners:
+                listener.before_removal(path, znode)
         self.znodes.remove(path, parent, self.capture)
         self.size_bytes -= footprint_bytes(path, znode)
         if isinstance(znode, Znode):

@@ -443,7 +443,7 @@ class Tree:
         state = self._state
         if state.capture is not None:
             state.capture.close()
-        state.capture = Capture(
+        capture = Capture(
             state.znodes.loose,
             state.znodes.pages,
             state.sessions,
@@ -455,10 +455,11 @@ class Tree:
             [] if state.group is None else state.group.rows(),
             self._forget_capture,
         )
-        return state.capture
+        state.set_capture(capture)
+        return capture
 
     def _forget_capture(self) -> None:
-        self._state.capture = None
+        self._state.set_capture(None)
 
     def take_excesses(self) -> list[Excess]:
         """Quota limits exceeded since the last call; for logs."""

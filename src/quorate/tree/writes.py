@@ -27,6 +27,7 @@ from quorate.protocol.zookeeper import (
 from quorate.replication.log_state import LEVEL_WITH_COUNTERS, LEVEL_WITH_RECIPE_PATHS
 from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
 from quorate.tree.group.group import across_shards
+from quorate.tree.pages import HASH_BYTES
 from quorate.tree.paths import is_valid_name, is_valid_path
 from quorate.tree.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.refused import Refused
@@ -93,8 +94,8 @@ def set_data(
     if state.needs_accounting:
         data = state.account(path, znode, data, txn.time_ms)
     # State.touch, State.give_data and next_version, inlined on the hot path.
-    if state.capture is not None:
-        state.capture.keep_znode(path, znode)
+    if state.is_observed:
+        state.preserve(path, znode)
     state.digest_notes.znodes.setdefault(path, znode.folded)
     state.size_bytes += len(data or b"") - len(znode.data or b"")
     znode.data = data
@@ -117,6 +118,8 @@ def _set_packed(state: State, txn: Transaction, path: bytes, data: bytes, versio
     if state.quotas is not None:
         state.quotas.replace(state, path, old, data)
     new = with_data(old, data, txn.zxid, txn.time_ms)
+    if state.is_observed:
+        state.announce(path, old if place < 0 else old[:-HASH_BYTES])
     state.znodes.rewrite(path, place, old, new, state.capture)
     state.size_bytes += len(data) - data_size_of(old)
     watches = txn.watches

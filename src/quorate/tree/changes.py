@@ -1,0 +1,23 @@
+"""Listeners that ``State`` tells of a znode before it changes; views and moves use them.
+
+A listener hears of every change of data, ACL, counters or an object's state, of creates and of
+deletes, in whichever form the znode is stored. It may also hear of a change that is then refused or
+undone, and of one znode many times. It changes nothing in the tree.
+
+Listeners belong to one node and are not state: loading a snapshot removes them all.
+"""
+
+from __future__ import annotations
+
+from quorate.tree.znode import Stored
+
+
+class ChangeListener:
+    """For ``State.listen``. The parent of a created or deleted znode is reported separately."""
+
+    def before_change(self, path: bytes, znode: Stored | None) -> None:
+        """The znode at ``path`` is still as given; None if it is about to be created."""
+
+    def before_removal(self, path: bytes, znode: Stored) -> None:
+        """It is about to be deleted."""
+        self.before_change(path, znode)
