@@ -16,6 +16,7 @@ from quorate.protocol.groups import (
     encode_longs,
 )
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.moves import Reshard, encode_reshard
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import Part, Reply
 from quorate.tree.sessions import Owner
@@ -63,7 +64,7 @@ def forget(txn: TransactionId) -> Part:
 
 
 def reshard(path: bytes, group: int) -> Part:
-    return Part(OpCode.RESHARD, encode_buffer(path) + INT.pack(group))
+    return Part(OpCode.RESHARD, encode_reshard(path, Reshard(group)))
 
 
 def hand_over(path: bytes, group: int, exported: bytes) -> Part:

@@ -73,6 +73,13 @@ class OpCode(IntEnum):
     CUT = 0x71750040
     IN_VIEW = 0x71750041
     MAP = 0x71750042
+    # quorate extensions for moves, see moves.py
+    BEGIN_MOVE = 0x71750050
+    NOTE_MOVE = 0x71750051
+    STAGE = 0x71750052
+    SWEEP = 0x71750053
+    STRAYS = 0x71750054
+    MOVES = 0x71750055
 
 
 WRITES: Final = frozenset(

@@ -19,6 +19,7 @@ from typing import Final, TypeAlias
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.protocol.groups import TransactionId, read_id, read_longs
 from quorate.protocol.jute import Reader
+from quorate.protocol.moves import read_reshard
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
 from quorate.tree.group import hand_over
@@ -223,7 +224,8 @@ def _drop_outcomes(group: Group, session_id: int, numbers: list[int]) -> None:
 
 
 def _reshard(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
-    hand_over.reshard(state, group, txn.session, reader.string(), reader.int32())
+    path, request = read_reshard(reader)
+    hand_over.reshard(state, group, txn.session, path, request.group)
     return True, b""
 
 

@@ -22,6 +22,7 @@ from quorate.protocol.groups import (
     read_pending,
 )
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.moves import Progress, Reshard, encode_reshard, read_progress
 from quorate.protocol.shards import ShardMap
 from quorate.protocol.zookeeper import REPLY_HEADER, STAT, ErrorCode, OpCode
 
@@ -157,10 +158,17 @@ def _answer(count: int, is_finish: bool, frame: bytes, at: int) -> Answer:
 # ---- shards --------------------------------------------------------------------------------------
 
 
-def reshard(wire_path: bytes, path: str, group: int) -> Request[None]:
-    """Ask for a path to be placed with a group, or ``SPREAD``; or ``WITHDRAW`` that request."""
-    part = (OpCode.RESHARD, encode_buffer(wire_path) + INT.pack(group))
+def reshard(
+    wire_path: bytes, path: str, group: int, ranges: bytes = b"", *, force: bool = False
+) -> Request[None]:
+    """Ask the owner to move a subtree, or ranges of its children, to a group; or to ``SPREAD``."""
+    part = (OpCode.RESHARD, encode_reshard(wire_path, Reshard(group, ranges, force)))
     return Request("spread" if group == SPREAD else "place", path, part, _nothing, Kind.WRITE)
+
+
+def moves(due_ms: int | None = None) -> Request[list[Progress]]:
+    """The requests that a group is working on, and the last ones that it has withdrawn."""
+    return _request("moves", "", (OpCode.MOVES, b""), _progress, Kind.READ, due_ms)
 
 
 def export(wire_path: bytes, path: str, due_ms: int | None) -> Request[tuple[int, bytes]]:
@@ -229,6 +237,11 @@ def _page(frame: bytes, at: int) -> tuple[Page, Stat]:
 def _counted(frame: bytes, at: int) -> tuple[int, int]:
     reader = Reader(frame, at)
     return reader.int64(), reader.int64()
+
+
+def _progress(frame: bytes, at: int) -> list[Progress]:
+    reader = Reader(frame, at)
+    return [read_progress(reader) for _ in range(reader.count(32))]
 
 
 def _pending(frame: bytes, at: int) -> Pending:

@@ -1,0 +1,195 @@
+"""The requests that move a shard to another group (docs/groups-protocol.md).
+
+A client's, to the *source*, which owns the path or the ranges:
+
+    reshard    string path | request                        -> nothing
+    moves      nothing                                      -> int count | progress ...
+
+A supervisor's. ``export`` and ``strays`` are reads, and only one node can continue each walk:
+
+    begin      string path                                  -> move
+    note       long number | progress                       -> nothing
+    export     move | long position | int bytes | id seal   -> slice
+    stage      move | int piece | buffer bytes              -> string refusal
+    strays     long position | int bytes                    -> sweep
+    sweep      sweep                                        -> nothing
+    hand over  move | long map version | buffer top            a part of prepare and decide
+
+    request    buffer ranges | boolean force | int group
+    move       string path | int source | long number | int target | buffer ranges
+
+BAD_VERSION says that the move or the walk is not the present one, and CONFLICT that it must wait.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from quorate.protocol.groups import SPREAD
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
+from quorate.protocol.shards import ShardMap
+
+WAITING: Final = "waiting"
+COPYING: Final = "copying"
+CATCHING_UP: Final = "catching up"
+WITHDRAWN: Final = "withdrawn"
+"""The phases of a request. One that is done is no longer listed."""
+
+OPEN: Final = 0
+PIECE: Final = 1
+LAST_PIECE: Final = 2
+CANCEL: Final = 3
+"""In ``stage``. A slice comes in pieces, since one znode may be larger than a request."""
+
+
+class Reshard(NamedTuple):
+    """What a client has asked for a path.
+
+    Attributes:
+        group: the target, or ``SPREAD``.
+        ranges: a byte for each range of its children that moves; empty: the subtree moves.
+        is_forced: ephemerals move even if their clients cannot follow.
+    """
+
+    group: int
+    ranges: bytes = b""
+    is_forced: bool = False
+
+
+def encode_reshard(path: bytes, request: Reshard) -> bytes:
+    """Encode a request."""
+    tail = bytes([request.is_forced]) + INT.pack(request.group)
+    return encode_buffer(path) + encode_buffer(request.ranges) + tail
+
+
+def read_reshard(reader: Reader) -> tuple[bytes, Reshard]:
+    """Decode one. Like every reader here, it raises ``RemoteProtocolError`` if malformed."""
+    path, ranges, is_forced = reader.string(), reader.string(), reader.boolean()
+    return path, Reshard(reader.int32(), ranges, is_forced)
+
+
+class Move(NamedTuple):
+    """One attempt to change the map.
+
+    Attributes:
+        number: rises with each attempt of its source.
+        target: ``SPREAD`` shares out the ranges of a path without children, and copies nothing.
+    """
+
+    path: bytes
+    source: int
+    number: int
+    target: int
+    ranges: bytes
+
+
+def map_after(shards: ShardMap, move: Move) -> ShardMap:
+    """The map that this move leads to."""
+    if move.target == SPREAD:
+        return shards.spreading(move.path)
+    if move.ranges:
+        return shards.moving(move.path, move.ranges, move.target)
+    return shards.placing(move.path, move.target)
+
+
+def encode_move(move: Move) -> bytes:
+    """Encode a move."""
+    numbers = INT.pack(move.source) + LONG.pack(move.number) + INT.pack(move.target)
+    return encode_buffer(move.path) + numbers + encode_buffer(move.ranges)
+
+
+def read_move(reader: Reader) -> Move:
+    """Decode a move."""
+    return Move(reader.string(), reader.int32(), reader.int64(), reader.int32(), reader.string())
+
+
+class Progress(NamedTuple):
+    """How far a request has come.
+
+    Attributes:
+        group: as asked.
+        znodes, size_bytes: copied by the present attempt; a znode counts again after a change.
+        reason: why it was withdrawn.
+    """
+
+    path: bytes
+    group: int
+    phase: str = WAITING
+    znodes: int = 0
+    size_bytes: int = 0
+    reason: str = ""
+
+
+def encode_progress(each: Progress) -> bytes:
+    """Encode one request's progress."""
+    head = encode_buffer(each.path) + INT.pack(each.group) + encode_buffer(each.phase.encode())
+    counts = LONG.pack(each.znodes) + LONG.pack(each.size_bytes)
+    return head + counts + encode_buffer(each.reason.encode())
+
+
+def read_progress(reader: Reader) -> Progress:
+    """Decode one request's progress."""
+    path, group, phase = reader.string(), reader.int32(), _text(reader)
+    return Progress(path, group, phase, reader.int64(), reader.int64(), _text(reader))
+
+
+class Slice(NamedTuple):
+    """The reply to ``export``.
+
+    Attributes:
+        refusal: why the shard cannot move; empty if it can.
+        is_walked: every znode has been exported once.
+        changed: how many paths have to be exported again.
+        is_final: nothing is left, and nothing can change under the seal.
+        map_version, top: for the hand-over.
+        znodes, data: how many there are, and what the target has to stage.
+    """
+
+    refusal: str
+    is_walked: bool
+    changed: int
+    is_final: bool
+    map_version: int
+    top: bytes
+    znodes: int
+    data: bytes
+
+
+def encode_slice(each: Slice) -> bytes:
+    """Encode a slice."""
+    head = encode_buffer(each.refusal.encode()) + bytes([each.is_walked]) + INT.pack(each.changed)
+    middle = bytes([each.is_final]) + LONG.pack(each.map_version) + encode_buffer(each.top)
+    return head + middle + INT.pack(each.znodes) + encode_buffer(each.data)
+
+
+def read_slice(reader: Reader) -> Slice:
+    """Decode a slice."""
+    head = (_text(reader), reader.boolean(), reader.int32(), reader.boolean())
+    return Slice(*head, reader.int64(), reader.string(), reader.int32(), reader.string())
+
+
+class Sweep(NamedTuple):
+    """Some znodes that a group has and does not own, children first.
+
+    Attributes:
+        serial: names what is swept; 0: there is nothing, unless an import was abandoned.
+        is_last: no more are left of that.
+    """
+
+    serial: int
+    is_last: bool
+    paths: list[bytes]
+
+
+def encode_sweep(sweep: Sweep) -> bytes:
+    """Encode a sweep."""
+    return LONG.pack(sweep.serial) + bytes([sweep.is_last]) + encode_strings(sweep.paths)
+
+
+def read_sweep(reader: Reader) -> Sweep:
+    """Decode a sweep."""
+    return Sweep(reader.int64(), reader.boolean(), reader.strings())
+
+
+def _text(reader: Reader) -> str:
+    return reader.string().decode(errors="replace")
