@@ -1,0 +1,239 @@
+"""What one machine does with the plan: it runs, restarts and deletes replicas, and steers leaders.
+
+It works from the last plan on its disk, so it needs no root. ``rounds.py`` brings it new ones.
+
+Invariants:
+    * a founder starts with an empty directory only until its group is known to be founded
+    * a directory is deleted only if a plan shows that its node or its group has left for good
+    * a voter that answers is removed only in a change that promotes a learner that has caught up
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple, Protocol
+
+from quorate.errors import WrongDirectory
+from quorate.machines.records import Lead, Machine, Plan, Replica, Report, Stage, decode, encode
+
+TICK_MS: Final = 100
+BACKOFF_MS_MIN: Final = 200
+BACKOFF_MS_MAX: Final = 10_000
+STABLE_MS: Final = 10_000
+"""A process that has run for so long has not failed."""
+
+
+class Key(NamedTuple):
+    """Names a replica, and its directory."""
+
+    group: int
+    node: int
+
+
+class Launch(NamedTuple):
+    """How a replica is started.
+
+    Attributes:
+        founders: ``--cluster``, for one of a group's first nodes; otherwise empty.
+        join: the peer addresses of the others; a later node joins there, as a learner.
+        servers: the client addresses of each group.
+        is_first: its group was in the shard map from the start, and is not added to it.
+    """
+
+    key: Key
+    founders: dict[int, str]
+    join: list[str]
+    servers: dict[int, str]
+    is_first: bool
+
+
+class Installation(Protocol):
+    """A machine's processes and disk. Only ``save`` waits."""
+
+    def save(self, memory: bytes) -> None:
+        """Make this durable, for the agent of the machine's next start."""
+
+    def directories(self) -> Collection[Key]:
+        """The replicas that have a directory here."""
+
+    def has_data(self, key: Key) -> bool:
+        """Whether a replica's directory has an identity, or anything else."""
+
+    def delete(self, key: Key) -> None:
+        """Delete the directory of a replica that has no process."""
+
+    def start(self, launch: Launch) -> None:
+        """Start a replica's process."""
+
+    def stop(self, key: Key) -> None:
+        """Make a process end soon; may be called again."""
+
+    def ending(self, key: Key) -> str | None:
+        """Why a process that was started has ended, in words; None while it runs."""
+
+    def lead(self, key: Key) -> Lead | None:
+        """The recent status of a running replica, if it is an established leader."""
+
+    def ask(self, key: Key, request: dict[str, Any]) -> None:
+        """Pass a membership request to a running replica, unless an earlier one is unanswered."""
+
+
+@dataclass(slots=True)
+class Memory:
+    """What a machine keeps on disk: the last plan, and the groups whose founding it has begun."""
+
+    plan: Plan | None = None
+    begun: list[int] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class _Process:
+    node: int
+    is_running: bool = False
+    due_ms: int = 0  # of the next start; while it runs, of the last
+    backoff_ms: int = 0
+    failure: str = ""
+
+
+class Agent:
+    """The decisions of one machine. Call ``tick`` every ``TICK_MS``.
+
+    Args:
+        memory: what was last saved; None at the first start. A founder then calls ``adopt``.
+    """
+
+    def __init__(self, machine: Machine, installation: Installation, memory: bytes | None) -> None:
+        self.machine, self._installation = machine, installation
+        self._memory = Memory() if memory is None else decode(Memory, memory)
+        self._processes: dict[int, _Process] = {}
+
+    @property
+    def plan(self) -> Plan | None:
+        """The newest that it knows."""
+        return self._memory.plan
+
+    def adopt(self, plan: Plan) -> None:
+        """Follow this plan from now on, unless it is an older one.
+
+        Raises:
+            WrongDirectory: it is the plan of other machines.
+        """
+        if self.plan is not None and plan.origin != self.plan.origin:
+            raise WrongDirectory(
+                "this data directory belongs to another set of machines than the one that "
+                "answers: check --data, --cluster and --join"
+            )
+        if self.plan is None or plan.version > self.plan.version:
+            self._remember(Memory(plan, self._memory.begun))
+
+    def _remember(self, memory: Memory) -> None:
+        self._installation.save(encode(memory))
+        self._memory = memory
+
+    def placed(self) -> dict[int, int]:
+        """The node that this machine is to run in each group."""
+        groups = self.plan.groups if self.plan else {}
+        return {
+            number: node
+            for number, group in groups.items()
+            for node, at in sorted(group.replicas.items())
+            if at == self.machine.id
+        }
+
+    def report(self) -> Report:
+        """What the coordinator is to know."""
+        replicas = {}
+        for number, each in sorted(self._processes.items()):
+            lead = self._installation.lead(Key(number, each.node)) if each.is_running else None
+            replicas[number] = Replica(each.node, each.failure, lead)
+        return Report(self.machine, replicas)
+
+    # ---- processes and directories -------------------------------------------------------------
+
+    def tick(self, now_ms: int) -> None:
+        """Start, stop and delete what is due."""
+        if (plan := self.plan) is None:
+            return
+        placed = self.placed()
+        for number, process in list(self._processes.items()):
+            key = Key(number, process.node)
+            if process.is_running:
+                self._watch(key, process, now_ms)
+            if placed.get(number) != process.node:
+                if process.is_running:
+                    self._installation.stop(key)
+                else:
+                    del self._processes[number]
+        for number, node in placed.items():
+            process = self._processes.setdefault(number, _Process(node))
+            if not process.is_running and now_ms >= process.due_ms:
+                self._start(plan, Key(number, node), process, now_ms)
+        running = [Key(number, each.node) for number, each in self._processes.items()]
+        for key in sorted(self._installation.directories()):
+            if key not in running and self._has_left(plan, key):
+                self._installation.delete(key)
+
+    def _watch(self, key: Key, process: _Process, now_ms: int) -> None:
+        is_new = key.group not in self._memory.begun
+        if is_new and self._installation.has_data(key):
+            self._remember(Memory(self.plan, [*self._memory.begun, key.group]))
+        if (ending := self._installation.ending(key)) is not None:
+            process.backoff_ms = min(max(2 * process.backoff_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX)
+            process.is_running, process.failure = False, ending
+            process.due_ms = now_ms + process.backoff_ms
+        elif now_ms - process.due_ms >= STABLE_MS:
+            process.backoff_ms, process.failure = 0, ""
+
+    def _start(self, plan: Plan, key: Key, process: _Process, now_ms: int) -> None:
+        number, group = key.group, plan.groups[key.group]
+        founders = group.founders if key.node in group.founders else {}
+        if founders and not self._installation.has_data(key) and not self._may_found(plan, number):
+            process.failure, process.due_ms = "its data is lost", now_ms + BACKOFF_MS_MAX
+            return
+        others = [plan.machines[at].peer_address(number) for at in group.replicas.values()]
+        join = [each for each in dict.fromkeys(others) if each != self.machine.peer_address(number)]
+        servers = {each: plan.servers(each) for each in plan.groups}
+        self._installation.start(Launch(key, founders, join, servers, number in plan.first_groups))
+        process.is_running, process.due_ms = True, now_ms
+
+    def _may_found(self, plan: Plan, number: int) -> bool:
+        return plan.groups[number].stage is Stage.FOUNDING and number not in self._memory.begun
+
+    def _has_left(self, plan: Plan, key: Key) -> bool:
+        if (group := plan.groups.get(key.group)) is None:
+            return key.group <= plan.last_group
+        return key.node <= group.last_node and key.node not in group.replicas
+
+    # ---- the groups that it leads --------------------------------------------------------------
+
+    def steer(self, report: Report) -> None:
+        """Ask each of its leaders for the next step towards a plan that was just read."""
+        for number, replica in report.replicas.items():
+            if self.plan is None or number not in self.plan.groups or replica.lead is None:
+                continue
+            key, lead = Key(number, replica.node), replica.lead
+            leader = self.plan.groups[number].leader
+            if leader != key.node and leader in lead.caught_up and lead.is_settled:
+                self._installation.ask(key, {"ask": "transfer", "to": leader})
+            elif change := next_change(self.plan, number, lead):
+                self._installation.ask(key, {"ask": "change", "change": change})
+
+
+def next_change(plan: Plan, number: int, lead: Lead) -> dict[str, list[int]]:
+    """The change of members that brings a group nearer to the plan; empty if none does now."""
+    group = plan.groups[number]
+    if not lead.is_settled or max(*lead.voters, *lead.learners, 0) > group.last_node:
+        return {}  # in the second case the plan is old
+    promote = [node for node in lead.learners if node in group.wanted and node in lead.caught_up]
+    unwanted = [node for node in lead.voters if node not in group.wanted]
+    unwanted.sort(key=lambda node: node in lead.answering)
+    remove = unwanted[: max(0, len(lead.voters) + len(promote) - len(group.wanted))]
+    remove += [node for node in lead.learners if node not in group.wanted]
+    # A node cannot join at the address of a member, which can then never run again.
+    seats = [plan.machines[at].address(number) for at in group.wanted.values()]
+    for node in unwanted:
+        is_displaced = node in group.leaving and node not in (*lead.answering, *remove)
+        if is_displaced and plan.machines[group.leaving[node]].address(number) in seats:
+            remove.append(node)
+    return {"promote": promote, "remove": remove} if promote or remove else {}

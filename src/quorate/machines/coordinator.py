@@ -1,0 +1,258 @@
+"""The coordinator's step: from the plan and the machines' reports to the next plan.
+
+It only writes the plan; each machine does its part (``agent.py``). All that it keeps in memory is
+how long each replica has been silent, so a successor goes on from the plan alone.
+
+Invariants:
+    * the replicas of a group without a leader are not changed, and a group is founded once
+    * silence counts only while this coordinator sees both the root and the group's leader
+    * a leaving replica stays in the plan until a committed configuration has just the wanted ones
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping
+from copy import deepcopy
+from typing import Final
+
+from quorate.machines.placement import better_place, choose, place_group, spread_leaders
+from quorate.machines.records import GROUP_PORTS, GroupPlan, Lead, Plan, Report, Stage, Verb, Wish
+from quorate.protocol.shards import GROUPS_MAX, ROOT_GROUP, ShardMap
+
+STEP_MS_MAX: Final = 1_000
+"""Of a longer time between two steps the coordinator has seen nothing."""
+
+LEAVING_MAX: Final = 16
+
+
+def leads_in(reports: Mapping[str, Report]) -> dict[int, Lead]:
+    """The word of each group's newest leader."""
+    found = [
+        (number, replica.lead)
+        for report in reports.values()
+        for number, replica in report.replicas.items()
+        if replica.lead is not None
+    ]
+    return dict(sorted(found, key=lambda each: each[1].epoch))
+
+
+def objection(plan: Plan, live: Collection[str], wish: Wish) -> str:
+    """Why a request is refused while the machines with these ids are alive; empty if it is not."""
+    if wish.verb is Verb.ADD:
+        is_full = len(plan.groups) + plan.to_add >= GROUPS_MAX
+        return f"there can be at most {GROUPS_MAX} groups" if is_full else ""
+    if wish.verb is Verb.REMOVE:
+        if wish.group == ROOT_GROUP:
+            return f"group {ROOT_GROUP} is the root, and cannot be removed"
+        if wish.group not in plan.groups:
+            return f"there is no group {wish.group}"
+        is_new = plan.groups[wish.group].stage in (Stage.FOUNDING, Stage.ADDING)
+        return f"group {wish.group} is still being added; try again later" if is_new else ""
+    named = [each.id for each in plan.machines.values() if each.name == wish.machine]
+    if not named:
+        return f"there is no machine {wish.machine}"
+    if wish.verb is Verb.FORGET and all(at in live for at in named):
+        return f"machine {wish.machine} is running; drain it and stop it first"
+    return ""
+
+
+class Coordinator:
+    """One term of a coordinator.
+
+    Attributes:
+        removed: the groups whose removal from the shard map it has completed.
+    """
+
+    def __init__(self, rebuild_after_ms: int) -> None:
+        self.removed: set[int] = set()
+        self._rebuild_after_ms = rebuild_after_ms
+        self._silent_ms: dict[tuple[int, int], int] = {}
+        self._stepped_ms: int | None = None
+        self._elapsed_ms = 0
+        self._reports: Mapping[str, Report] = {}
+
+    def step(
+        self,
+        plan: Plan,
+        reports: Mapping[str, Report],
+        wishes: Iterable[Wish],
+        shards: ShardMap,
+        now_ms: int,
+    ) -> Plan:
+        """The next plan, with the same version. ``reports`` are by the machine's id."""
+        plan, leads = deepcopy(plan), leads_in(reports)
+        self._reports, plan.waits = reports, []
+        self._elapsed_ms = self._seen_ms(now_ms)
+        plan.machines |= {at: report.machine for at, report in sorted(reports.items())}
+        for wish in wishes:
+            if not objection(plan, reports, wish):
+                self._grant(plan, wish)
+        usable = [at for at in sorted(reports) if plan.machines[at].name not in plan.drained]
+        for number, group in list(plan.groups.items()):
+            self._count_silence(number, group, leads.get(number))
+            self._advance(plan, number, leads.get(number), shards)
+        led = {number: leads[number] for number in plan.groups if number in leads}
+        for number, group in plan.groups.items():
+            if self._may_change(group, led.get(number)):
+                self._replace_lost(plan, number, usable)
+            else:
+                plan.waits.append(self._why_unled(plan, number))
+        self._add_group(plan, shards, usable)
+        for number, lead in led.items():
+            self._even_out(plan, plan.groups[number], lead, usable)
+        able = {
+            number: [
+                node
+                for node, at in plan.groups[number].wanted.items()
+                if at in usable and node in lead.voters and node in lead.answering
+            ]
+            for number, lead in led.items()
+        }
+        spread_leaders(plan, able)
+        self._forget(plan)
+        return plan
+
+    def _seen_ms(self, now_ms: int) -> int:
+        before, self._stepped_ms = self._stepped_ms, now_ms
+        if before is not None and now_ms - before <= STEP_MS_MAX:
+            return now_ms - before
+        return 0 if before is None else STEP_MS_MAX
+
+    def _grant(self, plan: Plan, wish: Wish) -> None:
+        if wish.verb is Verb.ADD:
+            plan.to_add += 1
+        elif wish.verb is Verb.REMOVE:
+            plan.groups[wish.group].stage = Stage.REMOVING
+        elif wish.verb is Verb.FORGET:
+            named = {each.id for each in plan.machines.values() if each.name == wish.machine}
+            plan.forgotten = sorted(named.union(plan.forgotten))
+        else:
+            others = [name for name in plan.drained if name != wish.machine]
+            plan.drained = [*others, wish.machine] if wish.verb is Verb.DRAIN else others
+
+    # ---- who is lost ---------------------------------------------------------------------------
+
+    def _count_silence(self, number: int, group: GroupPlan, lead: Lead | None) -> None:
+        for node, at in group.replicas.items():
+            report = self._reports.get(at)
+            own = report.replicas.get(number) if report else None
+            is_heard = own is not None and own.node == node and not own.failure
+            if lead is not None and node in (*lead.voters, *lead.learners):
+                is_heard = report is not None and node in lead.answering
+            if is_heard:
+                self._silent_ms.pop((number, node), None)
+            elif lead is not None or group.stage is Stage.FOUNDING:
+                before_ms = self._silent_ms.get((number, node), -self._elapsed_ms)
+                self._silent_ms[number, node] = before_ms + self._elapsed_ms
+
+    def _is_gone(self, plan: Plan, at: str) -> bool:
+        """Whether a machine is not worth waiting for: forgotten, or back with an empty disk."""
+        names = [report.machine.name for report in self._reports.values()]
+        return at not in self._reports and (at in plan.forgotten or plan.machines[at].name in names)
+
+    def _is_lost(self, plan: Plan, number: int, node: int) -> bool:
+        is_overdue = self._silent_ms.get((number, node), -1) >= self._rebuild_after_ms
+        return is_overdue or self._is_gone(plan, plan.groups[number].replicas[node])
+
+    def _may_change(self, _group: GroupPlan, lead: Lead | None) -> bool:
+        return lead is not None
+
+    def _why_unled(self, plan: Plan, number: int) -> str:
+        group = plan.groups[number]
+        away = [plan.machines[at].name for at in group.replicas.values() if at not in self._reports]
+        what = "is not founded yet" if group.stage is Stage.FOUNDING else "has no leader"
+        return f"group {number} {what}" + (f"; start {', '.join(away)}" if away else "")
+
+    # ---- groups --------------------------------------------------------------------------------
+
+    def _advance(self, plan: Plan, number: int, lead: Lead | None, shards: ShardMap) -> None:
+        group = plan.groups[number]
+        if group.stage is Stage.FOUNDING and lead is not None:
+            group.stage = Stage.ADDING
+        if group.stage is Stage.ADDING and number in shards.groups:
+            group.stage = Stage.SERVING
+        if lead is not None and self._is_complete(group, lead):
+            for node in group.leaving:
+                self._silent_ms.pop((number, node), None)
+            group.leaving = {}
+        if number in self.removed:
+            del plan.groups[number]
+        elif self._is_stillborn(plan, number):
+            del plan.groups[number]
+            plan.to_add += 1
+        elif group.stage is Stage.SERVING and shards.last_group >= number not in shards.groups:
+            group.stage = Stage.REMOVING  # an operator has taken it out of the map
+
+    def _is_complete(self, group: GroupPlan, lead: Lead) -> bool:
+        return lead.is_settled and not lead.learners and set(lead.voters) == set(group.wanted)
+
+    def _is_stillborn(self, plan: Plan, number: int) -> bool:
+        """Whether a founder is lost before any client could know the group; another is founded."""
+        group = plan.groups[number]
+        is_unknown = group.stage is Stage.FOUNDING and number not in plan.first_groups
+        return is_unknown and any(self._is_lost(plan, number, node) for node in group.wanted)
+
+    def _add_group(self, plan: Plan, shards: ShardMap, usable: list[str]) -> None:
+        """One at a time, since the shard map takes only rising numbers."""
+        stages = [group.stage for group in plan.groups.values()]
+        if not plan.to_add or Stage.FOUNDING in stages or Stage.ADDING in stages:
+            return
+        number = max(plan.last_group, shards.last_group) + 1
+        while any((number - other) % GROUP_PORTS == 0 for other in plan.groups):
+            number += 1
+        if place_group(plan, number, usable):
+            plan.last_group, plan.to_add = number, plan.to_add - 1
+        else:
+            plan.waits.append(f"a new group needs {plan.replicas} machines; add a machine")
+
+    # ---- replicas ------------------------------------------------------------------------------
+
+    def _replace_lost(self, plan: Plan, number: int, usable: list[str]) -> None:
+        group = plan.groups[number]
+        for node, at in list(group.wanted.items()):
+            name = plan.machines[at].name
+            if not (self._is_lost(plan, number, node) or name in plan.drained):
+                continue
+            # A machine runs only its newest replica of a group, which must not stop one that works.
+            working = [
+                where
+                for each, where in group.replicas.items()
+                if not self._is_lost(plan, number, each)
+            ]
+            free = [each for each in usable if each not in working]
+            free = [each for each in free if each != at] or free
+            beside = [where for each, where in group.wanted.items() if each != node]
+            best = choose(plan, beside, free, _rebuilds(plan))
+            if best is not None and len(group.leaving) < LEAVING_MAX:
+                _replace(group, node, best)
+            else:
+                plan.waits.append(
+                    f"group {number} has no other machine for its replica on {name}; add a machine"
+                )
+
+    def _even_out(self, plan: Plan, group: GroupPlan, lead: Lead, usable: list[str]) -> None:
+        is_whole = self._is_complete(group, lead) and set(lead.answering) == set(group.wanted)
+        is_calm = is_whole and all(at in usable for at in group.wanted.values())
+        if is_calm and group.stage is Stage.SERVING and (move := better_place(plan, group, usable)):
+            _replace(group, *move)
+
+    def _forget(self, plan: Plan) -> None:
+        used = [at for group in plan.groups.values() for at in group.replicas.values()]
+        for at in [at for at in plan.machines if at not in used and self._is_gone(plan, at)]:
+            del plan.machines[at]
+        names = [each.name for each in plan.machines.values()]
+        plan.drained = [name for name in plan.drained if name in names]
+        plan.forgotten = [at for at in plan.forgotten if at in used and at not in self._reports]
+
+
+def _rebuilds(plan: Plan) -> Counter[str]:
+    """About how many replicas each machine is receiving."""
+    changing = [group for group in plan.groups.values() if group.leaving]
+    return Counter(group.wanted.get(group.last_node, "") for group in changing)
+
+
+def _replace(group: GroupPlan, node: int, machine: str) -> None:
+    group.leaving[node] = group.wanted.pop(node)
+    group.last_node += 1
+    group.wanted[group.last_node] = machine

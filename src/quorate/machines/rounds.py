@@ -1,0 +1,250 @@
+"""A machine's rounds in the root group: it reports, reads the plan, and stands for coordinator.
+
+These are procedures of a client's router, so a real machine and a simulated one run the same loop.
+
+Invariant: a plan is written only over the one that it was made from, and only while the znode of
+its coordinator's term exists.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from hashlib import sha256
+from typing import Any, Final, NamedTuple
+
+from quorate.client.core import requests
+from quorate.client.core.requests import Multi, Request
+from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send
+from quorate.client.errors import NoAuth, NodeExists, NoNode
+from quorate.client.values import CREATOR_ACL, READ_ACL, AclEntry, Stat, Znode
+from quorate.errors import QuorateError, RemoteProtocolError, UsageError, WrongDirectory
+from quorate.machines.agent import Agent
+from quorate.machines.coordinator import Coordinator, objection
+from quorate.machines.records import (
+    COORDINATOR,
+    LIVE,
+    PLAN,
+    REQUESTS,
+    TOP,
+    Plan,
+    Report,
+    Wish,
+    decode,
+    encode,
+)
+from quorate.protocol.groups import SUPERVISOR_SCHEME
+from quorate.protocol.shards import ROOT_GROUP
+
+ROUND_MS: Final = 250
+STEP_TIMEOUT_MS: Final = 2_000
+PATIENCE_MS: Final = 10_000
+"""Without the root for so long, a machine begins again with all addresses that it knows."""
+
+WISHES_MAX: Final = 100
+_USER: Final = "machines"
+_ALGORITHMS: Final = ("sha1", "sha256", "sha3_256")
+
+
+def credentials(secret: bytes) -> tuple[tuple[str, bytes], ...]:
+    """Those of a client that may write the records."""
+    return (SUPERVISOR_SCHEME, secret), ("digest", f"{_USER}:{_password(secret)}".encode())
+
+
+def _password(secret: bytes) -> str:
+    return sha256(b"machines " + secret).hexdigest()
+
+
+def _create(path: str, data: bytes, secret: bytes, **kind: bool) -> Request[Any]:
+    part = requests.create_part(path.encode(), data, (*CREATOR_ACL, *READ_ACL), **kind)
+    request = requests.create(part, path.encode(), path)
+    request.is_ephemeral = kind.get("ephemeral", False)
+    return request
+
+
+def _ask(context: Context, *asked: Request[Any]) -> Procedure[list[Any]]:
+    """The root's answers; None for a znode that is missing."""
+    for request in asked:
+        request.due_ms = context.now_ms + STEP_TIMEOUT_MS
+    answers = yield [Send(ROOT_GROUP, Role.MAIN, request) for request in asked]
+    for request, answer in zip(asked, answers, strict=True):
+        is_missing = isinstance(answer, NoNode) and request.kind is requests.Kind.READ
+        if isinstance(answer, QuorateError) and not is_missing:
+            raise answer
+    return [None if isinstance(answer, NoNode) else answer for answer in answers]
+
+
+def _read(make: Callable[[bytes, str], Request[Any]], *paths: str) -> list[Request[Any]]:
+    return [make(path.encode(), path) for path in paths]
+
+
+def _below(context: Context, path: str, count_max: int | None) -> Procedure[dict[str, bytes]]:
+    (names,) = yield from _ask(context, *_read(requests.children, path))
+    paths = [f"{path}/{name}" for name in (names or [])[:count_max]]
+    znodes = yield from _ask(context, *_read(requests.get, *paths))
+    return {path: znode.data for path, znode in zip(paths, znodes, strict=True) if znode}
+
+
+def _reports(context: Context) -> Procedure[dict[str, Report]]:
+    found = {}
+    for data in (yield from _below(context, LIVE, None)).values():
+        with suppress(RemoteProtocolError):
+            report = decode(Report, data)
+            found[report.machine.id] = report
+    return found
+
+
+class Overview(NamedTuple):
+    """All records: the plan, the live machines' reports by id, and the coordinator's id or ""."""
+
+    plan: Plan
+    reports: dict[str, Report]
+    coordinator: str
+
+
+def overview(context: Context) -> Procedure[Overview | None]:
+    """Read the records, which any client may; None if these groups are not run by machines."""
+    reads = _read(requests.sync, TOP) + _read(requests.get, PLAN, COORDINATOR)
+    _, plan, term = yield from _ask(context, *reads)
+    if plan is None:
+        return None
+    coordinator = term.data.decode().partition(" ")[0] if term else ""
+    return Overview(decode(Plan, plan.data), (yield from _reports(context)), coordinator)
+
+
+def submit(context: Context, secret: bytes, wish: Wish) -> Procedure[None]:
+    """Leave a request for the coordinator, and wait until the plan has it.
+
+    Raises:
+        UsageError: it is refused; the message says why.
+    """
+    if (found := (yield from overview(context))) is None:
+        raise UsageError("these groups are not run by `quorate machine`")
+    if reason := objection(found.plan, found.reports, wish):
+        raise UsageError(reason)
+    request = _create(f"{REQUESTS}/", encode(wish), secret, sequential=True)
+    ((path, _),) = yield from _ask(context, request)
+    while (yield from _ask(context, *_read(requests.exists, path))) != [None]:
+        yield Pause(ROUND_MS)
+
+
+class Rounds:
+    """The rounds of one client, which has the ``credentials``.
+
+    Args:
+        say: logs a line; it is called when there is news.
+
+    Attributes:
+        is_registered: its last round has succeeded.
+        coordinator: while this machine has that office.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        agent: Agent,
+        secret: bytes,
+        rebuild_after_ms: int,
+        say: Callable[[str], None],
+    ) -> None:
+        self._context, self._agent, self._secret, self._say = context, agent, secret, say
+        self._rebuild_after_ms = rebuild_after_ms
+        self._token = f"{agent.machine.id} {context.rng.randrange(1 << 64):x}".encode()
+        self.is_registered = False
+        self.coordinator: Coordinator | None = None
+        self._plan_zxid = self._plan_version = 0
+
+    def run(self) -> Procedure[None]:
+        """Go on until the client closes or the root has been away for long; then use a new client.
+
+        Raises:
+            WrongDirectory: the root has the plan of other machines.
+        """
+        context, said = self._context, ""
+        reached_ms = context.now_ms
+        while not context.is_closing and context.now_ms - reached_ms < PATIENCE_MS:
+            try:
+                yield from self._round()
+                reached_ms, said = context.now_ms, ""
+            except WrongDirectory:
+                raise
+            except QuorateError as error:
+                self.is_registered, self.coordinator = False, None
+                if not said and not context.is_closing:
+                    self._say(said := f"cannot use the root group: {error}")
+            yield Pause(ROUND_MS)
+
+    def _round(self) -> Procedure[None]:
+        context, agent = self._context, self._agent
+        path = f"{LIVE}/{agent.machine.id}"
+        reads = _read(requests.exists, PLAN) + _read(requests.get, path, COORDINATOR)
+        stat, own, term = yield from _ask(context, *reads)
+        if stat is None:
+            yield from self._lay_out()
+            return
+        if stat.mzxid != self._plan_zxid:
+            yield from self._read_plan()
+        report = agent.report()
+        data = encode(report)
+        if own is None:
+            yield from _ask(context, _create(path, data, self._secret, ephemeral=True))
+        elif own.data != data:
+            yield from _ask(context, requests.set_data(path.encode(), path, data, None))
+        self.is_registered = True
+        agent.steer(report)
+        if term is None:
+            with suppress(NodeExists):
+                stand = _create(COORDINATOR, self._token, self._secret, ephemeral=True)
+                yield from _ask(context, stand)
+        if term is not None and term.data == self._token:
+            yield from self._coordinate(term.stat)
+        else:
+            self.coordinator = None
+
+    def _lay_out(self) -> Procedure[None]:
+        """Any founder stores the first plan. A later one is missing only in another root."""
+        plan = self._agent.plan
+        if plan is not None and not plan.version:
+            parts = [_create(path, b"", self._secret) for path in (TOP, LIVE, REQUESTS)]
+            with suppress(NodeExists):
+                first = _create(PLAN, encode(plan), self._secret)
+                yield from _ask(self._context, Multi([*parts, first]))
+
+    def _read_plan(self) -> Procedure[None]:
+        znode: Znode
+        reads = _read(requests.get, PLAN) + _read(requests.get_acl, PLAN)
+        znode, acl = yield from _ask(self._context, *reads)
+        # Any client may create a znode below /zookeeper, but only a machine knows these hashes.
+        password = _password(self._secret)
+        own = [AclEntry.digest(_USER, password, algorithm=name) for name in _ALGORITHMS]
+        if acl is None or not any(entry in acl.entries for entry in own):
+            raise NoAuth(f"{PLAN} was not written by a machine with this secret; delete it", PLAN)
+        self._agent.adopt(decode(Plan, znode.data))
+        self._plan_zxid, self._plan_version = znode.stat.mzxid, znode.stat.version
+
+    def _coordinate(self, term: Stat) -> Procedure[None]:
+        context, plan = self._context, self._agent.plan
+        assert plan is not None
+        if self.coordinator is None:
+            self.coordinator = Coordinator(self._rebuild_after_ms)
+        # A node that has lost its group would go on showing the same reports.
+        yield from _ask(context, *_read(requests.sync, TOP))
+        reports = yield from _reports(context)
+        asked, wishes = (yield from _below(context, REQUESTS, WISHES_MAX)), []
+        for data in asked.values():
+            with suppress(RemoteProtocolError):
+                wishes.append(decode(Wish, data))
+        new = self.coordinator.step(plan, reports, wishes, context.shards, context.now_ms)
+        if new != plan or asked:
+            new.version += 1
+            parts: list[Request[Any]] = [requests.delete(at.encode(), at, None) for at in asked]
+            yield from _ask(context, Multi([*self._write(new, term), *parts]))
+            self._agent.adopt(new)
+            for line in [line for line in new.waits if line not in plan.waits]:
+                self._say(line)
+
+    def _write(self, plan: Plan, term: Stat) -> list[Request[Any]]:
+        return [
+            requests.unchanged(COORDINATOR.encode(), COORDINATOR, term.mzxid, term.pzxid),
+            requests.set_data(PLAN.encode(), PLAN, encode(plan), self._plan_version),
+        ]
