@@ -8,6 +8,7 @@ Writes; ``once`` may wrap each. *Parts* and *results* are those of a multi, with
     outcome    id                                -> boolean committed
     forget     long session | longs numbers      -> nothing
     reshard    string path | int group           -> nothing
+    claim      long map version | strings passwords | strings paths  -> a ``Presence`` byte each
 
 Reads:
 
@@ -30,6 +31,7 @@ its header, and so has a multi. The error of a single part is in the results, as
 
 from __future__ import annotations
 
+from enum import IntEnum
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -102,6 +104,14 @@ def encode_longs(numbers: list[int]) -> bytes:
 def read_longs(reader: Reader) -> list[int]:
     """Decode what ``encode_longs`` made."""
     return [reader.int64() for _ in range(reader.count(8))]
+
+
+class Presence(IntEnum):
+    """What a ``claim`` has found at a path."""
+
+    GONE = 0
+    OWN = 1  # an ephemeral znode of the sender, which no move has sealed
+    UNSURE = 2  # it is being moved or changed, is in another group, or has another owner
 
 
 class Page(NamedTuple):

@@ -80,6 +80,7 @@ class OpCode(IntEnum):
     SWEEP = 0x71750053
     STRAYS = 0x71750054
     MOVES = 0x71750055
+    CLAIM = 0x71750060
 
 
 WRITES: Final = frozenset(
@@ -101,6 +102,7 @@ WRITES: Final = frozenset(
         OpCode.OUTCOME,
         OpCode.FORGET,
         OpCode.RESHARD,
+        OpCode.CLAIM,
     }
 )
 """Requests that go through the log."""

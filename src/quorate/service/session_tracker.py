@@ -28,6 +28,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.service.batch import DISCONNECT_ONLY, Expire, Reap, Run, SilentSession
 from quorate.service.session_clock import SessionClock
 from quorate.service.settings import ServiceSettings
+from quorate.tree.sessions import STAGED
 from quorate.tree.tree import Tree
 
 NOTICE_SESSIONS_MAX: Final = 100_000
@@ -164,7 +165,7 @@ class SessionTracker:
         silent = []
         for session_id in self._clock.silent(self._listened_ms):
             session = tree.sessions.get(session_id)
-            if session is None:
+            if session is None or session.standing == STAGED:
                 self._clock.forget(session_id)
             else:
                 silent.append(SilentSession(session_id, *session.owner))

@@ -22,7 +22,7 @@ from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.tree.pages import Pages
-from quorate.tree.sessions import Owner, Session
+from quorate.tree.sessions import ADOPTED, Owner, Session
 from quorate.tree.znode import ObjectZnode, Stored, Znode, digest_share, hash_record
 
 _MASK: Final = 2**64 - 1
@@ -30,7 +30,7 @@ _MASK: Final = 2**64 - 1
 SLICE_ZNODES: Final = 4_000
 """Znodes hashed per slice while the digest is rebuilt: 3 to 4 ms."""
 
-_SESSION: Final = Struct(">q16siqqqii")
+_SESSION: Final = Struct(">q16siqqqBxHi")
 _PAIR: Final = Struct(">ii")
 _ZXID: Final = Struct(">4sq")
 
@@ -38,8 +38,8 @@ _ZXID: Final = Struct(">4sq")
 def encode_session(session: Session) -> bytes:
     """Encode a session without its ephemerals, whose own records name their owner.
 
-    Layout: id, password, timeout in ms, owner (node, incarnation, connection), number of
-    identities, size of what follows; then for each identity the sizes of scheme and id and both.
+    Layout: id, password, timeout in ms, owner (node, incarnation, connection), standing, number
+    of identities, size of what follows; then for each identity the sizes of scheme and id and both.
     """
     parts: list[bytes] = []
     for scheme, id_ in session.identities:
@@ -51,6 +51,7 @@ def encode_session(session: Session) -> bytes:
         session.password,
         session.timeout_ms,
         *session.owner,
+        session.standing,
         len(session.identities),
         len(tail),
     )
@@ -71,12 +72,12 @@ def decode_session(data: bytes, at: int) -> tuple[Session, int]:
     Raises:
         struct.error, UnicodeDecodeError, RemoteProtocolError: the record is malformed.
     """
-    session_id, password, timeout_ms, node, incarnation, connection, count, size = (
+    session_id, password, timeout_ms, node, incarnation, connection, standing, count, size = (
         _SESSION.unpack_from(data, at)
     )
     at += _SESSION.size
     end = at + size
-    if session_id <= 0 or timeout_ms < 0 or size < 0 or end > len(data):
+    if session_id <= 0 or timeout_ms < 0 or size < 0 or end > len(data) or standing > ADOPTED:
         raise RemoteProtocolError("a session's record has an invalid id, timeout or size")
     identities: list[tuple[str, str]] = []
     for _ in range(count):
@@ -90,7 +91,9 @@ def decode_session(data: bytes, at: int) -> tuple[Session, int]:
     if at != end:
         raise RemoteProtocolError("a session's record is longer than its identities")
     owner = Owner(node, incarnation, connection)
-    return Session(session_id, password, timeout_ms, owner, tuple(identities)), end
+    session = Session(session_id, password, timeout_ms, owner, tuple(identities))
+    session.standing = standing
+    return session, end
 
 
 class Digest:

@@ -305,6 +305,9 @@ def _get_ephemerals(request: _Request, reader: Reader) -> bytes:
     except RemoteProtocolError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
     paths = [path for path in sorted(request.session.ephemerals) if path.startswith(prefix)]
+    group = request.state.group
+    if group is not None:  # a move leaves copies behind for a while
+        paths = [path for path in paths if group.owns(path)]
     return request.reply(encode_strings(paths))
 
 

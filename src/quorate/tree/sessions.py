@@ -8,11 +8,17 @@ change. The leader decides expiry, also through the log.
 from __future__ import annotations
 
 from hmac import compare_digest
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.tree.acl import Identities
 from quorate.tree.results import Results
+
+# The standing of a session; all but the first occur only in groups (``group/adoption.py``).
+PLAIN: Final = 0
+ROUTING: Final = 1  # its client follows its ephemerals to other groups
+STAGED: Final = 2  # it stands in for a session of another group, and cannot expire yet
+ADOPTED: Final = 3  # the same after the hand-over
 
 
 class Owner(NamedTuple):
@@ -34,6 +40,7 @@ class Session:
         identities: what the present connection has proved; replaced by every attachment.
         ephemerals: paths of the znodes deleted when it ends. Iterate over them sorted.
         results: stored replies of exactly-once commands; None before the first.
+        standing: ``PLAIN``, or one of the constants after it.
         folded: the session's share of the tree's digest when that was last brought up to date.
     """
 
@@ -45,6 +52,7 @@ class Session:
         "password",
         "results",
         "session_id",
+        "standing",
         "timeout_ms",
     )
 
@@ -66,6 +74,7 @@ class Session:
         self.identities = identities
         self.ephemerals: set[bytes] = set()
         self.results: Results | None = None
+        self.standing = PLAIN
         self.folded = 0
 
     def __repr__(self) -> str:
@@ -76,4 +85,4 @@ class Session:
 
     def knows(self, password: bytes) -> bool:
         """Whether ``password`` is this session's, compared in constant time."""
-        return compare_digest(self.password, password)
+        return compare_digest(self.password, password) and self.standing < STAGED

@@ -376,7 +376,14 @@ def end_session(state: State, watches: EventSink, zxid: int, session: Session) -
         state.group.admit_end(session)
         state.group.ledger.aborted.pop(session.session_id, None)
     for path in sorted(session.ephemerals):
-        remove(state, watches, zxid, path, state.znodes[path])
+        if state.group is None or state.group.owns(path):
+            remove(state, watches, zxid, path, state.znodes[path])
+        else:  # a copy that a move has left behind, which no client sees
+            parent_path = path[: path.rfind(b"/")] or ROOT
+            parent = state.znodes.loose[parent_path]
+            assert isinstance(parent, Znode), "it has a child"
+            state.touch(parent_path, parent)
+            state.remove_znode(path, state.znodes[path], parent)
     assert not session.ephemerals
     if state.capture is not None:
         state.capture.keep_session(session)

@@ -22,7 +22,7 @@ from quorate.protocol.jute import Reader
 from quorate.protocol.moves import read_reshard
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
-from quorate.tree.group import hand_over
+from quorate.tree.group import adoption, hand_over
 from quorate.tree.group.group import Group, across_shards, require_supervisor
 from quorate.tree.group.ledger import COMMITTED_MAX, Committed, Prepared
 from quorate.tree.multi import (
@@ -265,4 +265,5 @@ HANDLERS: Final[dict[int, Handler]] = {
     OpCode.OUTCOME: _handler(_outcome),
     OpCode.FORGET: _handler(_forget),
     OpCode.RESHARD: _handler(_reshard),
+    OpCode.CLAIM: _handler(adoption.claim),
 }

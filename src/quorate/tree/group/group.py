@@ -66,6 +66,8 @@ class Group:
         is_freed: locks were released; whoever resumes what waited resets it. Not state.
         commits, aborts, conflicts: counted since this node loaded the group; not state.
         listings: this node's; not state.
+        adopted: ids of adopted sessions by password, built on demand; not state.
+        released: adopted sessions whose timeouts the service has yet to start; not state.
     """
 
     def __init__(self, znodes: Table, number: int, namespace: bytes, shards: ShardMap) -> None:
@@ -79,6 +81,8 @@ class Group:
         self.is_freed = False
         self.commits = self.aborts = self.conflicts = 0
         self.listings = Listings()
+        self.adopted: dict[bytes, list[int]] | None = None
+        self.released: list[Session] = []
         self.adopt(shards)
 
     # ---- ownership -----------------------------------------------------------------------------
