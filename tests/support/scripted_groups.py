@@ -10,6 +10,7 @@ from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.routing.procedure import Role
 from quorate.client.core.routing.router import Router
 from quorate.client.core.session import SessionCore
+from quorate.protocol.directory import from_settings
 from quorate.protocol.extensions import OWN_SESSION_PREFIX, Granted, encode_granted
 from quorate.protocol.handshake import encode_connected, parse_connect
 from quorate.protocol.jute import Reader
@@ -47,7 +48,7 @@ class Line:
 
     def __init__(self, story, core, group):
         self.story, self.core = story, core
-        self.layout = Layout(group, b"ours", SERVERS, story.shards)
+        self.layout = Layout(group, b"ours", from_settings(SERVERS), story.shards)
         self.dialled, self.asked = [], []
         self.handshake = None
         self.zxid = 0

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate.client.core.session import SessionCore
 from quorate.client.errors import shown_path
 from quorate.errors import UsageError
+from quorate.protocol.directory import NOWHERE
 from quorate.protocol.shards import ROOT_GROUP, is_within
 
 if TYPE_CHECKING:
@@ -34,10 +35,11 @@ class Groups(NamedTuple):
 
 def groups_of(entry: SessionCore, router: Router | None, root: str) -> Groups:
     """The groups, with the shards within this chroot."""
-    if router is None or entry.layout is None:
+    if router is None:
         return Groups({ROOT_GROUP: ",".join(map(str, entry.settings.endpoints))}, {}, {}, 0, 0)
-    shards, layout = router.shards, entry.layout
-    groups = Groups(dict(enumerate(layout.servers, 1)), {}, {}, shards.version, layout.group)
+    shards = router.shards
+    servers = {group: router.directory.get(group, NOWHERE).hosts for group in shards.groups}
+    groups = Groups(servers, {}, {}, shards.version, router.entry_group)
     for top in sorted({*shards.placed, *shards.spread}):
         if is_within(top, root.encode()):
             path = top.decode()[len(root) :] or "/"

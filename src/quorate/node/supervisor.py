@@ -16,6 +16,7 @@ from typing import Final
 
 from quorate import events
 from quorate.node.settings.node_settings import NodeSettings
+from quorate.protocol.directory import NOWHERE
 from quorate.protocol.groups import Pending
 from quorate.service.server import CoordinationServer
 
@@ -33,12 +34,14 @@ class SupervisorThread:
 
     Attributes:
         work: what the thread has not taken yet.
+        hosts: the addresses of the node's own group.
         is_wanted: the node leads, and is not stopping.
     """
 
     def __init__(self, server: CoordinationServer, settings: Callable[[], NodeSettings]) -> None:
         self.settings = settings
         self.work: Pending | None = None
+        self.hosts = ""
         self.is_wanted = False
         self._server = server
         self._timer: asyncio.TimerHandle | None = None
@@ -64,6 +67,8 @@ class SupervisorThread:
         self._timer = asyncio.get_running_loop().call_later(seconds, self._check)
         self.work = server.pending() if server.has_supervisor_work() else None
         if self.work is not None:
+            own = server.service.group.directory().get(server.settings.service.group, NOWHERE)
+            self.hosts = own.hosts
             self._wake.set()
         # The imports are done while the first transaction is still young.
         if self._thread.ident is None and self.is_wanted and any(server.pending()):

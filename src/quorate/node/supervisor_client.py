@@ -8,10 +8,10 @@ import threading
 from typing import Final, Protocol
 
 from quorate import events
-from quorate.client.address import parse_hosts
 from quorate.client.clock import now_ms
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.routing.router import Router
+from quorate.client.core.routing.siblings import nodes_in
 from quorate.client.core.routing.supervisor import Supervisor
 from quorate.client.engine import Engine
 from quorate.client.errors import AuthFailed
@@ -39,6 +39,7 @@ class Post(Protocol):
     """What the node's thread offers; see ``SupervisorThread``."""
 
     work: Pending | None
+    hosts: str
     is_wanted: bool
 
     def settings(self) -> NodeSettings:
@@ -50,17 +51,16 @@ async def supervise(post: Post) -> None:
     """Connect, do the work that comes, and close when there is none or the node is deposed."""
     settings = post.settings()
     assert settings.group is not None
-    assert settings.groups is not None
     assert settings.groups_secret_file is not None
     session = SessionSettings(
-        parse_hosts(settings.groups[settings.group - 1])[0],
+        nodes_in(post.hosts),
         timeout_ms=SESSION_TIMEOUT_MS,
         request_timeout_ms=RETRY_MS,
         credentials=((SUPERVISOR_SCHEME, settings.groups_secret_file.secret),),
         exactly_once=True,
         is_supervisor=True,
     )
-    engine = _Engine(session, tls_for(settings))
+    engine = _Engine(session, tls_for(settings, post.hosts))
     errors: list[BaseException] = []
     asyncio.get_running_loop().set_exception_handler(
         lambda _, context: errors.append(context.get("exception") or OSError(context["message"]))
@@ -68,7 +68,7 @@ async def supervise(post: Post) -> None:
     try:
         await engine.start()
         router = engine.router
-        if router is None or router.entry_group != settings.group:
+        if router is None or engine.core.group != settings.group:
             raise SettingsError(f"{engine.core.endpoint} is not in this group; check --groups")
         await _Shift(post, engine, router).work(errors)
     except QuorateError as error:
@@ -112,7 +112,7 @@ class _Shift:
 
     async def work(self, errors: list[BaseException]) -> None:
         post, router = self._post, self._router
-        supervisor = Supervisor(router, router.entry_group, self._report)
+        supervisor = Supervisor(router, self._engine.core.group, self._report)
         busy_ms = now_ms()
         while post.is_wanted and not (self._is_broken or router.is_closing):
             if errors:
@@ -141,7 +141,7 @@ class _Shift:
             if now_ms() >= self._retry_ms:  # an operator may have mended the cause
                 self._retry_ms = now_ms() + RETRY_MS
                 self._is_broken = any(core.is_closing for core in router.cores)
-                self._engine.tls = tls_for(self._post.settings())
+                self._engine.tls = tls_for(self._post.settings(), self._post.hosts)
 
 
 def _explain(error: QuorateError) -> str:
@@ -149,8 +149,12 @@ def _explain(error: QuorateError) -> str:
     return f"{error}{hint if isinstance(error, AuthFailed) else ''}"
 
 
-def tls_for(settings: NodeSettings) -> ssl.SSLContext | None:
-    """The node's own certificate and CAs, unless ``--groups`` names a plaintext port of this group.
+def tls_for(settings: NodeSettings, hosts: str = "") -> ssl.SSLContext | None:
+    """The node's own certificate and CAs, unless its group is known by a plaintext port.
+
+    Args:
+        settings: those in force.
+        hosts: the addresses of its group; by default those in ``--groups``, or else group 1's.
 
     Raises:
         OSError: a file cannot be used.
@@ -158,7 +162,8 @@ def tls_for(settings: NodeSettings) -> ssl.SSLContext | None:
     assert settings.group is not None
     assert settings.groups is not None
     tls, files = settings.tls, settings.tls.client_files
-    ports = {port for _, port in parse_hosts(settings.groups[settings.group - 1])[0]}
+    named = settings.groups[settings.group - 1 : settings.group] or settings.groups
+    ports = {port for _, port in nodes_in(hosts or named[0])}
     is_secured = any(address.port in ports for address in tls.client_tls_listen)
     is_plain = any(address.port in ports for address in settings.listen) and not is_secured
     if is_plain or files is None or not tls.client_tls_listen:

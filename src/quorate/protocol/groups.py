@@ -5,6 +5,7 @@ Writes; ``once`` may wrap each. *Parts* and *results* are those of a multi, with
     prepare    id | parts                        -> results of a trial
     decide     id | buffer others | longs forget | parts  -> results
     finish     id | boolean commit               -> results, if this request applied the parts
+    publish    directory                         -> nothing
     outcome    id                                -> boolean committed
     forget     long session | longs numbers      -> nothing
     reshard    string path | int group           -> nothing
@@ -15,12 +16,14 @@ Reads:
     list       string path | buffer cursor       -> page
     count      string path                       -> long map version | long owned descendants
     export     string path                       -> long map version | buffer top
+    roster     nothing                           -> buffer roster
     pending    nothing                           -> pending
 
 Further parts:
 
     unchanged  string path | long mzxid | long pzxid          in any multi
     setACL     as the request                                 in prepare and decide
+    regroup    string path | int group | buffer roster        the same
     hand over  string path | int group | long map version | buffer top        the same
 
     id         int home | long session | long number

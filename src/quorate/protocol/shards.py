@@ -5,9 +5,9 @@ below it. The root group owns ``/``. Each group has a ``/zookeeper`` of its own.
 
     shard map   long version | buffer groups | int last group
                 | int count | (string top | int group | buffer ranges) ...
-    layout      int group | buffer namespace | int count | string servers ... | shard map
+    layout      int group | buffer namespace | directory | shard map
 
-A node of a group appends its layout to the reply to ``negotiate``. When its map changes, it sends
+A node of a group appends its layout to the reply to ``negotiate``. When that changes, it sends
 each connection that has negotiated an event of type ``LAYOUT_EVENT`` with the layout for a path,
 before any reply that depends on the change. So a client never has to ask for the map.
 """
@@ -18,24 +18,23 @@ from typing import Final, NamedTuple
 from zlib import crc32
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
+from quorate.protocol.directory import GROUP_NUMBER_MAX, Directory, encode_directory, read_directory
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 
 ROOT_GROUP: Final = 1
 OWN_GROUP: Final = 0
 """The owner of ``/zookeeper``: whichever group is asked."""
 
 GROUPS_MAX: Final = 64
-GROUP_NUMBER_MAX: Final = 255
-"""Numbers are never used again, and each fits a byte."""
-
 RANGES: Final = 256
 SHARDS_MAX: Final = 1_000
-"""Placed and spread paths together. With ``TOP_BYTES_MAX``, a layout stays below 600 KB."""
+"""Placed and spread paths together. With ``TOP_BYTES_MAX``, a map stays below 600 KB."""
 
 TOP_BYTES_MAX: Final = 256
 TOP_LEVELS_MAX: Final = 16
 
 LAYOUT_EVENT: Final = 0x7175
+ROSTER_PREFIX: Final = b"/zookeeper/groups/"
 
 _MIXER: Final = 0x1E3779B1  # odd, and small enough for a product of 62 bits
 _ROOT: Final = b"/"
@@ -48,6 +47,11 @@ def range_of(name: bytes) -> int:
     A CRC is linear, so its own bits would put ``user-0`` to ``user-15`` in two of four groups.
     """
     return ((crc32(name) * _MIXER) >> 24) % RANGES
+
+
+def roster_path(group: int) -> bytes:
+    """What is locked while this group joins or leaves; it is no znode."""
+    return ROSTER_PREFIX + str(group).encode()
 
 
 def is_within(path: bytes, top: bytes) -> bool:
@@ -81,6 +85,15 @@ class ShardMap:
         self.version = version
         self.placed = placed
         self.spread = spread
+
+    @property
+    def is_blank(self) -> bool:
+        """Whether it is that of a group which waits to be added."""
+        return self.version < 0
+
+    def has_removed(self, group: int) -> bool:
+        """Whether no group has this number, and none ever will."""
+        return OWN_GROUP < group <= self.last_group and group not in self.groups
 
     def equals(self, other: ShardMap) -> bool:
         """Whether both have the same version, groups and shards."""
@@ -177,6 +190,11 @@ def first_map(count: int) -> ShardMap:
     return ShardMap(0, {}, {}, list(range(1, count + 1)), count)
 
 
+def founding_map(number: int, count: int) -> ShardMap:
+    """That map for one of these groups; for a later one, a blank map that is older than all."""
+    return first_map(count) if number <= count else ShardMap(-1, {}, {}, [ROOT_GROUP], ROOT_GROUP)
+
+
 def encode_map(shards: ShardMap) -> bytes:
     """Encode a map; equal maps give equal bytes."""
     tops = sorted({*shards.placed, *shards.spread})
@@ -219,21 +237,20 @@ class Layout(NamedTuple):
     Attributes:
         group: its own, from 1.
         namespace: equal in groups that were founded together, and in no others.
-        servers: of each group in order, its client addresses as ``host:port,host:port``.
+        directory: its group's, and where that has no entry, what its settings say.
         shards: its group's map.
     """
 
     group: int
     namespace: bytes
-    servers: list[str]
+    directory: Directory
     shards: ShardMap
 
 
 def encode_layout(layout: Layout) -> bytes:
     """Encode a layout."""
-    servers = encode_strings([each.encode() for each in layout.servers])
     head = INT.pack(layout.group) + encode_buffer(layout.namespace)
-    return head + servers + encode_map(layout.shards)
+    return head + encode_directory(layout.directory) + encode_map(layout.shards)
 
 
 def read_layout(reader: Reader) -> Layout:
@@ -242,9 +259,7 @@ def read_layout(reader: Reader) -> Layout:
     Raises:
         RemoteProtocolError: malformed.
     """
-    group, namespace = reader.int32(), reader.string()
-    servers = [each.decode(errors="replace") for each in reader.strings()]
-    layout = Layout(group, namespace, servers, read_map(reader))
-    if not 1 <= group <= len(servers) or layout.shards.groups[-1] > len(servers):
-        raise RemoteProtocolError("a layout names a group without servers")
+    layout = Layout(reader.int32(), reader.string(), read_directory(reader), read_map(reader))
+    if not 1 <= layout.group <= GROUP_NUMBER_MAX:
+        raise RemoteProtocolError("a layout names no group")
     return layout

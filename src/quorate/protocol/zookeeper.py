@@ -69,6 +69,9 @@ class OpCode(IntEnum):
     PENDING = 0x71750023
     UNCHANGED = 0x71750030
     HAND_OVER = 0x71750031
+    PUBLISH = 0x71750070
+    ROSTER = 0x71750071
+    REGROUP = 0x71750072
     # quorate extensions for snapshots, see cuts.py
     CUT = 0x71750040
     IN_VIEW = 0x71750041
@@ -99,6 +102,7 @@ WRITES: Final = frozenset(
         OpCode.PREPARE,
         OpCode.DECIDE,
         OpCode.FINISH,
+        OpCode.PUBLISH,
         OpCode.OUTCOME,
         OpCode.FORGET,
         OpCode.RESHARD,
@@ -120,6 +124,7 @@ READS: Final = frozenset(
         OpCode.WHO_AM_I,
         OpCode.ASK,
         OpCode.LIST,
+        OpCode.ROSTER,
         OpCode.COUNT,
         OpCode.EXPORT,
         OpCode.PENDING,

@@ -82,7 +82,7 @@ class GroupMachine:
         date_ms: int,
         client: GroupClient | None,
     ) -> None:
-        parking, shards = group.parking, group.shards
+        parking, shards, directory = group.parking, group.shards, group.directory
         if parking.sessions and self.stays_behind(group, session_id, owner, frames):
             self._close_if_dropped(group, session_id, client)
             return
@@ -97,7 +97,7 @@ class GroupMachine:
         if blocked is not None:
             parking.park(session_id, frames[blocked[0] :], blocked[1])
             self._data_cap.checks_all = True
-        if group.shards is not shards:
+        if group.shards is not shards or group.directory is not directory:
             self._member.tell_layout(client, before)
         if client is None or request is None:
             return

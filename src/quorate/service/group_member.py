@@ -1,7 +1,8 @@
 """A node as a member of a group: founding, whether its settings fit its tree, and its layout.
 
 A node is told its group by its settings, but the tree decides: the leader proposes ``Found``, and
-the first that applies makes the tree a group for good.
+the first that applies makes the tree a group for good. A cluster that has been in use goes on
+serving as a single one until then, so it becomes the root group without a pause.
 
 Invariant: a node has clients with sessions only while ``why_not_serving`` is empty.
 """
@@ -11,7 +12,8 @@ from __future__ import annotations
 from hashlib import sha256
 from typing import Final
 
-from quorate.protocol.shards import LAYOUT_EVENT, Layout, encode_layout
+from quorate.protocol.directory import Directory, from_settings
+from quorate.protocol.shards import LAYOUT_EVENT, ROOT_GROUP, Layout, encode_layout
 from quorate.protocol.zookeeper import encode_event
 from quorate.replication.log_state import LEVEL_WITH_GROUPS
 from quorate.service.batch import Found
@@ -45,10 +47,10 @@ class GroupMember:
         connections: Connections,
     ) -> None:
         self._process = (node_id, incarnation)
-        self._servers = list(settings.group_servers)
+        self._directory = from_settings(settings.group_servers)
         # Hashed now, because a replay does not have the secret.
         self._wanted = Found(
-            settings.group, len(self._servers), namespace_of(settings.groups_secret)
+            settings.group, len(settings.group_servers), namespace_of(settings.groups_secret)
         )
         self._tree = tree
         self._connections = connections
@@ -56,14 +58,13 @@ class GroupMember:
 
     def why_not_serving(self) -> str:
         """Why this node must give no client a session; empty if it may."""
-        group, number, count = self._tree.state.group, self._wanted.number, self._wanted.groups
+        group, number = self._tree.state.group, self._wanted.number
         if group is not None:
-            if (group.number, len(group.shards.groups)) == (number, count):
+            if group.number == number:
                 return ""
-            told = f"make it group {number} of {count}" if number else "name no group"
-            known = f"group {group.number} of {len(group.shards.groups)}"
-            return f"this cluster is {known}, but the settings {told}"
-        if not number:
+            told = f"make it group {number}" if number else "name no group"
+            return f"this cluster is group {group.number}, but the settings {told}"
+        if not number or (number == ROOT_GROUP and self._tree.zxid):
             return ""
         if not self._tree.may_become_group(number):
             return f"this cluster has data, so it can become group 1, but not group {number}"
@@ -71,6 +72,17 @@ class GroupMember:
             f"group {number} is not founded yet; that takes a leader with the settings of the "
             f"group, and feature level {LEVEL_WITH_GROUPS}"
         )
+
+    @property
+    def awaits_adding(self) -> bool:
+        """Whether only supervisors get sessions, since the other groups have not taken it in."""
+        group = self._tree.state.group
+        return group is not None and group.shards.is_blank
+
+    def directory(self) -> Directory:
+        """The published addresses, and for the other groups those of the settings."""
+        group = self._tree.state.group
+        return self._directory if group is None else {**self._directory, **group.directory}
 
     def founding(self, level: int, now_ms: int) -> Found | None:
         """What the leader should submit now."""
@@ -87,6 +99,8 @@ class GroupMember:
         if is_new and (why_not := self.why_not_serving()):
             for client in list(self._connections.clients.values()):
                 self._connections.close(client, "this node is not in its group", why_not)
+        elif is_new:
+            self.tell_layout(None, 0)
 
     def client_of(self, owner: Owner) -> GroupClient | None:
         """The connection of this attachment, if it is open and on this node."""
@@ -107,10 +121,10 @@ class GroupMember:
         group = self._tree.state.group
         if group is None or self.why_not_serving():
             return None
-        return Layout(group.number, group.namespace, self._servers, group.shards)
+        return Layout(group.number, group.namespace, self.directory(), group.shards)
 
     def tell_layout(self, sender: Client | None, replies_at: int) -> None:
-        """A run has changed the map; its replies are at ``replies_at`` of the sender's output."""
+        """A run changed the layout; its replies are at ``replies_at`` of the sender's output."""
         layout = self._layout()
         if layout is None:
             return

@@ -41,6 +41,13 @@ from quorate.tree.tree import Tree
 _CHANGED_TIMEOUTS_MAX: Final = 100  # between two ticks; the log is rate-limited anyway
 _OWN: Final = (OWN_CLIENT, OWN_SUPERVISOR)
 _SUPERVISOR_SUFFIX: Final = b"sv"  # of its session's password; leaves 72 random bits
+_NOT_ADDED: Final = "its group waits for `quorate groups add`"
+
+
+def _is_supervisor(password: bytes) -> bool:
+    """Whether a client says so; it has yet to show the secret."""
+    return password == OWN_SUPERVISOR or password.endswith(_SUPERVISOR_SUFFIX)
+
 
 SUPERVISOR_SESSIONS: Final = 8
 """Above ``sessions_max``, for each group. A supervisor needs two, and may leave some to expire."""
@@ -112,6 +119,8 @@ class Handshakes:
         seen = request.last_zxid_seen
         if why_not := self._group.why_not_serving():
             self._connections.close(client, "this node is not in its group", why_not)
+        elif self._group.awaits_adding and not _is_supervisor(request.password):
+            self._connections.close(client, "this node is not in its group", _NOT_ADDED)
         elif request.session_id and self.is_skipped is not None and self.is_skipped(seen):
             self._refuse_lost_history(client, seen)
         elif self._availability.read_only.accepts(request, self._tree.zxid):
@@ -166,7 +175,7 @@ class Handshakes:
             return excess < 0
         newest = islice(reversed(sessions.values()), excess)
         used = sum([each.password.endswith(_SUPERVISOR_SUFFIX) for each in newest])
-        return used < SUPERVISOR_SESSIONS * len(self._settings.group_servers)
+        return used < SUPERVISOR_SESSIONS * len(self._group.directory())
 
     def _submit_handshake(self, client: Client, request: ConnectRequest) -> None:
         identities = self._authenticator.introduce(client.credentials, client.address)

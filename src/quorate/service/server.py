@@ -241,7 +241,7 @@ class CoordinationServer:
         if self._state.group is None:
             replica.timekeeper.hurry()
         reason = member.why_not_serving()
-        if reason and replica.leadership.established and not self._is_disk_full:
+        if self._state.group is None and replica.leadership.established and not self._is_disk_full:
             run = member.founding(replica.log_state.level, self._now_ms)
             if run is not None:
                 self.service.submissions.add_run(run)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.errors import SettingsError
+from quorate.protocol.directory import GROUP_NUMBER_MAX
 from quorate.protocol.four_letter import ALLOWED_WORDS
 from quorate.protocol.shards import GROUPS_MAX
 from quorate.protocol.zookeeper import FRAME_SIZE_MAX
@@ -127,9 +128,11 @@ class ServiceSettings:
         if self.super_digest and ":" not in self.super_digest:
             raise SettingsError("super_digest must have the form user:base64(sha1(user:password))")
         count = len(self.group_servers)
-        if (self.group or count) and not 1 <= self.group <= count <= GROUPS_MAX:
+        if (self.group or count) and not (
+            1 <= self.group <= GROUP_NUMBER_MAX and 1 <= count <= GROUPS_MAX
+        ):
             raise SettingsError(
-                f"group must be one of the 1 to {GROUPS_MAX} groups in group_servers: "
+                f"group must be 1 to {GROUP_NUMBER_MAX}, with 1 to {GROUPS_MAX} in group_servers: "
                 f"got group {self.group} of {count}"
             )
         if self.group and not self.groups_secret:

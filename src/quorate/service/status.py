@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.protocol.groups import name_of
-from quorate.protocol.shards import first_map
+from quorate.protocol.shards import founding_map
 from quorate.replication.counters import ReplicaStatistics
 from quorate.replication.replica import Replica
 from quorate.service.object_upkeep import ObjectUpkeep
@@ -49,7 +49,10 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
     is_founded = group is not None
     if group is None:
         count = len(settings.group_servers)
-        group = Group(service.tree.state.znodes, settings.group, b"", first_map(count))
+        group = Group(
+            service.tree.state.znodes, settings.group, b"", founding_map(settings.group, count)
+        )
+    hosts = {number: each.hosts for number, each in service.group.directory().items()}
     ledger, waiting = group.ledger, service.connections.lock_waits.clients.values()
     transactions = [
         {
@@ -66,6 +69,9 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
     fields = {
         "number": group.number,
         "count": len(group.shards.groups),
+        "groups": group.shards.groups,
+        "last_group": group.shards.last_group,
+        "servers": [hosts.get(each, "") for each in range(1, max(hosts, default=0) + 1)],
         "founded": is_founded,
         "why_not_serving": service.group.why_not_serving(),
         "map_version": group.shards.version,

@@ -77,11 +77,19 @@ class HandOver(NamedTuple):
     top: bytes
 
 
-Part: TypeAlias = Create | Delete | SetData | Check | Unchanged | SetAcl | HandOver
+class Regroup(NamedTuple):
+    """Applied by ``group/roster.py``."""
+
+    path: bytes
+    group: int
+    roster: bytes
+
+
+Part: TypeAlias = Create | Delete | SetData | Check | Unchanged | SetAcl | HandOver | Regroup
 
 ZOOKEEPER_PARTS: Final[frozenset[int]] = frozenset()
 MULTI_PARTS: Final[frozenset[int]] = frozenset({OpCode.UNCHANGED})
-ALL_PARTS: Final[frozenset[int]] = MULTI_PARTS | {OpCode.SET_ACL, OpCode.HAND_OVER}
+ALL_PARTS: Final[frozenset[int]] = MULTI_PARTS | {OpCode.SET_ACL, OpCode.HAND_OVER, OpCode.REGROUP}
 """What may be read besides ZooKeeper's parts: below level 2, from then on, and across groups."""
 
 WITH_PARTS: Final = frozenset({OpCode.MULTI, OpCode.PREPARE, OpCode.DECIDE})
@@ -140,6 +148,8 @@ def _read_part(reader: Reader, opcode: int, further: frozenset[int]) -> Part:
         raise RemoteProtocolError(f"opcode {opcode} cannot be part of a multi")
     if opcode == OpCode.UNCHANGED:
         return Unchanged(reader.string(), reader.int64(), reader.int64())
+    if opcode == OpCode.REGROUP:
+        return Regroup(reader.string(), reader.int32(), reader.string())
     if opcode == OpCode.SET_ACL:
         return SetAcl(reader.string(), read_acl(reader), reader.int32())
     return HandOver(reader.string(), reader.int32(), reader.int64(), reader.string())
@@ -303,7 +313,7 @@ def _apply_part(state: State, txn: Transaction, part: Part, undo_log: list[_Undo
         return MULTI_HEADER.pack(OpCode.DELETE, False, 0)
     if isinstance(part, SetAcl):
         return _apply_set_acl(state, txn, part, undo_log)
-    assert not isinstance(part, HandOver)
+    assert not isinstance(part, (HandOver, Regroup))
     if not state.is_finishing:  # a check of an object may depend on this node's copy
         if isinstance(part, Check):
             writes.check(state, txn, part.path, part.version)

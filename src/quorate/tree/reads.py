@@ -389,5 +389,6 @@ _HANDLERS: Final[dict[int, _Handler]] = {
     OpCode.LIST: _only_in_groups,
     OpCode.COUNT: _only_in_groups,
     OpCode.EXPORT: _only_in_groups,
+    OpCode.ROSTER: _only_in_groups,
     OpCode.PENDING: _only_in_groups,
 }

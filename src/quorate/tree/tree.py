@@ -25,8 +25,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from quorate.objects.host import Host
+from quorate.protocol.directory import GROUP_NUMBER_MAX
 from quorate.protocol.integers import header_at
-from quorate.protocol.shards import GROUPS_MAX, ROOT_GROUP, first_map
+from quorate.protocol.shards import GROUPS_MAX, ROOT_GROUP, founding_map
 from quorate.protocol.zookeeper import (
     CONTAINER_OWNER,
     REPLY_HEADER,
@@ -206,11 +207,12 @@ class Tree:
         return state.group is None and (number == ROOT_GROUP or not has_data)
 
     def found_group(self, number: int, count: int, namespace: bytes) -> bool:
-        """Make this tree a group, if it may become that one."""
+        """Make this tree a group, if it may become that one; above ``count``, it waits to join."""
         state = self._state
-        if not 1 <= number <= count <= GROUPS_MAX or not self.may_become_group(number):
+        is_valid = 1 <= number <= GROUP_NUMBER_MAX and 1 <= count <= GROUPS_MAX
+        if not is_valid or not self.may_become_group(number):
             return False
-        state.group = Group(state.znodes, number, namespace, first_map(count))
+        state.group = Group(state.znodes, number, namespace, founding_map(number, count))
         return True
 
     # ---- sessions ------------------------------------------------------------------------------

@@ -117,7 +117,6 @@ def test_one_address_is_enough_to_survive_its_node():
     [
         ({"group": 3}, "belongs to group 3"),
         ({"namespace": b"theirs"}, "another secret"),
-        ({"servers": [*SERVERS, "g4a:1"]}, "knows 4 groups, not 3"),
         (None, "single cluster"),
     ],
 )

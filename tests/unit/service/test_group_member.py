@@ -70,12 +70,12 @@ def test_a_group_serves_once_its_leader_has_founded_it():
 def test_a_node_whose_settings_contradict_its_tree_says_so():
     """It is not ready, and a later founding changes nothing."""
     servers = Servers(level_offered=1)
-    for count in (3, 2):
-        servers.first.service.submissions.add_run(Found(2, count, b"ours"))
+    for number in (1, 2):
+        servers.first.service.submissions.add_run(Found(number, 2, b"ours"))
     servers.pass_ms(200)
     for server in servers.servers.values():
         assert server.why_not_serving() == (
-            "this cluster is group 2 of 3, but the settings make it group 2 of 2"
+            "this cluster is group 1, but the settings make it group 2"
         )
 
 

@@ -7,6 +7,7 @@ from collections import deque
 import pytest
 
 from quorate.protocol import zookeeper_client as zk
+from quorate.protocol.directory import from_settings
 from quorate.protocol.extensions import (
     OWN_CLIENT,
     OWN_SUPERVISOR,
@@ -497,7 +498,7 @@ def test_a_new_map_comes_before_the_replies_that_depend_on_it():
     negotiate = zk.Part(OpCode.NEGOTIATE, encode_negotiate(0, ("", 0), ("", 0)))
     for client in (routing, group.committer):
         layout = parse_granted(client.ask(negotiate.frame(1))[0].body).layout
-        assert (layout[:3], layout.shards.version) == ((1, b"ours", list(SERVERS)), 0)
+        assert (layout[:3], layout.shards.version) == ((1, b"ours", from_settings(SERVERS)), 0)
     group.committer.send(run_of(hand_over(group, b"/a")))
     for client in (routing, plain):
         client.send(zk.set_data(b"/a", b"new").frame(1))

@@ -290,8 +290,10 @@ def test_the_first_outcome_stands(space: Namespace, me: Caller) -> None:
 def test_ids_and_groups_that_cannot_be_are_refused(space: Namespace, me: Caller) -> None:
     """No supervisor could settle them."""
     mine, before = space.new_id(1), me.tree.digest()
-    requests = [prepare(TransactionId(home, 7, 1)) for home in (-1, 0, 1, 3)]
-    requests += [decide(mine, others) for others in ([0], [1], [3], [2, 2])]
+    requests = [prepare(TransactionId(home, 7, 1)) for home in (-1, 0, 1)]
+    requests += [decide(mine, others) for others in ([0], [1], [2, 2])]
+    for early in (prepare(TransactionId(3, 7, 1)), decide(mine, [3])):  # it may be joining
+        assert me.send(early).error == ErrorCode.CONFLICT
     requests.append(decide(mine._replace(home=2), [2]))
     assert {me.send(request).error for request in requests} == {ErrorCode.BAD_ARGUMENTS}
     assert me.send(decide(mine._replace(session=me.id + 1), [2])).error == ErrorCode.CONFLICT

@@ -153,7 +153,8 @@ def test_the_acl_of_a_spread_path_holds_in_every_group(space: Namespace) -> None
     assert space.clients[1].send(wire.multi([change])).error == ErrorCode.MARSHALLING_ERROR
     space.clients[3].do(prepare(txn, change), finish(txn, commit=False))
     space.clients[2].do(prepare(txn, change), finish(txn))
-    space.clients[1].do(decide(txn, [2], change))
+    assert space.clients[1].send(decide(txn, [2], change)).error == ErrorCode.CONFLICT
+    space.clients[1].do(decide(txn, [2, 3], change))
     errors = [space.clients[n].send(wire.create(space.child_in(b"/s", n))).error for n in (1, 2, 3)]
     assert errors == [ErrorCode.NO_AUTH, ErrorCode.NO_AUTH, 0]
     assert space.clients[2].ask(page(b"/s")).error == ErrorCode.NO_AUTH

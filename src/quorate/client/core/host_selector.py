@@ -38,12 +38,11 @@ class HostSelector:
     """Chooses the next node and the time to wait before it.
 
     Args:
-        endpoints: the nodes; at least one.
+        endpoints: the nodes; none for a group that has no address yet.
         rng: decides the order and the waits.
     """
 
     def __init__(self, endpoints: Sequence[Endpoint], rng: Rng) -> None:
-        assert endpoints
         self._rng = rng
         self.endpoints = list(endpoints)
         for last in range(len(self.endpoints) - 1, 0, -1):

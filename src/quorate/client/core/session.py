@@ -197,6 +197,8 @@ class SessionCore:
         """Choose the next connections among these."""
         self.settings = self.settings._replace(endpoints=endpoints)
         self._hosts = HostSelector(endpoints, self.rng)
+        if self._phase is Phase.BACKOFF:
+            self._phase_due_ms = min(self._phase_due_ms, self.now_ms)
 
     @property
     def group(self) -> int:
@@ -428,6 +430,9 @@ class SessionCore:
     # ---- connections ---------------------------------------------------------------------------
 
     def _begin(self) -> None:
+        if not self._hosts.endpoints:  # until ``use_nodes``
+            self._phase_due_ms = self.now_ms + self.session.timeout_ms
+            return
         self.endpoint = self._dial = self._hosts.choose()
         self._phase = Phase.DIALLING
         self._phase_due_ms = self.now_ms + self._hosts.attempt_timeout_ms(self.session.timeout_ms)

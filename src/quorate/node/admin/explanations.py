@@ -55,6 +55,8 @@ def _group(status: Status) -> list[str]:
         return []
     if group["why_not_serving"]:
         return [f"node {status['node_id']} serves no client: {group['why_not_serving']}"]
+    if group.get("map_version", 0) < 0:
+        return [f"group {group['number']} serves no client until `quorate groups add` takes it in"]
     if group["oldest_transaction_ms"] > STUCK_SECONDS * 1000:
         return [f"a transaction has waited for another group for over {STUCK_SECONDS} s"]
     return []

@@ -48,7 +48,6 @@ def make_server_info(
     environment = _environment()
     if settings.groups:
         environment["quorate.group"] = str(settings.group)
-        environment["quorate.groups"] = ";".join(settings.groups)
 
     def describe() -> ServerInfo:
         status = progress()
@@ -99,7 +98,11 @@ def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
         state["quorate.voter.ids"] = ",".join(map(str, status["voters"]))
         state["quorate.outgoing.ids"] = ",".join(map(str, status["outgoing"]))
     if "group" in status:
-        state["quorate.groups.map"] = str(status["group"]["map_version"])
+        state["quorate.groups"] = ";".join(status["group"]["servers"])
+        if status["group"]["founded"]:
+            state["quorate.groups.map"] = str(status["group"]["map_version"])
+            state["quorate.groups.last"] = str(status["group"]["last_group"])
+            state["quorate.groups.numbers"] = ",".join(map(str, status["group"]["groups"]))
         if status["group"]["why_not_serving"] and status["leader"]:
             state["quorate.group.refused"] = "1"
     if notes := _notes(status):

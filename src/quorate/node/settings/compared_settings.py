@@ -16,7 +16,7 @@ COMPARED = (
     *("require_auth", "superusers", "super_digest", "reconfig", "read_only"),
     *("digest_algorithm", "exists_needs_read"),
     *("peer_tls", "client_tls"),
-    *("group", "groups", "groups_secret_file"),
+    *("group", "groups_secret_file"),
 )
 
 assert set(COMPARED) <= set(BY_KEY)

@@ -16,6 +16,7 @@ from quorate.node.security.secret_files import check_file
 from quorate.node.settings.setting import Setting
 from quorate.node.settings.text_file import read_text
 from quorate.node.settings.units import parse_addresses, parse_count
+from quorate.protocol.directory import GROUP_NUMBER_MAX
 from quorate.protocol.shards import GROUPS_MAX
 
 _EXAMPLE: Final = "'a1:2181,a2:2181,a3:2181;b1:2181,b2:2181,b3:2181'"
@@ -58,8 +59,8 @@ class GroupsSecret:
 
 def _parse_group(text: str) -> int:
     group = parse_count(text)
-    if not 1 <= group <= GROUPS_MAX:
-        raise SettingsError(f"groups are numbered from 1 to {GROUPS_MAX}, not {group}")
+    if not 1 <= group <= GROUP_NUMBER_MAX:
+        raise SettingsError(f"groups are numbered from 1 to {GROUP_NUMBER_MAX}, not {group}")
     return group
 
 
@@ -70,18 +71,19 @@ def _parse_groups(text: str) -> tuple[str, ...]:
             f"only `quorate up` takes a number of groups; a node needs addresses, as in {_EXAMPLE}"
         )
     parts = text.strip().removesuffix(";").split(";")
-    # The count is fixed for good, and a shell cuts an unquoted list at its first semicolon.
-    if not 2 <= len(parts) <= GROUPS_MAX:
+    if ";" not in text:  # a shell cuts an unquoted list at its first semicolon
         raise SettingsError(
-            f"name 2 to {GROUPS_MAX} groups, not {len(parts)}; separate them with semicolons, and "
-            f"quote the list in a shell: {_EXAMPLE}"
+            f"separate the groups with semicolons, and quote the list in a shell: {_EXAMPLE}; "
+            "end it with a semicolon if there is only one group"
         )
+    if len(parts) > GROUPS_MAX:
+        raise SettingsError(f"name 1 to {GROUPS_MAX} groups, not {len(parts)}")
     seen: dict[str, int] = {}
     groups = []
     for group, part in enumerate(parts, 1):
-        if not part.strip() or part.count(",") >= _GROUP_ADDRESSES_MAX:
+        if (group == 1 and not part.strip()) or part.count(",") >= _GROUP_ADDRESSES_MAX:
             raise SettingsError(f"group {group} must have 1 to {_GROUP_ADDRESSES_MAX} addresses")
-        addresses = parse_addresses(part)
+        addresses = parse_addresses(part) if part.strip() else ()
         for address in addresses:
             if address.is_wildcard:
                 raise SettingsError(f"{address} is every interface; name one that clients dial")
@@ -108,8 +110,9 @@ GROUP_SETTINGS: Final[tuple[Setting, ...]] = (
         _parse_groups,
         None,
         "HOST:PORT,...;...",
-        "With --group: the client addresses of all groups, in order, with ; between groups. The "
-        "addresses may change later, but not the number of groups.",
+        "With --group: the client addresses of the first groups, in order, with ; between groups. "
+        "A group that is not among them waits for `quorate groups add`. Published addresses "
+        "override these.",
     ),
     Setting(
         "groups_secret_file",
@@ -142,8 +145,6 @@ def check_group(
             f"{' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing: a node of a "
             "group needs --group, --groups and --groups-secret-file, and a single cluster none"
         )
-    if group > len(groups):
-        raise SettingsError(f"--group is {group}, but --groups names only {len(groups)} groups")
     for address in own_addresses:
         for other, servers in enumerate(groups, 1):
             if other != group and address in servers.split(","):

@@ -17,12 +17,13 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from quorate.errors import InvariantBroken, RemoteProtocolError
+from quorate.protocol.directory import read_directory
 from quorate.protocol.groups import TransactionId, read_id, read_longs
 from quorate.protocol.jute import Reader
 from quorate.protocol.moves import read_reshard
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
-from quorate.tree.group import adoption, hand_over
+from quorate.tree.group import adoption, hand_over, roster
 from quorate.tree.group.group import Group, across_shards, require_supervisor
 from quorate.tree.group.ledger import COMMITTED_MAX, Committed, Prepared
 from quorate.tree.multi import (
@@ -32,6 +33,7 @@ from quorate.tree.multi import (
     Delete,
     HandOver,
     Part,
+    Regroup,
     Unchanged,
     apply_multi,
     read_multi,
@@ -53,10 +55,17 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     txn_id, session, ledger = read_id(reader), txn.session, group.ledger
     parts_at = reader.at
     parts = read_multi(reader, ALL_PARTS)
-    if txn_id.home == group.number or txn_id.home not in group.shards.groups:
+    if txn_id.home == group.number or txn_id.home < 1:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if txn_id in ledger.prepared or ledger.is_full:
         raise Refused(ErrorCode.CONFLICT)
+    encoded = reader.data[parts_at : reader.at]
+    asker = (session.session_id, session.identities, state.time_ms)
+    if (change := _regroup_in(parts)) is not None:
+        roster.admit(state, group, session, change, txn_id.home)
+        ledger.add(txn_id, Prepared(*asker, encoded, [change.path], [], True))
+        return False, _HANDED_OVER
+    roster.admit_groups(group, [group.number, txn_id.home])
     moving = _admit_parts(state, group, session, parts, txn_id.home)
     if moving is None:
         is_possible, results, created = _try(state, txn, parts)
@@ -67,10 +76,17 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
         results, exclusive = _HANDED_OVER, {moving.path: None}
     shared = [path for path in checked_paths(parts) if path not in exclusive]
     yield_to_parked(group, [*exclusive, *shared])
-    encoded = reader.data[parts_at : reader.at]
-    asker = (session.session_id, session.identities, state.time_ms)
     ledger.add(txn_id, Prepared(*asker, encoded, list(exclusive), shared, moving is not None))
     return False, results
+
+
+def _regroup_in(parts: list[Part]) -> Regroup | None:
+    for part in parts:
+        if isinstance(part, Regroup):
+            if len(parts) > 1:
+                raise Refused(ErrorCode.BAD_ARGUMENTS)
+            return part
+    return None
 
 
 def _try(state: State, txn: Transaction, parts: list[Part]) -> tuple[bool, bytes, list[bytes]]:
@@ -132,7 +148,7 @@ def _admit_parts(
 def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     txn_id, others, forgotten = read_id(reader), reader.string(), read_longs(reader)
     parts, session, ledger = read_multi(reader, ALL_PARTS), txn.session, group.ledger
-    is_known = all(other in group.shards.groups and other != group.number for other in others)
+    is_known = all(other and other != group.number for other in others)
     if txn_id.home != group.number or not is_known or len(set(others)) < len(others):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if txn_id in ledger.committed:  # not CONFLICT, upon which the client would abort it
@@ -142,6 +158,14 @@ def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         raise Refused(ErrorCode.CONFLICT)
     if len(ledger.committed) >= COMMITTED_MAX:
         raise Refused(ErrorCode.CONFLICT)
+    if (change := _regroup_in(parts)) is not None:
+        if roster.admit(state, group, session, change, group.number)[1:] != sorted(others):
+            raise Refused(ErrorCode.BAD_ARGUMENTS)
+        roster.regroup(state, group, txn, change)
+        ledger.committed[txn_id] = Committed(state.time_ms, others)
+        return True, _HANDED_OVER
+    roster.admit_groups(group, [group.number, *others])
+    roster.admit_acls(group, parts, len(others))
     moving = _admit_parts(state, group, session, parts, group.number)
     if moving is None:
         happened, results = apply_multi(state, txn, parts)
@@ -172,6 +196,9 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
     group.commits += 1
     parts = read_multi(Reader(prepared.parts), ALL_PARTS)
     for part in parts:
+        if isinstance(part, Regroup):
+            roster.regroup(state, group, txn, part)
+            return True, _HANDED_OVER
         if isinstance(part, HandOver):
             hand_over.hand_over(state, group, txn, part)
             return True, _HANDED_OVER
@@ -229,6 +256,11 @@ def _reshard(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     return True, b""
 
 
+def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    roster.publish(group, txn.session, read_directory(reader))
+    return False, b""
+
+
 def _handler(step: _Step) -> Handler:
     def apply(
         state: State,
@@ -262,6 +294,7 @@ HANDLERS: Final[dict[int, Handler]] = {
     OpCode.PREPARE: _handler(_prepare),
     OpCode.DECIDE: _handler(_decide),
     OpCode.FINISH: _handler(_finish),
+    OpCode.PUBLISH: _handler(_publish),
     OpCode.OUTCOME: _handler(_outcome),
     OpCode.FORGET: _handler(_forget),
     OpCode.RESHARD: _handler(_reshard),

@@ -16,6 +16,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
+from quorate.protocol.directory import Directory, encode_directory, read_directory
 from quorate.protocol.extensions import is_own_session
 from quorate.protocol.groups import SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX, Pending
 from quorate.protocol.jute import INT, Reader, encode_buffer
@@ -57,6 +58,7 @@ class Group:
     Attributes:
         number, namespace: as founded.
         shards: replaced by each hand-over.
+        directory: the addresses that were published; replaced when they change.
         locks: those of the ledger.
         reshards: the group, or ``SPREAD``, that clients have asked for, by path.
         parking: the writes that wait for a lock.
@@ -74,6 +76,7 @@ class Group:
         self._loose = znodes.loose
         self.number = number
         self.namespace = namespace
+        self.directory: Directory = {}
         self.ledger = Ledger()
         self.locks = self.ledger.locks
         self.reshards: dict[bytes, int] = {}
@@ -225,7 +228,7 @@ class Group:
     def rows(self, *, for_digest: bool = False) -> list[bytes]:
         """For snapshots and the digest, in pieces: the large ones are shared, not copied."""
         rows = [INT.pack(self.number), encode_buffer(self.namespace)]
-        rows.append(encode_map(self.shards))
+        rows += (encode_map(self.shards), encode_directory(self.directory))
         rows += self.ledger.rows(for_digest=for_digest)
         rows.append(INT.pack(len(self.reshards)))
         rows += [encode_buffer(path) + INT.pack(group) for path, group in self.reshards.items()]
@@ -250,6 +253,7 @@ def read_group(znodes: Table, reader: Reader) -> Group:
     group = Group(znodes, reader.int32(), reader.string(), read_map(reader))
     if group.number < 1:
         raise RemoteProtocolError(f"there is no group {group.number}")
+    group.directory = read_directory(reader)
     group.ledger.read(reader)
     for _ in range(reader.count(8)):
         path = reader.string()

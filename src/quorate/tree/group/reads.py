@@ -7,11 +7,12 @@ from typing import Any, Final
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.groups import STAT_CURSOR, Page, encode_page, encode_pending
 from quorate.protocol.integers import header_at, int32_at
-from quorate.protocol.jute import INT, LONG, Reader
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.shards import RANGES, ROOT_GROUP, is_within
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode, encode_reply
 from quorate.tree import reads
 from quorate.tree.acl import READ
+from quorate.tree.group import roster
 from quorate.tree.group.group import Group, moved
 from quorate.tree.group.hand_over import existing, export
 from quorate.tree.paths import SYSTEM
@@ -28,8 +29,12 @@ _GET_DATA: Final = INT.pack(OpCode.GET_DATA)
 _CHILDREN_FIELD: Final = 9  # of a Stat
 _OF_CHILDREN: Final = frozenset({OpCode.GET_CHILDREN, OpCode.GET_CHILDREN2})
 _OF_SUBTREE: Final = frozenset({OpCode.GET_ALL_CHILDREN_NUMBER, OpCode.COUNT})
-_OF_GROUPS: Final = frozenset({OpCode.LIST, OpCode.COUNT, OpCode.EXPORT, OpCode.PENDING})
-_WITHOUT_ZNODE: Final = frozenset({OpCode.GET_EPHEMERALS, OpCode.WHO_AM_I, OpCode.PENDING})
+_OF_GROUPS: Final = frozenset(
+    {OpCode.ROSTER, OpCode.LIST, OpCode.COUNT, OpCode.EXPORT, OpCode.PENDING}
+)
+_WITHOUT_ZNODE: Final = frozenset(
+    {OpCode.GET_EPHEMERALS, OpCode.WHO_AM_I, OpCode.ROSTER, OpCode.PENDING}
+)
 
 
 def _asked_in(frame: bytes, opcode: int) -> list[tuple[int, bytes]]:
@@ -101,6 +106,8 @@ def _answer(state: State, group: Group, session: Session, frame: bytes) -> bytes
     try:
         if opcode == OpCode.LIST:
             return _list(state, group, session, reader.string(), reader.string())
+        if opcode == OpCode.ROSTER:
+            return encode_buffer(roster.export(state, group, session))
         if opcode == OpCode.COUNT:
             count = _count(state, group, session, reader.string())
             return LONG.pack(group.shards.version) + LONG.pack(count)

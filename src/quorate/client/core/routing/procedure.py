@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from quorate.client.core.host_selector import Rng
 from quorate.client.core.requests import Request
+from quorate.protocol.directory import Directory
 from quorate.protocol.shards import ShardMap
 
 T = TypeVar("T")
@@ -93,6 +94,11 @@ class Context(Protocol):
     @property
     def shards(self) -> ShardMap:
         """The newest map that any node has sent."""
+        ...
+
+    @property
+    def directory(self) -> Directory:
+        """The newest addresses that any node has sent."""
         ...
 
     @property

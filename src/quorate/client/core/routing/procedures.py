@@ -151,11 +151,16 @@ class Procedures:
 
     def _set_acl(self, request: Request[Any]) -> Procedure[Stat]:
         """Change all copies of a spread path at once; the owner alone compares the version."""
-        owner, *others = listing.sharers(self._context, messages.path_of(request))
         blind = messages.copy_of(request, None)
         blind.body = request.body[:-4] + INT.pack(ANY_VERSION)
-        parts = [Part(owner, request), *[Part(group, blind) for group in others]]
-        results = yield from self._committer.commit(request, partial(_just, parts), owner)
+
+        def split() -> Procedure[list[Part]]:
+            yield from ()
+            owner, groups = self._group_of(request), self._context.shards.groups
+            others = [Part(group, blind) for group in groups if group != owner]
+            return [Part(owner, request, is_guard=True), *others]  # which makes it the home
+
+        results = yield from self._committer.commit(request, split)
         stat, *copies = [value for _, value, _ in results if isinstance(value, Stat)]
         return listing.summed(stat, copies)
 
@@ -163,11 +168,6 @@ class Procedures:
 def _read_unchanged(part: Request[Any]) -> tuple[bytes, int, int]:
     reader = Reader(part.body)
     return reader.string(), reader.int64(), reader.int64()
-
-
-def _just(parts: list[Part]) -> Procedure[list[Part]]:
-    yield from ()
-    return parts
 
 
 def _refuse(reason: str) -> Procedure[None]:

@@ -30,6 +30,7 @@ from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import ClientClosed
 from quorate.client.values import State
 from quorate.errors import QuorateError
+from quorate.protocol.directory import Directory
 from quorate.protocol.shards import ShardMap
 
 _CLOSED: Final = State.CLOSED
@@ -51,7 +52,6 @@ class Router:
 
     def __init__(self, entry: SessionCore, now_ms: int) -> None:
         assert entry.layout is not None
-        self.entry, self.entry_group = entry, entry.layout.group
         self.rng: Rng = entry.rng
         self.failure: QuorateError | None = None
         self.is_closing = False
@@ -63,11 +63,13 @@ class Router:
         self._shards = sessions.shards  # the map that requests and watches have followed
         self._deadlines: dict[SessionCore, int] = {}
         self._calls_due_ms = self._work_due_ms = 0  # of a closing client
+        self._states: list[State] = []  # for callers, and of no session
         self._take_over()
 
     def _take_over(self) -> None:
         """Route what callers have asked of the entry. Its participants move when refused."""
         entry = self.entry
+        self._sessions.follow_map()
         self._note_anchor(entry)
         for inbox in list(entry.watching):
             entry.watching.remove(inbox)
@@ -95,6 +97,21 @@ class Router:
     @now_ms.setter
     def now_ms(self, now_ms: int) -> None:
         self._sessions.now_ms = now_ms
+
+    @property
+    def entry(self) -> SessionCore:
+        """The first session; the root group's once the first one's group has been removed."""
+        return self._sessions.entry
+
+    @property
+    def entry_group(self) -> int:
+        """Its group."""
+        return self._sessions.entry_group
+
+    @property
+    def directory(self) -> Directory:
+        """The newest addresses that any node has sent."""
+        return self._sessions.directory
 
     @property
     def shards(self) -> ShardMap:
@@ -230,6 +247,7 @@ class Router:
             core.tick(now_ms)
             core.sibling.free()
             self.touch(core)
+        self._sessions.tick()
         self._running.tick()
         self._dispatch.tick()
 
@@ -256,6 +274,9 @@ class Router:
                 self._follow_map()
             elif dispatch.is_disturbed:
                 dispatch.release(is_new_map=False)
+            if self._states:
+                taken.append((self.entry, _NO_EFFECTS._replace(states=self._states)))
+                self._states = []
             if running.ready:
                 running.advance()
             if touched:
@@ -306,6 +327,7 @@ class Router:
 
     def _follow_map(self) -> None:
         self._shards = self._sessions.shards
+        self._states += self._sessions.follow_map()
         self._watches.remap()
         self._dispatch.release(is_new_map=True)
 

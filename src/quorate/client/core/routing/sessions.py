@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from quorate.client.core.routing.procedure import Role
-from quorate.client.core.routing.siblings import Sibling, Siblings
+from quorate.client.core.routing.siblings import Sibling, Siblings, nodes_in
 from quorate.client.core.session import SessionCore
-from quorate.client.errors import Unreachable
 from quorate.client.values import State
-from quorate.protocol.shards import OWN_GROUP, Layout
+from quorate.protocol.directory import NOWHERE
+from quorate.protocol.shards import OWN_GROUP, ROOT_GROUP, Layout
 
 
 class Sessions(Siblings):
     """A main and a commit session per group.
 
     Attributes:
-        entry: the main session that the client began with.
-        cores: all sessions, in the order in which they were opened.
+        entry: the main session that the client began with; the root's once that group is removed.
         mains: the main sessions, by group.
         state: what callers see.
         is_over: no further session connects.
@@ -24,13 +23,20 @@ class Sessions(Siblings):
     def __init__(self, entry: SessionCore, layout: Layout, now_ms: int) -> None:
         super().__init__(layout, now_ms)
         self.entry, self.entry_group = entry, layout.group
-        self.cores = [entry]
+        self.cores.append(entry)
+        # Other addresses that the program gave may be of other groups, which would report the
+        # session as expired.
+        listed = nodes_in(layout.directory.get(layout.group, NOWHERE).hosts)
+        if entry.endpoint is not None and entry.endpoint not in listed:
+            self.given[layout.group] = (entry.endpoint,)
         self.mains = {layout.group: entry}
         self.state = entry.state
         self.is_over = False
         self._commits: dict[int, SessionCore] = {}
         self._states = {entry: entry.state}  # of the main sessions that have been connected
         self._reported: State | None = None
+        self._retiring: dict[SessionCore, int] = {}  # of removed groups, with when to close them
+        self._cut_off_ms: int | None = None
         Sibling(self, entry, layout.group, Role.MAIN).learn(layout)
         self.touched[entry] = None
 
@@ -51,17 +57,16 @@ class Sessions(Siblings):
     def _open(self, group: int, role: Role, by_group: dict[int, SessionCore]) -> SessionCore:
         if group == OWN_GROUP:
             return self.session_for(self.entry_group, role)
-        entry, nodes = self.entry, self.nodes[group - 1]
-        settings = entry.settings._replace(endpoints=nodes or entry.settings.endpoints)
+        entry, nodes = self.entry, self.nodes_of(group)
+        settings = entry.settings._replace(endpoints=nodes)
         core = by_group[group] = SessionCore(settings, entry.rng, self.now_ms)
         self.cores.append(core)
         Sibling(self, core, group, role)
         core.traffic.credentials = list(entry.traffic.credentials)
         core.traffic.request_bytes_max = entry.traffic.request_bytes_max
-        core.last_failure = f"group {group}: no node has answered yet"
-        if not nodes:
-            core.failure = Unreachable(f"group {group} has no valid address; check --groups")
-        if self.is_over or not nodes:
+        reason = "no node has answered yet" if nodes else "it has no valid address yet"
+        core.last_failure = f"group {group}: {reason}"
+        if self.is_over:
             core.end()
         core.tick(self.now_ms)
         return core
@@ -72,12 +77,46 @@ class Sessions(Siblings):
             core.add_credentials(body)
             self.touched[core] = None
 
+    # ---- groups that leave, or change their addresses ------------------------------------------
+
+    def follow_map(self) -> list[State]:
+        """Stop relying on removed groups; return what callers are to see of that."""
+        if self.shards.has_removed(self.entry_group) and not self.is_over:
+            self.entry, self.entry_group = self.main(ROOT_GROUP), ROOT_GROUP
+        for core in [core for core in self._states if self.shards.has_removed(core.group)]:
+            del self._states[core]
+        if self.state is State.CLOSED or self._worst_state() is self.state:
+            return []
+        self.state = self._reported = self._worst_state()
+        return [self.state]
+
+    def tick(self) -> None:
+        """Close the sessions in removed groups, and look for news if no session can hear any."""
+        for by_group in (self.mains, self._commits):
+            for group in [group for group in by_group if self.shards.has_removed(group)]:
+                core = by_group[group]
+                due_ms = self._retiring.setdefault(core, self.now_ms + core.session.timeout_ms)
+                if due_ms <= self.now_ms and not (len(core.traffic) or core.participants):
+                    del by_group[group], self._retiring[core]
+                    core.close(self.now_ms)
+        if self.is_over or any(core.state is State.CONNECTED for core in self.cores):
+            self._cut_off_ms = None
+        elif self._cut_off_ms is None:
+            self._cut_off_ms = self.now_ms
+        elif self.now_ms - self._cut_off_ms >= self.entry.session.timeout_ms // 2:
+            self._cut_off_ms = self.now_ms
+            for group in self.shards.groups:
+                if group not in self.mains and group not in self._commits:
+                    self.session_for(group, Role.COMMIT)  # its state is not the callers' concern
+                    break
+
     # ---- the state -----------------------------------------------------------------------------
 
     def report(self, core: SessionCore, states: list[State]) -> list[State]:
         """What callers are to see of these changes of one session. CLOSED is the router's."""
         reported = []
-        for state in states if self.mains.get(core.group) is core else ():
+        counts = self.mains.get(core.group) is core and not self.shards.has_removed(core.group)
+        for state in states if counts else ():
             if state is not State.CONNECTED and core not in self._states:
                 continue
             if state is State.CLOSED:

@@ -19,9 +19,10 @@ from quorate.client.core.requests import Kind, Request, sync
 from quorate.client.core.routing.procedure import Role
 from quorate.client.core.traffic import Reconnect
 from quorate.errors import QuorateError, UsageError
+from quorate.protocol.directory import NOWHERE, Directory, merged
 from quorate.protocol.groups import TRANSACTION_AGE_MS_MAX
 from quorate.protocol.jute import INT
-from quorate.protocol.shards import Layout, ShardMap
+from quorate.protocol.shards import Layout
 from quorate.protocol.zookeeper import OpCode, Xid
 
 if TYPE_CHECKING:
@@ -44,7 +45,10 @@ class Siblings:
 
     Attributes:
         shards: the newest of the maps that the sessions have last been told.
-        nodes: of each group in order.
+        told: the layout that each session was last told, the most recent last.
+        directory: the newest addresses in those.
+        given: by group, an address that the program gave and that the directory did not have.
+        cores: all sessions, in the order in which they were opened.
         news: how often any session has heard something.
         milestones: rises with the news by which programs order their steps: of a commit across
             groups, of a recipe, or of a ``sync``.
@@ -56,11 +60,34 @@ class Siblings:
     def __init__(self, layout: Layout, now_ms: int) -> None:
         self.now_ms = now_ms
         self.namespace, self.shards = layout.namespace, layout.shards
-        self.told: dict[SessionCore, ShardMap] = {}
-        self.nodes = [_nodes_in(servers) for servers in layout.servers]
+        self.told: dict[SessionCore, Layout] = {}
+        self.directory: Directory = {}
+        self.given: dict[int, tuple[Endpoint, ...]] = {}
+        self.cores: list[SessionCore] = []
         self.news = self.milestones = self.expiries = 0
         self.touched: dict[SessionCore, None] = {}
         self.lost: list[SessionCore] = []
+
+    def hosts_of(self, group: int) -> str:
+        """The addresses of a group; empty while it has none."""
+        return self.directory.get(group, NOWHERE).hosts
+
+    def nodes_of(self, group: int) -> tuple[Endpoint, ...]:
+        """Where to connect to a group."""
+        return tuple(dict.fromkeys(nodes_in(self.hosts_of(group)) + self.given.get(group, ())))
+
+    def merge_directories(self) -> None:
+        """Let all sessions use the newest addresses. Of settings, a group's own count first."""
+        layouts, directory = self.told.values(), Directory()
+        for layout in layouts:
+            directory = merged(directory, layout.directory)
+        for layout in layouts:
+            if (own := layout.directory.get(layout.group)) and not directory[layout.group].version:
+                directory[layout.group] = own
+        self.directory = directory
+        for core in self.cores:
+            assert core.sibling is not None
+            core.sibling.follow_directory()
 
 
 class Sibling:
@@ -71,7 +98,7 @@ class Sibling:
         self._siblings, self._core = siblings, core
         self._own_news = self._connected_ms = 0
         self._synced_news = 0  # of the others, when it sent its last sync
-        self._servers: list[str] = []
+        self._hosts: str | None = None
         core.sibling = core.traffic.sibling = self
 
     def touch(self) -> None:
@@ -108,39 +135,45 @@ class Sibling:
 
     def objection_to(self, layout: Layout | None) -> str:
         """Why a node with this layout must not be used; empty if it may."""
-        count = len(self._siblings.nodes)
+        shards = self._siblings.shards
         if layout is None:
             return "it belongs to a single cluster, not to a group; check --groups"
         if layout.namespace != self._siblings.namespace:
             return "it belongs to groups that were founded with another secret; check --groups"
-        if len(layout.servers) != count:
-            return f"it knows {len(layout.servers)} groups, not {count}; check --groups"
+        if layout.shards.version == shards.version == 0 and layout.shards.groups != shards.groups:
+            counts = f"{len(layout.shards.groups)} groups, not {len(shards.groups)}"
+            return f"it knows {counts}; check --groups"
         if layout.group != self.group:
             return f"it belongs to group {layout.group}; check --groups"
         return ""
 
     def learn(self, layout: Layout) -> None:
-        """Keep the newer map, and the addresses that a group gives for itself."""
+        """Keep the newer map and addresses."""
         siblings, core = self._siblings, self._core
         self._connected_ms = core.now_ms
         core.last_failure = (
             f"group {self.group}, {core.endpoint}: this call or an earlier one may wait for a "
             "transaction; see quorate groups show"
         )
-        siblings.told.pop(core, None)
-        siblings.told[core] = layout.shards
+        former = siblings.told.pop(core, None)
+        siblings.told[core] = layout
         # Not the newest ever: after a restore of all groups, versions go back and are used again.
-        newest = max(reversed(siblings.told.values()), key=lambda shards: shards.version)
+        newest = max(reversed(siblings.told.values()), key=lambda each: each.shards.version).shards
         if not newest.equals(siblings.shards):
             siblings.shards = newest
-        if layout.servers != self._servers and core.endpoint is not None:
-            self._servers = layout.servers
-            nodes = _nodes_in(layout.servers[self.group - 1])
-            # Other addresses that the program gave may be of other groups, which would report
-            # the session as expired.
-            nodes = siblings.nodes[self.group - 1] = tuple(dict.fromkeys((*nodes, core.endpoint)))
-            if set(nodes) != set(core.settings.endpoints):
-                core.use_nodes(nodes)
+        if former is None or former.directory != layout.directory:
+            siblings.merge_directories()
+
+    def follow_directory(self) -> None:
+        """Use the group's addresses for the next connections."""
+        siblings, core = self._siblings, self._core
+        if (hosts := siblings.hosts_of(self.group)) == self._hosts:
+            return
+        self._hosts, nodes = hosts, siblings.nodes_of(self.group)
+        if nodes and set(nodes) != set(core.settings.endpoints):
+            core.now_ms = max(core.now_ms, siblings.now_ms)
+            core.use_nodes(nodes)
+            siblings.touched[core] = None
 
     # ---- reads that see what the client has seen -----------------------------------------------
 
@@ -179,7 +212,8 @@ def _insist(_zxid: int, _value: None, error: QuorateError | None) -> None:
         raise Reconnect(str(error), retry_same_node=False)
 
 
-def _nodes_in(servers: str) -> tuple[Endpoint, ...]:
+def nodes_in(servers: str) -> tuple[Endpoint, ...]:
+    """The valid addresses in ``host:port,host:port``, or none."""
     try:
         return parse_hosts(servers)[0]
     except UsageError:
