@@ -43,7 +43,7 @@ PATIENCE_MS: Final = 10_000
 
 WISHES_MAX: Final = 100
 _USER: Final = "machines"
-_ALGORITHMS: Final = ("sha1", "sha256", "sha3_256")
+_ALGORITHMS: Final = ("sha1", "md5", *(f"{kind}{bits}" for kind in ("sha", "sha3_") for bits in (224, 256, 384, 512)))
 
 
 def credentials(secret: bytes) -> tuple[tuple[str, bytes], ...]:
@@ -55,7 +55,7 @@ def _password(secret: bytes) -> str:
     return sha256(b"machines " + secret).hexdigest()
 
 
-def _create(path: str, data: bytes, secret: bytes, **kind: bool) -> Request[Any]:
+def _create(path: str, data: bytes, **kind: bool) -> Request[Any]:
     part = requests.create_part(path.encode(), data, (*CREATOR_ACL, *READ_ACL), **kind)
     request = requests.create(part, path.encode(), path)
     request.is_ephemeral = kind.get("ephemeral", False)
@@ -112,7 +112,7 @@ def overview(context: Context) -> Procedure[Overview | None]:
     return Overview(decode(Plan, plan.data), (yield from _reports(context)), coordinator)
 
 
-def submit(context: Context, secret: bytes, wish: Wish) -> Procedure[None]:
+def submit(context: Context, _secret: bytes, wish: Wish) -> Procedure[None]:
     """Leave a request for the coordinator, and wait until the plan has it.
 
     Raises:
@@ -122,7 +122,7 @@ def submit(context: Context, secret: bytes, wish: Wish) -> Procedure[None]:
         raise UsageError("these groups are not run by `quorate machine`")
     if reason := objection(found.plan, found.reports, wish):
         raise UsageError(reason)
-    request = _create(f"{REQUESTS}/", encode(wish), secret, sequential=True)
+    request = _create(f"{REQUESTS}/", encode(wish), sequential=True)
     ((path, _),) = yield from _ask(context, request)
     while (yield from _ask(context, *_read(requests.exists, path))) != [None]:
         yield Pause(ROUND_MS)
@@ -187,14 +187,14 @@ class Rounds:
         report = agent.report()
         data = encode(report)
         if own is None:
-            yield from _ask(context, _create(path, data, self._secret, ephemeral=True))
+            yield from _ask(context, _create(path, data, ephemeral=True))
         elif own.data != data:
             yield from _ask(context, requests.set_data(path.encode(), path, data, None))
         self.is_registered = True
         agent.steer(report)
         if term is None:
             with suppress(NodeExists):
-                stand = _create(COORDINATOR, self._token, self._secret, ephemeral=True)
+                stand = _create(COORDINATOR, self._token, ephemeral=True)
                 yield from _ask(context, stand)
         if term is not None and term.data == self._token:
             yield from self._coordinate(term.stat)
@@ -205,9 +205,9 @@ class Rounds:
         """Any founder stores the first plan. A later one is missing only in another root."""
         plan = self._agent.plan
         if plan is not None and not plan.version:
-            parts = [_create(path, b"", self._secret) for path in (TOP, LIVE, REQUESTS)]
+            parts = [_create(path, b"") for path in (TOP, LIVE, REQUESTS)]
             with suppress(NodeExists):
-                first = _create(PLAN, encode(plan), self._secret)
+                first = _create(PLAN, encode(plan))
                 yield from _ask(self._context, Multi([*parts, first]))
 
     def _read_plan(self) -> Procedure[None]:

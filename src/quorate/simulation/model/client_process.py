@@ -205,7 +205,7 @@ class ClientProcess:
             link.lingering.close()
             link.lingering = None
         if effects.dial is not None:
-            link.socket = self._sockets.dial(int(effects.dial.host), self.route, self)
+            link.socket = self._sockets.dial(self._sockets.key_of(effects.dial), self.route, self)
             for observer in self._world.observers:
                 observer.on_dial(link.socket.number, self.name)
         if effects.out and link.socket is not None:

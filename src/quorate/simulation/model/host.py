@@ -587,6 +587,12 @@ class Host:
 
     # ---- work ----------------------------------------------------------------------------------
 
+    def spend(self, duration_us: int) -> bool:
+        """Keep its core busy for this long, unless it is busy already."""
+        if is_free := duration_us > 0 and not self._is_busy:
+            self._work(duration_us)
+        return is_free
+
     def _work(self, duration_us: int) -> None:
         """Stay busy for this long."""
         self._is_busy = True

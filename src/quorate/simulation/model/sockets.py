@@ -76,6 +76,10 @@ class Sockets:
         self.accepted: dict[int, Socket] = {}
         self._count = 0
 
+    def key_of(self, endpoint: tuple[str, int]) -> int:
+        """Which of ``hosts`` is at an address."""
+        return int(endpoint[0])
+
     def dial(self, node: int, route: Route, owner: SocketOwner) -> Socket:
         """Start to connect."""
         self._count += 1

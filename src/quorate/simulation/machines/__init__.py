@@ -1,0 +1,1 @@
+"""Simulated machines that carry the replicas of several groups."""

@@ -1,0 +1,228 @@
+"""Runs of a fleet: writers, faults from a seed, and the scripts that measure in virtual time."""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import count, pairwise
+from typing import Any
+
+from quorate.client.core import requests
+from quorate.client.core.routing import messages
+from quorate.client.core.routing.procedure import Pause, Procedure, Role, Send
+from quorate.client.core.routing.reshard import reshard
+from quorate.client.core.routing.router import Router
+from quorate.client.values import OPEN_ACL
+from quorate.errors import QuorateError
+from quorate.machines.records import Verb, Wish
+from quorate.machines.rounds import submit
+from quorate.protocol.groups import SPREAD
+from quorate.simulation.faults.draft import SECOND
+from quorate.simulation.machines.fleet import Fleet, Hardware
+from quorate.simulation.workloads.groups.namespace import SECRET
+
+
+def _write(router: Router, request: requests.Request[Any]) -> Procedure[bool]:
+    (answer,) = yield [Send(router.shards.owner_of(request.path.encode()), Role.MAIN, request)]
+    return not isinstance(answer, QuorateError)
+
+
+def _create(path: str, size_bytes: int = 0) -> requests.Request[Any]:
+    part = requests.create_part(path.encode(), bytes(size_bytes), OPEN_ACL)
+    return requests.create(part, path.encode(), path)
+
+
+class Writers:
+    """A client for each group, which creates children of a spread path and deletes every third.
+
+    Attributes:
+        times_us: of the acknowledged writes, by group.
+    """
+
+    def __init__(self, fleet: Fleet, pause_ms: int, size_bytes: int = 0, depth: int = 1) -> None:
+        self._fleet, self._pause_ms, self._size_bytes = fleet, pause_ms, size_bytes
+        self.times_us: dict[int, list[int]] = {group: [] for group in fleet.plan.groups}
+        self.is_stopped = self._is_spread = False
+        self._exists: dict[str, tuple[int, bool]] = {}
+        self._numbers, self.count_max = count(), 1 << 62
+        fleet.run_until(lambda: fleet.coordinator and not fleet.flaws(), 20)
+        fleet.client("first", self._spread)
+        assert fleet.run_until(lambda: self._is_spread, 20), fleet.flaws()
+        for group in self.times_us:
+            fleet.client(f"writer {group}", partial(self._begin, group, depth))
+
+    def _spread(self, router: Router) -> Procedure[None]:
+        yield from _write(router, _create("/t"))
+        if len(self.times_us) > 1:
+            request = messages.reshard(b"/t", "/t", SPREAD)
+            request.deadline_ms = router.now_ms + 20_000
+            yield from reshard(router, request)
+        self._is_spread = True
+
+    def _begin(self, group: int, depth: int, router: Router) -> Procedure[None]:
+        for _ in range(depth - 1):
+            router.spawn(self._run(group, router))
+        yield from self._run(group, router)
+
+    def _run(self, group: int, router: Router) -> Procedure[None]:
+        while not self.is_stopped and len(self.times_us[group]) < self.count_max:
+            path = f"/t/{(number := next(self._numbers))}"
+            if router.shards.owner_of(path.encode()) != group:
+                continue
+            if is_done := (yield from _write(router, _create(path, self._size_bytes))):
+                self.times_us[group].append(self._fleet.world.now_us)
+                if number % 3:
+                    self._exists[path] = (group, True)
+                elif (yield from _write(router, requests.delete(path.encode(), path, None))):
+                    self.times_us[group].append(self._fleet.world.now_us)
+                    self._exists[path] = (group, False)
+            if self._pause_ms or not is_done:
+                yield Pause(self._pause_ms or 10)
+
+    def longest_pause_ms(self, since_us: int) -> int:
+        """The longest time from then on in which one group has acknowledged nothing."""
+        pauses, now_us = [], self._fleet.world.now_us
+        for times in self.times_us.values():
+            later = [since_us, *(each for each in times if each > since_us), now_us]
+            pauses += [b - a for a, b in pairwise(later)]
+        return max(pauses) // 1_000
+
+    def check(self, seconds: int = 60) -> None:
+        """Stop, wait until all groups are whole, and look at their leaders."""
+        fleet, self.is_stopped = self._fleet, True
+        fleet.world.run(SECOND)
+        fleet.run_until(lambda: not fleet.flaws(), seconds)
+        fleet.checker.groups_become_whole(fleet.flaws())
+        wrong: dict[bool, list[str]] = {True: [], False: []}
+        for path, (group, exists) in self._exists.items():
+            leader = fleet.leader(group)
+            assert leader is not None
+            if (leader.core.service.tree.znodes.get(path.encode()) is not None) != exists:
+                wrong[exists].append(path)
+        fleet.checker.rebuilds_keep_all_writes(wrong[True], wrong[False])
+
+
+def ask(fleet: Fleet, wish: Wish) -> None:
+    """An operator asks until the plan has the request."""
+
+    def program(router: Router) -> Procedure[None]:
+        for _ in range(20):
+            try:
+                return (yield from submit(router, SECRET, wish))
+            except QuorateError:
+                yield Pause(500)
+        return None
+
+    fleet.client(f"operator {wish}", program, is_machine=True)
+
+
+def run_seed(seed: int) -> Fleet:
+    """Machines and coordinators die, return, are cut off, wiped and drained; then all is checked.
+
+    Raises:
+        Violation: a property does not hold.
+    """
+    fleet = Fleet(seed, "abcab", 2, founders=3 + seed % 3, rebuild_after_ms=1_000)
+    world, rng, machines = fleet.world, fleet.world.rng("faults"), list(fleet.machines.values())
+    writers = Writers(fleet, 100)
+    for machine in machines:
+        machine.boot()
+    may_lose = True  # a second loss for good could take a majority
+    for _ in range(4):
+        machine = (rng.chance(0.4) and fleet.coordinator) or rng.pick(machines)
+        kind, span_us = rng.draw(7), rng.between(SECOND // 5, 7 * SECOND)
+        if kind == 0 and may_lose:
+            may_lose = False
+            machine.wipe()
+            world.after(span_us, machine.boot)
+        elif kind == 1:
+            for each in machines:
+                each.crash()
+                world.after(rng.draw(span_us), each.boot)
+        elif kind == 2 and not fleet.plan.drained:
+            ask(fleet, Wish(Verb.DRAIN, "m1"))
+        elif kind in (3, 4):
+            fleet.isolate(machine, span_us)
+        else:
+            machine.crash()
+            world.after(span_us, machine.boot)
+        world.run(rng.between(SECOND // 10, 5 * SECOND))
+    world.run(7 * SECOND)
+    writers.check()
+    return fleet
+
+
+def lose_machine_and_coordinator(seed: int) -> tuple[int, float]:
+    """Of 5 machines with 6 groups one dies, and then the coordinator during the rebuild.
+
+    The second returns after five seconds, since a group on both has no majority without it.
+    Returns the longest pause of writes after the first death in ms, and the seconds until all
+    groups are whole.
+    """
+    fleet = Fleet(seed, "abcde", 6)
+    writers = Writers(fleet, 50)
+    fleet.world.run(2 * SECOND)
+    victim = next(each for each in fleet.machines.values() if each is not fleet.coordinator)
+    victim.crash()
+    died_us = fleet.world.now_us
+    assert fleet.run_until(lambda: any(each.leaving for each in fleet.plan.groups.values()), 10)
+    pause_ms, coordinator = writers.longest_pause_ms(died_us), fleet.coordinator
+    assert coordinator is not None
+    coordinator.crash()
+    fleet.world.after(5 * SECOND, coordinator.boot)
+    fleet.run_until(lambda: not fleet.flaws(), 60)
+    seconds = (fleet.world.now_us - died_us) / SECOND
+    writers.check()
+    return pause_ms, seconds
+
+
+def rebuild_seconds(targets: int, group_bytes: int = 1_000_000, seed: int = 1) -> float:
+    """A machine with replicas of 4 groups dies; from the new plan until they are on the targets.
+
+    Each machine has 300 kB/s each way. The leaders are on different machines, and only the targets
+    may take replicas: the others are in the zones of the replicas that stay.
+    """
+    fleet = Fleet(seed, "a" + "bc" * 4 + "a" * targets, 4, founders=9, hardware=Hardware(100_000))
+    writers = Writers(fleet, 0, 10_000)
+    writers.count_max = group_bytes // 10_000 * 2  # of four writes, two leave a znode
+    assert fleet.run_until(lambda: min(map(len, writers.times_us.values())) >= writers.count_max, 60)
+    fleet.hardware = Hardware(300)
+    fleet.machines["m1"].crash()
+    for machine in list(fleet.machines.values())[9:]:
+        machine.boot()
+    assert fleet.run_until(lambda: any(each.leaving for each in fleet.plan.groups.values()), 20)
+    began_us = fleet.world.now_us
+    assert fleet.run_until(lambda: not fleet.flaws(), 120), fleet.flaws()
+    seconds = (fleet.world.now_us - began_us) / SECOND
+    writers.check()
+    return seconds
+
+
+def writes_per_second(groups: int, seed: int = 1) -> float:
+    """Of saturated groups whose replicas each have a core: 1 ms a write, 0.1 ms a message."""
+    fleet = Fleet(seed, "abc", groups, hardware=Hardware(write_us=1_000, message_us=100))
+    writers = Writers(fleet, 0, depth=16)
+    fleet.world.run(SECOND // 4)
+    before = sum(map(len, writers.times_us.values()))
+    fleet.world.run(SECOND // 2)
+    return 2.0 * (sum(map(len, writers.times_us.values())) - before)
+
+
+def writes_around_kill(*, is_soft: bool, seed: int = 1) -> list[int]:
+    """Writes in each 50 ms; after half a second a machine that leads groups is killed.
+
+    Before a soft kill its leaders transfer, as on SIGTERM.
+    """
+    fleet = Fleet(seed, "abc", 3, rebuild_after_ms=60_000)
+    writers = Writers(fleet, 5)
+    fleet.world.run(2 * SECOND)
+    began_us, leader = fleet.world.now_us, fleet.leader(2)
+    assert leader is not None
+    victim = fleet.placed[leader][0]
+    fleet.world.run(SECOND // 2)
+    for key in list(victim.hosts) if is_soft else ():
+        if victim.lead(key):
+            victim.ask(key, {"ask": "transfer"})
+    fleet.world.after(50_000 if is_soft else 0, victim.crash)
+    fleet.world.run(SECOND)
+    steps = [(at - began_us) // 50_000 for times in writers.times_us.values() for at in times]
+    return [steps.count(step) for step in range(30)]
