@@ -43,7 +43,11 @@ PATIENCE_MS: Final = 10_000
 
 WISHES_MAX: Final = 100
 _USER: Final = "machines"
-_ALGORITHMS: Final = ("sha1", "md5", *(f"{kind}{bits}" for kind in ("sha", "sha3_") for bits in (224, 256, 384, 512)))
+_ALGORITHMS: Final = (
+    "sha1",
+    "md5",
+    *(f"{kind}{bits}" for kind in ("sha", "sha3_") for bits in (224, 256, 384, 512)),
+)
 
 
 def credentials(secret: bytes) -> tuple[tuple[str, bytes], ...]:

@@ -90,7 +90,9 @@ class VirtualMachine:
         for key in list(self.hosts):
             self._erase(key)
         name, self._memory = self.machine.name, None
-        self.machine = Machine(f"{name}-{self._world.now_us}", name, self.machine.zone, name, CLIENT_PORT)
+        self.machine = Machine(
+            f"{name}-{self._world.now_us}", name, self.machine.zone, name, CLIENT_PORT
+        )
 
     def _tick(self, agent: Agent) -> None:
         if agent is not self.agent:
@@ -100,12 +102,16 @@ class VirtualMachine:
         if self._process is None or is_late:
             if self._process is not None:
                 self._process.die(hangs_up=True)
-            self._process = self._fleet.client(self.machine.name, partial(self._serve, agent), is_machine=True)
+            self._process = self._fleet.client(
+                self.machine.name, partial(self._serve, agent), is_machine=True
+            )
             self._dialled_ms = self._world.now_ms
         self._world.after(TICK_MS * 1_000, partial(self._tick, agent))
 
     def _serve(self, agent: Agent, router: Router) -> Procedure[None]:
-        self.rounds = Rounds(router, agent, SECRET, self._fleet.rebuild_after_ms, self._fleet.said.append)
+        self.rounds = Rounds(
+            router, agent, SECRET, self._fleet.rebuild_after_ms, self._fleet.said.append
+        )
         yield from self.rounds.run()
         self.rounds = None
 
@@ -126,9 +132,13 @@ class VirtualMachine:
     def delete(self, key: Key) -> None:
         """Delete a directory."""
         lead = self._fleet.leader(key.group)
-        voters = () if lead is None else (*lead.configuration().voters, *lead.configuration().outgoing)
+        voters = (
+            () if lead is None else (*lead.configuration().voters, *lead.configuration().outgoing)
+        )
         is_kept = key.group in self._fleet.plan.groups
-        self._fleet.checker.only_removed_replicas_are_deleted(key, is_voter=is_kept and key.node in voters)
+        self._fleet.checker.only_removed_replicas_are_deleted(
+            key, is_voter=is_kept and key.node in voters
+        )
         self._erase(key)
 
     def _erase(self, key: Key) -> None:
@@ -182,7 +192,9 @@ class VirtualMachine:
         host = self.hosts[key]
         if host.members is not None and (life := (key, host.life)) not in self._asking:
             self._asking.add(life)
-            host.runner.start(host.members.requests.answer(request), lambda _: self._asking.remove(life))
+            host.runner.start(
+                host.members.requests.answer(request), lambda _: self._asking.remove(life)
+            )
 
 
 class _Sockets(Sockets):
@@ -194,7 +206,9 @@ class _Sockets(Sockets):
         machine, group = self.fleet.machines[endpoint[0]], endpoint[1] - CLIENT_PORT + 1
         is_reached = machine.agent is not None and machine.isolated_until_us <= self.world.now_us
         alive = [host for key, host in machine.hosts.items() if key.group == group and host.alive]
-        self.hosts[0] = alive[0] if alive and is_reached else self.fleet.nobody(has_power=is_reached)
+        self.hosts[0] = (
+            alive[0] if alive and is_reached else self.fleet.nobody(has_power=is_reached)
+        )
         return 0
 
     def dial(self, node: int, route: Route, owner: SocketOwner) -> Socket:
@@ -229,7 +243,9 @@ class Fleet:
         self.counts: Counter[str] = Counter()
         self.clusters: dict[int, VirtualCluster] = {}
         self.placed: dict[Host, tuple[VirtualMachine, Launch]] = {}
-        self.machines = {f"m{at}": VirtualMachine(self, f"m{at}", zone) for at, zone in enumerate(zones, 1)}
+        self.machines = {
+            f"m{at}": VirtualMachine(self, f"m{at}", zone) for at, zone in enumerate(zones, 1)
+        }
         self._supervisors: dict[Host, NodeSupervisor] = {}
         self._paid: dict[Host, tuple[int, int]] = {}
         first = list(self.machines.values())[: founders or None]
@@ -272,11 +288,17 @@ class Fleet:
         for number, group in plan.groups.items():
             host = self.leader(number)
             lead = host and self.placed[host][0].lead(Key(number, host.node_id))
-            if not lead or group.leaving or not lead.voters == lead.caught_up == sorted(group.wanted):
+            if (
+                not lead
+                or group.leaving
+                or not lead.voters == lead.caught_up == sorted(group.wanted)
+            ):
                 found.append(f"group {number} has {lead}, and is to be {group}")
             elif not set(group.wanted.values()) <= set(usable):
                 found.append(f"group {number} is on {group.wanted}")
-            elif len({usable[at] for at in group.wanted.values()}) < min(3, len({*usable.values()})):
+            elif len({usable[at] for at in group.wanted.values()}) < min(
+                3, len({*usable.values()})
+            ):
                 found.append(f"group {number} is not spread over the zones")
         return found
 
@@ -380,7 +402,9 @@ class Fleet:
             groups_secret=SECRET,
         )
         members = self.cluster(host.group).first_configuration(host)
-        return build_server(host, *arguments, configuration=members, settings=settings, checkers=host.checkers)
+        return build_server(
+            host, *arguments, configuration=members, settings=settings, checkers=host.checkers
+        )
 
     def _on_down(self, host: Host) -> None:
         self.sockets.on_down(host)

@@ -184,7 +184,9 @@ def rebuild_seconds(targets: int, group_bytes: int = 1_000_000, seed: int = 1) -
     fleet = Fleet(seed, "a" + "bc" * 4 + "a" * targets, 4, founders=9, hardware=Hardware(100_000))
     writers = Writers(fleet, 0, 10_000)
     writers.count_max = group_bytes // 10_000 * 2  # of four writes, two leave a znode
-    assert fleet.run_until(lambda: min(map(len, writers.times_us.values())) >= writers.count_max, 60)
+    assert fleet.run_until(
+        lambda: min(map(len, writers.times_us.values())) >= writers.count_max, 60
+    )
     fleet.hardware = Hardware(300)
     fleet.machines["m1"].crash()
     for machine in list(fleet.machines.values())[9:]:
