@@ -15,7 +15,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "src"))
 
 from quorate.events import EVENTS
-from quorate.node.admin.metric_catalogue import SECTIONS
+from quorate.node.admin.metric_catalogue import MACHINE_METRICS, SECTIONS
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 METRICS_PAGE = DOCS / "metrics.md"
@@ -35,7 +35,7 @@ scrape time and cost nothing per request. What to watch: [monitoring.md](monitor
 def metrics_page() -> str:
     """The whole page."""
     parts = [HEAD]
-    for title, metrics in SECTIONS.items():
+    for title, metrics in {**SECTIONS, "Machines (on their own port)": MACHINE_METRICS}.items():
         parts.append(f"\n## {title}\n\n| name | type | labels | meaning |\n|---|---|---|---|\n")
         parts += [
             f"| `{metric.name}` | {metric.kind} | {', '.join(metric.labels) or '-'} "

@@ -625,6 +625,49 @@ SUPERVISOR_FAILED = Event(
     has_lines=True,
 )
 
+# ---- machines ------------------------------------------------------------------------------------
+
+MACHINE_STARTED = Event(
+    "machine_started",
+    INFO,
+    "this machine has the address {address}; its pages are at {admin}",
+    "`quorate machine` listens",
+)
+MACHINE_WAITS = Event(
+    "machine_waits",
+    WARNING,
+    "waiting: {reason}",
+    "a machine lacks a founder or group 1, or the coordinator cannot place a replica",
+)
+REPLICA_STARTED = Event(
+    "replica_started",
+    INFO,
+    "started node {node_id} of group {group} (pid {pid})",
+    "a machine has started a process",
+    key="group",
+)
+REPLICA_ENDED = Event(
+    "replica_ended",
+    WARNING,
+    "node {node_id} of group {group} {reason}, and is started again",
+    "a node has ended unasked",
+    key="group",
+)
+REPLICA_FAILED = Event(
+    "replica_failed",
+    ERROR,
+    "node {node_id} of group {group} {reason}; if that lasts, it is replaced. It said: {line}",
+    "a setting, a port or the disk is wrong, and a restart alone will not help",
+    key="group",
+)
+REPLICA_DELETED = Event(
+    "replica_deleted",
+    INFO,
+    "deleted the data of node {node_id} of group {group}",
+    "the node has been replaced, or its group removed",
+    key="group",
+)
+
 # ---- disk and snapshots --------------------------------------------------------------------------
 
 DISK_SLOW = Event(

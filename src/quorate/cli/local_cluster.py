@@ -32,7 +32,7 @@ from quorate.cluster.addresses import Address
 from quorate.errors import UsageError
 from quorate.node.exit_codes import EXIT_REMOVED
 
-_HOST = "127.0.0.1"
+HOST = "127.0.0.1"
 PEER_PORT_OFFSET = 100
 ADMIN_PORT_OFFSET = 200
 GROUP_PORT_STEP = 10
@@ -81,6 +81,11 @@ class LocalNode:
     def was_removed(self) -> bool:
         """Whether it stopped because it was removed from the cluster."""
         return self.process is not None and self.process.poll() == EXIT_REMOVED
+
+    @property
+    def was_killed(self) -> bool:
+        """Whether a signal ended it."""
+        return self.process is not None and (self.process.poll() or 0) < 0
 
     def exit_reason(self) -> str:
         """How its process ended."""
@@ -181,6 +186,8 @@ class LocalCluster:
             UsageError: it would be opened as if it were empty, or some of it.
         """
         directory, wanted = self._directory, len(self.groups)
+        if any(directory.glob("machine-*/")):
+            raise UsageError(f"{directory} holds machines: give --machines, or another --dir")
         has_served = (directory / "groups").is_file()
         if has_served:
             made = (directory / "groups").read_text(errors="replace").strip()[:10]
@@ -214,12 +221,16 @@ class LocalCluster:
         """Make the files of several groups; return the flags that all their nodes share."""
         if len(self.groups) == 1:
             return []
+        servers = ";".join(map(_servers, self.groups))
+        return ["--groups", servers, "--groups-secret-file", str(self.secret_file())]
+
+    def secret_file(self) -> Path:
+        """The file with the groups' secret, which is made on first use."""
         secret = self._directory / "groups-secret"
         if not secret.exists():
             with open(secret, "x", opener=lambda path, how: os.open(path, how, 0o600)) as file:
                 file.write(secrets.token_hex(32) + "\n")
-        servers = ";".join(map(_servers, self.groups))
-        return ["--groups", servers, "--groups-secret-file", str(secret)]
+        return secret
 
     def start(self) -> None:
         """Start every node."""
@@ -266,9 +277,9 @@ def _make_node(directory: Path, base_port: int, group: int, number: int) -> Loca
     return LocalNode(
         number,
         (directory / f"group-{group}" if group else directory) / f"node-{number}",
-        Address(_HOST, port),
-        Address(_HOST, port + PEER_PORT_OFFSET),
-        Address(_HOST, port + ADMIN_PORT_OFFSET),
+        Address(HOST, port),
+        Address(HOST, port + PEER_PORT_OFFSET),
+        Address(HOST, port + ADMIN_PORT_OFFSET),
         group,
     )
 

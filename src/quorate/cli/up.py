@@ -18,9 +18,11 @@ import click
 
 from quorate.cli.ask import status_page
 from quorate.cli.local_cluster import GROUP_PORT_STEP, PEER_PORT_OFFSET, LocalCluster, LocalNode
-from quorate.cli.options import DIRECTORY
+from quorate.cli.options import DIRECTORY, read_duration_ms
+from quorate.cli.up_machines import LocalMachines, MachineWatcher
 from quorate.cli.up_screen import Screen
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
+from quorate.errors import UsageError
 from quorate.node.settings.object_settings import check_sources, parse_classes
 
 _POLL_SECONDS_STARTING = 0.05
@@ -155,6 +157,18 @@ class Watcher:
     "group's ports are 10 higher.",
 )
 @click.option(
+    "--machines",
+    type=click.IntRange(1, _NODES_MAX),
+    help="Run so many machines, which place the --groups (at least 2) of --nodes each among "
+    "themselves, and rebuild what a dead one held. Each further machine's ports are 300 higher.",
+)
+@click.option(
+    "--rebuild-after",
+    metavar="TIME",
+    callback=read_duration_ms,
+    help="With --machines: how long one may be gone before that happens.  [default: 5s]",
+)
+@click.option(
     "--dir",
     "directory",
     envvar="QUORATE_DIR",
@@ -200,6 +214,8 @@ class Watcher:
 def command(
     nodes: int,
     groups: int,
+    machines: int | None,
+    rebuild_after: int | None,
     directory: Path,
     base_port: int,
     with_tls: bool,
@@ -210,8 +226,9 @@ def command(
 ) -> None:
     """Run a local cluster, one process per node, until Ctrl-C.
 
-    Each node's data and log are kept in DIR/node-N, or DIR/group-G/node-N; the next "up" continues
-    from there. Nodes are not restarted when they die. To start over, delete DIR.
+    Each node's data and log are kept in DIR/node-N, DIR/group-G/node-N or DIR/machine-N; the next
+    "up" continues from there. What dies is not restarted, except for a running machine's nodes. To
+    start over, delete DIR.
 
     Closing the terminal ends the cluster, as Ctrl-C does, unless it was started with nohup. A node
     that is sent SIGHUP reloads its files.
@@ -219,12 +236,26 @@ def command(
     classes = ",".join(objects)
     # One clear error instead of three dead nodes.
     kept = [*directory.glob("node-*/data"), *directory.glob("group-*/node-*/data")]
-    check_sources(parse_classes(classes), *kept)
-    certificates = _make_certificates(directory / "certs", nodes) if with_tls else None
-    cluster = LocalCluster(directory, nodes, base_port, certificates, records=record, groups=groups)
+    check_sources(parse_classes(classes), *kept, *directory.glob("machine-*/data/group-*"))
+    cluster: LocalCluster
+    if machines is not None:
+        if with_tls or record or engine != DEFAULT_ENGINE:
+            raise UsageError("--machines cannot be combined with --tls, --record or --engine")
+        if machines < nodes:
+            raise UsageError(f"each of a group's {nodes} --nodes needs one of the --machines")
+        flags = [f"--groups={max(2, groups)}", f"--replicas={nodes}"]
+        flags += [f"--rebuild-after={max(1000, rebuild_after or 5000)}ms", "--"]
+        cluster = LocalMachines(directory, machines, base_port, flags)
+    elif rebuild_after is not None:
+        raise UsageError("--rebuild-after needs --machines")
+    else:
+        certificates = _make_certificates(directory / "certs", nodes) if with_tls else None
+        cluster = LocalCluster(
+            directory, nodes, base_port, certificates, records=record, groups=groups
+        )
+        cluster.flags += ["--engine", engine]
     cluster.check_directory()
     cluster.flags += ["--objects", classes] if classes else []
-    cluster.flags += ["--engine", engine]
     cluster.check_ports()
     if engine != DEFAULT_ENGINE:
         click.echo(f"the {engine} engine is for study, and has fixed membership (docs/engines.md)")
@@ -257,7 +288,11 @@ def _run(
 ) -> bool:
     """Watch until told to stop (True) or until no node is left (False)."""
     cluster.start()
-    watcher = Watcher(cluster, screen)
+    watcher: Watcher | MachineWatcher
+    if isinstance(cluster, LocalMachines):
+        watcher = MachineWatcher(cluster, screen)
+    else:
+        watcher = Watcher(cluster, screen)
     while watcher.poll():
         if opens_page and watcher.is_ready:
             opens_page = False

@@ -46,8 +46,12 @@ class Screen:
             rows += [_row(node, page, newest) for node, page in zip(nodes, found, strict=True)]
         headings = ("group", *_HEADINGS) if len(cluster.groups) > 1 else _HEADINGS
         table = format_table(headings, rows, right=("zxid", "lag"))
+        self.show_lines(*table, line)
+
+    def show_lines(self, *lines: str) -> None:
+        """Replace the table."""
         with self._lock:
-            self._table = ["", *table, line, "Ctrl-C stops all nodes", ""]
+            self._table = ["", *lines, "Ctrl-C stops all nodes", ""]
             self._live.show(*self._table)
 
 

@@ -116,7 +116,7 @@ class ProcessOwner:
         memory.begin_serving()
         # Not the loop's handler: closing the loop would restore the default, which kills us.
         signal.signal(signal.SIGHUP, lambda *_: loop.call_soon_threadsafe(node.reload))
-        self._watch_stdin(lambda: node.stop("the parent process is gone"))
+        self._watch_stdin(lambda: node.stop("the parent process stops or is gone"))
         try:
             with (
                 _handling_stop(signalled),

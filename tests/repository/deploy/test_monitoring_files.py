@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 import yaml
 
-from quorate.node.admin.metric_catalogue import METRICS
+from quorate.node.admin.metric_catalogue import MACHINE_METRICS, METRICS
 from support import ROOT
 
 DEPLOY = ROOT / "deploy"
@@ -25,7 +25,7 @@ DASHBOARD = DEPLOY / "grafana" / "quorate.json"
 
 EXPORTED = {
     metric.name + suffix: set(metric.labels) | ({"le"} if suffix == "_bucket" else set())
-    for metric in METRICS
+    for metric in (*METRICS, *MACHINE_METRICS)
     for suffix in (("_bucket", "_sum", "_count") if metric.kind == "histogram" else ("",))
 }
 OF_PROMETHEUS = {"cluster", "instance", "job", "up", "ALERTS"}

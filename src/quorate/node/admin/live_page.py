@@ -19,7 +19,7 @@ from string import Template
 from quorate.node.admin.jobs import JobList
 from quorate.node.admin.locks import list_locks
 from quorate.node.admin.measures import Measures
-from quorate.node.admin.request import AdminRequest, Answer
+from quorate.node.admin.request import AdminRequest, Answer, Page
 from quorate.node.admin.server import AdminPages
 from quorate.protocol.shards import ROOT_GROUP
 from quorate.tree.tree import Tree
@@ -37,10 +37,15 @@ def add_live_pages(pages: AdminPages, tree: Tree, *, shows_notes: bool) -> None:
     def locks() -> str:
         return json.dumps(list_locks(tree, shows_notes=shows_notes)) + "\n"
 
-    pages.more["/"] = partial(_get, "text/html; charset=utf-8", _page)
+    pages.more["/"] = html_page("live_page")
     pages.more["/locks"] = partial(_get, "application/json", locks)
     pages.more["/jobs"] = partial(_get, "application/json", jobs)
     pages.more["/shards"] = partial(_get, "application/json", partial(_shards, tree))
+
+
+def html_page(name: str) -> Page:
+    """The page that the HTML and script files of this name make."""
+    return partial(_get, "text/html; charset=utf-8", partial(_page, name))
 
 
 def _shards(tree: Tree) -> str:
@@ -76,13 +81,14 @@ def _get(kind: str, body: Callable[[], str], request: AdminRequest) -> Answer:
 
 
 @cache
-def _page() -> str:
+def _page(name: str) -> str:
     from quorate.runpage.page import asset  # noqa: PLC0415 - see the module
 
-    page, script = (
-        Path(__file__).with_suffix(suffix).read_text(encoding="utf-8")
-        for suffix in (".html", ".js")
+    page, *scripts = (
+        Path(__file__).with_name(file).read_text(encoding="utf-8")
+        for file in (f"{name}.html", "page_tools.js", f"{name}.js")
     )
+    script = "".join(scripts)
     script_hash = b64encode(sha256(script.encode()).digest()).decode()
     return Template(page).substitute(
         theme=asset("theme.css"), script=script, script_hash=script_hash

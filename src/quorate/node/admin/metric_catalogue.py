@@ -351,6 +351,29 @@ _PROCESS = (
            lambda p: p.process.started_seconds),
 )  # fmt: skip
 
+
+def _per_group(key: str) -> Callable[[dict[str, Any]], Samples]:
+    return lambda p: [((str(each["group"]),), each[key]) for each in p["groups"] if p["is_current"]]
+
+
+MACHINE_METRICS = (
+    Metric("quorate_machine_ready", "gauge",
+           "1 if this machine reaches group 1, and all its nodes serve.",
+           lambda p: not p["why_not_ready"]),
+    Metric("quorate_machine_coordinates", "gauge", "1 if this machine is the coordinator.",
+           lambda p: p["is_current"] and p["coordinator"] == p["machine"]),
+    Metric("quorate_machine_node_restarts_total", "counter",
+           "How often a node of this machine has ended unasked.",
+           lambda p: {(str(each["group"]),): each["restarts"] for each in p["nodes"]}.items(),
+           ("group",)),
+    Metric("quorate_group_replicas_up", "gauge",
+           "Voters that answer; absent while group 1 is not reached.",
+           _per_group("up"), ("group",)),
+    Metric("quorate_group_replicas_wanted", "gauge", "Voters that a group is to have.",
+           _per_group("wanted"), ("group",)),
+)  # fmt: skip
+"""Read from the status of a machine, which exports no others."""
+
 SECTIONS: dict[str, tuple[Metric, ...]] = {
     "Leadership and members": _LEADERSHIP,
     "The log": _THE_LOG,

@@ -18,6 +18,7 @@ from typing import Final
 
 from quorate.cluster.addresses import Address, parse_address
 from quorate.errors import SettingsError
+from quorate.machines.records import GROUP_PORTS
 from quorate.node.settings.group_settings import GroupsSecret
 from quorate.node.settings.node_settings import BY_KEY, NodeSettings
 from quorate.node.settings.sources import DEFAULT, gather, load_settings
@@ -139,7 +140,7 @@ class MachineSettings:
 
     def node_flags(self, group: int, node_id: int, data: Path) -> dict[str, str]:
         """A node's flags by key, except for those that name other nodes."""
-        values, at = gather(self.flags, self.environ, self.config).values, group - 1
+        values, at = gather(self.flags, self.environ, self.config).values, (group - 1) % GROUP_PORTS
         has_tls = any(values.get(key) for key in ("tls_cert", "client_tls_cert"))
         return {
             **self.flags,

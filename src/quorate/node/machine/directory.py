@@ -1,0 +1,118 @@
+"""A machine's data directory.
+
+    machine.json       who it is; written once
+    plan.json          what its agent remembers
+    group-G-node-N/    the data directory of a replica
+
+Invariant: it is used by one process, and only under the name, address and secret it was made with.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+import shutil
+import threading
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from quorate.errors import CorruptData, RemoteProtocolError, WrongDirectory
+from quorate.machines.agent import Key, Memory
+from quorate.machines.records import Machine, decode, encode
+from quorate.node.machine.settings import MachineSettings
+from quorate.storage.real_disk import LOCK_NAME, RealDisk, failing
+from quorate.storage.whole_file import read_whole, replace_whole
+
+_IDENTITY: Final = "machine.json"
+_MEMORY: Final = "plan.json"
+_TEMPORARY: Final = "machine.tmp"
+_DELETED: Final = "deleted-"
+_REPLICA: Final = re.compile(r"group-(\d+)-node-(\d+)")
+
+
+@dataclass(frozen=True, slots=True)
+class _Identity:
+    id: str
+    name: str
+    address: str
+    secret: str  # its fingerprint
+
+
+class MachineDirectory:
+    """Locks the directory, and gives an empty one a new identity.
+
+    Raises:
+        WrongDirectory: it is in use, or not this machine's; the message says why.
+        StorageError: the disk failed, or a file is damaged.
+    """
+
+    def __init__(self, settings: MachineSettings) -> None:
+        self._path = path = settings.data
+        names = [each.name for each in path.iterdir()] if path.is_dir() else []
+        foreign = [name for name in names if name.endswith(".q") or _REPLICA.fullmatch(name)]
+        if _IDENTITY not in names and (foreign or _MEMORY in names):
+            raise WrongDirectory(
+                f"{path} holds {[*foreign, _MEMORY][0]}, but no {_IDENTITY}: it is not a machine's "
+                "directory, or not all of one. Choose another --data, or empty it"
+            )
+        self._disk = RealDisk(path)
+        address, fingerprint = settings.address, settings.secret.fingerprint
+        own = _Identity(secrets.token_hex(8), settings.name, str(address), fingerprint)
+        if (stored := read_whole(self._disk, _IDENTITY)) is None:
+            replace_whole(self._disk, _IDENTITY, _TEMPORARY, stored := encode(own))
+        self.memory = read_whole(self._disk, _MEMORY)
+        try:
+            known = decode(_Identity, stored)
+            decode(Memory, self.memory or b"{}")
+        except RemoteProtocolError as error:
+            raise CorruptData(
+                f"{_IDENTITY} or {_MEMORY} in {path} is damaged ({error}); if the groups have "
+                "majorities without this machine, empty the directory"
+            ) from None
+        if reason := _mismatch(known, own):
+            raise WrongDirectory(f"{path} {reason}")
+        self.machine = Machine(known.id, settings.name, settings.zone, *address)
+        for leftover in path.glob(f"{_DELETED}*"):
+            _remove(leftover)
+
+    def path_of(self, key: Key) -> Path:
+        """A replica's data directory."""
+        return self._path / f"group-{key.group}-node-{key.node}"
+
+    def save(self, memory: bytes) -> None:
+        """Replace the agent's memory; durable on return."""
+        replace_whole(self._disk, _MEMORY, _TEMPORARY, memory)
+
+    def directories(self) -> list[Key]:
+        """The replicas that have a directory."""
+        with failing("list", str(self._path)):
+            found = [_REPLICA.fullmatch(each.name) for each in self._path.iterdir()]
+        return [Key(int(each[1]), int(each[2])) for each in found if each]
+
+    def has_data(self, key: Key) -> bool:
+        """Whether a replica's directory holds anything but its lock."""
+        return any(each.name != LOCK_NAME for each in self.path_of(key).glob("*"))
+
+    def delete(self, key: Key) -> None:
+        """Take a replica's directory away at once, and free its space in the background."""
+        path = self.path_of(key)
+        with failing("rename", str(path)):
+            _remove(path.rename(path.with_name(_DELETED + secrets.token_hex(4))))
+
+
+def _remove(path: Path) -> None:
+    threading.Thread(target=shutil.rmtree, args=(path, True), daemon=True).start()
+
+
+def _mismatch(known: _Identity, own: _Identity) -> str:
+    if known.name != own.name:
+        return f"belongs to machine {known.name}, and this is {own.name}: check --name and --data"
+    if known.secret != own.secret:
+        return "was made with another secret, so for another namespace: check --secret-file"
+    if known.address != own.address:
+        return (
+            f"was made for the address {known.address}, not {own.address}. An address cannot "
+            "change: drain the machine at the old one, and empty the directory"
+        )
+    return ""

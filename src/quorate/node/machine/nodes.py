@@ -1,0 +1,198 @@
+"""The processes of a machine's replicas: what its agent starts, stops and asks.
+
+Invariant: no node outlives its machine. Its standard input is a pipe whose other end only the
+machine holds; when that closes, even by kill -9, the node transfers its leadership and stops. The
+machine sends no SIGTERM, because a node that has had one from a terminal would quit at a second.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import sys
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from quorate import events
+from quorate.cluster.addresses import Address, cluster_text, parse_address
+from quorate.errors import QuorateError
+from quorate.machines.agent import Key, Launch
+from quorate.machines.records import Lead
+from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_DISK, EXIT_REMOVED, EXIT_SETTINGS
+from quorate.node.machine.directory import MachineDirectory
+from quorate.node.machine.settings import MachineSettings
+from quorate.node.peers.requests import Request
+
+Ask = Callable[[Address, Request], Awaitable[Request]]
+
+_POLL_SECONDS: Final = 0.25
+_NEED_AN_OPERATOR: Final = (EXIT_SETTINGS, EXIT_DISK, EXIT_DIRECTORY)
+_MANAGERS_VARIABLES: Final = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")
+_LOCAL_STATUS: Final = {"ask": "status", "hops": 2}  # so often forwarded that a follower refuses
+
+
+@dataclass(slots=True)
+class Node:
+    """One run of ``quorate serve``."""
+
+    task: asyncio.Task[str] = field(init=False)  # its result is why the process ended
+    process: asyncio.subprocess.Process | None = None
+    is_unwanted: asyncio.Event = field(default_factory=asyncio.Event)
+    has_answered: bool = False
+    lead: Lead | None = None
+    request: Request | None = None
+
+
+def _lead(node_id: int, status: dict[str, Any]) -> Lead | None:
+    if status.get("node_id") != node_id or status["failures_tolerated"] is None:
+        return None  # not an established leader
+    peers = {each["node_id"]: each["state"] for each in status["members"] if each["active"]}
+    is_changing = status["outgoing"] or status["next_voters"]
+    return Lead(
+        status["epoch"],
+        status["voters"],
+        status["learners"],
+        status["configuration_committed"] and not is_changing,
+        sorted([node_id, *peers]),
+        sorted([node_id, *(node for node in peers if peers[node] == "replicate")]),
+    )
+
+
+class Nodes:
+    """The agent's ``Installation``, which documents the methods.
+
+    Args:
+        settings: of the machine.
+        directory: its data.
+        ask: sends a request to a peer port.
+        log: takes a group's number and a line of its node.
+        stop_seconds: a node that takes longer to stop is killed.
+    """
+
+    def __init__(
+        self,
+        settings: MachineSettings,
+        directory: MachineDirectory,
+        ask: Ask,
+        log: Callable[[int, str], None],
+        stop_seconds: float,
+    ) -> None:
+        self._settings, self._directory, self._ask = settings, directory, ask
+        self._log, self._stop_seconds = log, stop_seconds
+        self.save, self.directories = directory.save, directory.directories
+        self.has_data = directory.has_data
+        self.last_first_group: Callable[[], int] = lambda: settings.groups
+        self.nodes: dict[Key, Node] = {}
+        self.endings: Counter[int] = Counter()  # unexpected ones, by group
+
+    def start(self, launch: Launch) -> None:
+        """Start a replica's process."""
+        key, settings = launch.key, self._settings
+        flags = settings.node_flags(key.group, key.node, self._directory.path_of(key))
+        flags |= {"group": str(key.group), "groups_secret_file": str(settings.secret)}
+        first = range(1, self.last_first_group() + 1)
+        flags["groups"] = "".join(f"{launch.servers.get(number, '')};" for number in first)
+        if launch.founders:
+            flags["cluster"] = cluster_text(launch.founders)
+        else:
+            flags |= {"join": ",".join(launch.join), "join_as": "learner"}
+        node = self.nodes[key] = Node()
+        node.task = asyncio.create_task(self._run(key, node, settings.arguments(flags)))
+
+    def stop(self, key: Key) -> None:
+        """Make a process end soon."""
+        self.nodes[key].is_unwanted.set()
+
+    def delete(self, key: Key) -> None:
+        """Delete the directory of a replica that has no process."""
+        self._directory.delete(key)
+        self.nodes.pop(key, None)
+        events.REPLICA_DELETED.log(group=key.group, node_id=key.node)
+
+    def ending(self, key: Key) -> str | None:
+        """Why a process has ended; None while it runs."""
+        task = self.nodes[key].task
+        return task.result() if task.done() else None
+
+    def lead(self, key: Key) -> Lead | None:
+        """The recent status of an established leader."""
+        return self.nodes[key].lead
+
+    def ask(self, key: Key, request: dict[str, Any]) -> None:
+        """Pass a membership request on, before the next poll."""
+        node = self.nodes[key]
+        node.request = node.request or {**request, "by": f"machine {self._settings.name}"}
+
+    def reload(self) -> None:
+        """Send SIGHUP to the nodes; one that is just starting reads the files anyway."""
+        for node in self.nodes.values():
+            if node.process is not None and node.has_answered:
+                with suppress(ProcessLookupError):
+                    node.process.send_signal(signal.SIGHUP)
+
+    async def stop_all(self) -> None:
+        """Let all nodes transfer their leaderships and end."""
+        for key in self.nodes:
+            self.stop(key)
+        await asyncio.gather(*(node.task for node in self.nodes.values()))
+
+    async def _run(self, key: Key, node: Node, arguments: list[str]) -> str:
+        environ, pipe = self._settings.environ, asyncio.subprocess.PIPE
+        who, last_line = {"group": key.group, "node_id": key.node}, ""
+        try:
+            process = node.process = await asyncio.create_subprocess_exec(
+                *(sys.executable, "-m", "quorate", "serve", "--stop-with-stdin", *arguments),
+                env={name: environ[name] for name in environ if name not in _MANAGERS_VARIABLES},
+                stdin=pipe,
+                stdout=pipe,
+                stderr=asyncio.subprocess.STDOUT,
+            )
+        except OSError as error:
+            events.REPLICA_ENDED.log(**who, reason=(reason := f"cannot be started: {error}"))
+            return reason
+        events.REPLICA_STARTED.log(**who, pid=process.pid)
+        helpers = [asyncio.create_task(each) for each in (self._poll(key, node), self._end(node))]
+        assert process.stdout is not None
+        assert process.stdin is not None
+        while not process.stdout.at_eof():
+            with suppress(ValueError):  # a line above the reader's limit is dropped
+                if line := (await process.stdout.readline()).decode(errors="replace").rstrip():
+                    self._log(key.group, last_line := line)
+        code = await process.wait()
+        process.stdin.close()
+        for helper in helpers:
+            helper.cancel()
+        node.process, node.lead, node.has_answered = None, None, False
+        reason = f"was killed by signal {-code}" if code < 0 else f"ended with exit code {code}"
+        if code not in (0, EXIT_REMOVED) and not node.is_unwanted.is_set():
+            self.endings[key.group] += 1
+            if code in _NEED_AN_OPERATOR:
+                events.REPLICA_FAILED.log(**who, reason=reason, line=last_line[:1000])
+            else:
+                events.REPLICA_ENDED.log(**who, reason=reason)
+        return reason
+
+    async def _end(self, node: Node) -> None:
+        await node.is_unwanted.wait()
+        assert node.process is not None
+        assert node.process.stdin is not None
+        node.process.stdin.close()
+        await asyncio.sleep(self._stop_seconds)
+        with suppress(ProcessLookupError):
+            node.process.kill()
+
+    async def _poll(self, key: Key, node: Node) -> None:
+        address = parse_address(self._directory.machine.peer_address(key.group))
+        while True:
+            await asyncio.sleep(_POLL_SECONDS)
+            try:
+                if node.request is not None:
+                    await self._ask(address, node.request)
+                status = (await self._ask(address, _LOCAL_STATUS)).get("status")
+                node.lead, node.has_answered = _lead(key.node, status or {}), True
+            except QuorateError:
+                node.lead = None
+            node.request = None
