@@ -14,6 +14,7 @@ from quorate.protocol.groups import (
     TransactionId,
     encode_id,
     encode_longs,
+    encode_mark,
 )
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.moves import Reshard, encode_reshard
@@ -45,14 +46,18 @@ def prepare(txn: TransactionId, *parts: Part) -> Part:
 
 
 def decide(
-    txn: TransactionId, others: Sequence[int], *parts: Part, forget: Sequence[int] = ()
+    txn: TransactionId,
+    others: Sequence[int],
+    *parts: Part,
+    forget: Sequence[int] = (),
+    mark: int = 0,
 ) -> Part:
     head = encode_id(txn) + encode_buffer(bytes(others)) + encode_longs(list(forget))
-    return Part(OpCode.DECIDE, head + wire.multi(parts).body)
+    return Part(OpCode.DECIDE, head + wire.multi(parts).body + encode_mark(mark))
 
 
-def finish(txn: TransactionId, *, commit: bool = True) -> Part:
-    return Part(OpCode.FINISH, encode_id(txn) + bytes([commit]))
+def finish(txn: TransactionId, *, commit: bool = True, mark: int = 0) -> Part:
+    return Part(OpCode.FINISH, encode_id(txn) + bytes([commit]) + encode_mark(mark))
 
 
 def outcome(txn: TransactionId) -> Part:

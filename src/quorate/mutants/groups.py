@@ -134,9 +134,9 @@ def abort_not_recorded(patches: Patches) -> None:
 def participant_aborts_alone(patches: Patches) -> None:
     """A prepared transaction is finished only with the outcome that its home has recorded."""
 
-    def outcome(_self: Supervisor, _txn: Any) -> Generator[Any, Any, bool]:
+    def outcome(_self: Supervisor, _txn: Any) -> Generator[Any, Any, tuple[bool, int]]:
         yield from ()
-        return False
+        return False, 0
 
     patches.put(Supervisor, "_outcome", outcome)
 

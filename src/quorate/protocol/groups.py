@@ -2,11 +2,11 @@
 
 Writes; ``once`` may wrap each. *Parts* and *results* are those of a multi, with its end mark.
 
-    prepare    id | parts                        -> results of a trial
-    decide     id | buffer others | longs forget | parts  -> results
-    finish     id | boolean commit               -> results, if this request applied the parts
+    prepare    id | parts                        -> results of a trial | mark
+    decide     id | buffer others | longs forget | parts | mark  -> results | mark
+    finish     id | boolean commit | mark        -> results, if this request applied the parts
+    outcome    id                                -> boolean committed | mark
     publish    directory                         -> nothing
-    outcome    id                                -> boolean committed
     forget     long session | longs numbers      -> nothing
     reshard    string path | int group           -> nothing
     claim      long map version | strings passwords | strings paths  -> a ``Presence`` byte each
@@ -27,6 +27,7 @@ Further parts:
     hand over  string path | int group | long map version | buffer top        the same
 
     id         int home | long session | long number
+    mark       a long (``cuts.py``); left out if it is 0, or the parts were refused
 
 A prepare or decide that was refused as a whole has ``MOVED``, ``CONFLICT`` or ``ACROSS_SHARDS`` in
 its header, and so has a multi. The error of a single part is in the results, as always.
@@ -99,6 +100,16 @@ def read_id(reader: Reader) -> TransactionId:
     return TransactionId(reader.int32(), reader.int64(), reader.int64())
 
 
+def encode_mark(mark: int) -> bytes:
+    """Encode the mark at the end of a request or reply."""
+    return LONG.pack(mark) if mark else b""
+
+
+def read_mark(reader: Reader) -> int:
+    """Decode it."""
+    return reader.int64() if reader.at < reader.end else 0
+
+
 def encode_longs(numbers: list[int]) -> bytes:
     """A count, then the numbers."""
     return INT.pack(len(numbers)) + b"".join([LONG.pack(number) for number in numbers])
@@ -154,12 +165,14 @@ class OpenTransaction(NamedTuple):
         age_ms: since it was prepared or decided here, in the log's time.
         others: at its home, a byte for each other group in it; empty where it is prepared.
         locks: how many paths it locks here.
+        mark: at its home, what each ``finish`` must carry.
     """
 
     txn: TransactionId
     age_ms: int
     others: bytes
     locks: int
+    mark: int = 0
 
 
 class Pending(NamedTuple):
@@ -178,8 +191,9 @@ class Pending(NamedTuple):
 def encode_pending(pending: Pending) -> bytes:
     """Encode the reply to ``pending``."""
     rows = [INT.pack(len(pending.transactions))]
-    for txn, age_ms, others, locks in pending.transactions:
+    for txn, age_ms, others, locks, mark in pending.transactions:
         rows.append(encode_id(txn) + LONG.pack(age_ms) + encode_buffer(others) + INT.pack(locks))
+        rows.append(LONG.pack(mark))
     rows.append(INT.pack(len(pending.reshards)))
     rows += [encode_buffer(path) + INT.pack(group) for path, group in pending.reshards.items()]
     return b"".join(rows)
@@ -188,9 +202,9 @@ def encode_pending(pending: Pending) -> bytes:
 def read_pending(reader: Reader) -> Pending:
     """Decode the reply to ``pending``."""
     pending = Pending([], {})
-    for _ in range(reader.count(36)):
+    for _ in range(reader.count(44)):
         each = OpenTransaction(read_id(reader), reader.int64(), reader.string(), reader.int32())
-        pending.transactions.append(each)
+        pending.transactions.append(each._replace(mark=reader.int64()))
     for _ in range(reader.count(8)):
         path = reader.string()
         pending.reshards[path] = reader.int32()

@@ -107,6 +107,7 @@ WRITES: Final = frozenset(
         OpCode.FORGET,
         OpCode.RESHARD,
         OpCode.CLAIM,
+        OpCode.CUT,
     }
 )
 """Requests that go through the log."""

@@ -71,7 +71,9 @@ def _operations(payload: bytes, shows_paths: bool, name: Namer | None) -> Iterat
                 path = body[_LENGTH.size :][: _LENGTH.unpack_from(body)[0]]
                 yield f"{_WITH_PATH[code]} {path.decode(errors='replace')}"
             elif code in WITH_ID and name is not None:
-                verb = "abort" if code == OpCode.FINISH and not body[-1] else _NAMES[code]
-                yield f"{verb} {name(read_id(Reader(body)))}"
+                reader = Reader(body)
+                txn = read_id(reader)
+                verb = "abort" if code == OpCode.FINISH and not reader.boolean() else _NAMES[code]
+                yield f"{verb} {name(txn)}"
             else:
                 yield _WITH_PATH.get(code) or _NAMES.get(code, "write")

@@ -29,7 +29,7 @@ from typing import Final, TypeAlias
 from quorate.fast_zlib import crc32
 from quorate.protocol.integers import header_at
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.replication.log_state import LEVEL_WITH_REFUSALS
+from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_REFUSALS
 from quorate.tree.refused import Refused
 from quorate.tree.results import AUDITED, Result, Results
 from quorate.tree.sessions import Session
@@ -50,8 +50,11 @@ Handler: TypeAlias = Callable[[State, Transaction, bytes, int, int, int, bool], 
 """Applies a write; see ``requests.py`` for the arguments."""
 
 
-def once_handler(handlers: Mapping[int, Handler]) -> Handler:
-    """The handler of the wrapping request, given those of the writes that it may wrap."""
+def once_handler(handlers: Mapping[int, Handler], of_level_2: Mapping[int, Handler]) -> Handler:
+    """The handler of the wrapping request, given those of the writes that it may wrap.
+
+    Below level 2 it stores nothing for those ``of_level_2``, as releases without them do.
+    """
 
     def apply_once(
         state: State,
@@ -67,6 +70,8 @@ def once_handler(handlers: Mapping[int, Handler]) -> Handler:
             raise Refused(ErrorCode.MARSHALLING_ERROR)
         serial, first_unanswered, opcode = _HEAD.unpack_from(frames, at + _HEAD_AT)
         write = handlers.get(opcode)
+        if write is None and state.level >= LEVEL_WITH_GROUPS:
+            write = of_level_2.get(opcode)
         if write is None:
             is_over_cap = opcode == OVER_CAP and stop - at == _OVER_CAP_FRAME.size
             if not is_over_cap or state.level < LEVEL_WITH_REFUSALS:

@@ -23,7 +23,7 @@ from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_WITH_GROUPS
-from quorate.tree import object_calls, objects, parked_calls
+from quorate.tree import cuts, object_calls, objects, parked_calls
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
 from quorate.tree.group import commit
 from quorate.tree.multi import MULTI_PARTS, ZOOKEEPER_PARTS, apply_multi, read_create, read_multi
@@ -197,9 +197,13 @@ _ONCE: Final[dict[int, Handler]] = {
 }
 """Writes that ONCE may wrap; not closeSession, which discards the stored replies."""
 
+_OF_LEVEL_2: Final[dict[int, Handler]] = {OpCode.CUT: cuts.apply_cut}
+"""It may wrap these too. Each is UNIMPLEMENTED below that level."""
+
 
 def _table(once: dict[int, Handler]) -> dict[int, Handler]:
-    return {**once, OpCode.CLOSE_SESSION: apply_close_session, OpCode.ONCE: once_handler(once)}
+    wrapper = once_handler(once, _OF_LEVEL_2)
+    return {**once, **_OF_LEVEL_2, OpCode.CLOSE_SESSION: apply_close_session, OpCode.ONCE: wrapper}
 
 
 HANDLERS: Final = _table(_ONCE)

@@ -20,6 +20,7 @@ from quorate.fast_zlib import crc32
 from quorate.objects.active import load_instance
 from quorate.protocol.jute import Reader
 from quorate.tree.acl import OPEN_ACL, Acl, InternedAcls, read_acl
+from quorate.tree.cuts import read_cuts, wait_after_loading
 from quorate.tree.digest import decode_session, hash_session
 from quorate.tree.footprint import ZNODE_BYTES, footprint_bytes
 from quorate.tree.group.group import read_group
@@ -34,6 +35,7 @@ from quorate.tree.snapshot import (
     HEAD,
     KIND_AUDITED,
     KIND_CLASSES,
+    KIND_CUTS,
     KIND_END,
     KIND_GROUP,
     KIND_HEAD,
@@ -100,6 +102,8 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
                 read_level_1(state, payload[1:])
             elif kind == KIND_AUDITED:
                 read_level_2(state, payload[1:])
+            elif kind == KIND_CUTS:
+                read_cuts(state, Reader(payload, 1))
             elif kind == KIND_GROUP:
                 group.append(payload[1:])
             elif kind == KIND_END:
@@ -123,6 +127,7 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
         raise CorruptData(_NAME, offset, reason)
     state.quotas = Quotas.of(state)
     state.update_accounting()
+    wait_after_loading(state)
 
 
 def verify_blocks(chunks: Iterable[bytes]) -> int:

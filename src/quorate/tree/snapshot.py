@@ -21,6 +21,7 @@ Format, version 1, all big-endian. A snapshot is a sequence of blocks::
     kind 6     = classes of feature level 1 (``object_tables.py``)  one, if there are any
     kind 7     = classes of level 2, frozen objects and rests       one, if there are any
     kind 8     = a piece of ``Group.rows``                          in a group, one or more
+    kind 9     = i64 mark, i64 log time of the next cut             one, after the first cut
     kind 4     = u64 znodes, u64 sessions                           exactly one, last
 
 Blocks of other kinds than 8 hold whole records. The counts at the end tell a truncated snapshot
@@ -62,6 +63,7 @@ KIND_RESULTS: Final = 5
 KIND_CLASSES: Final = 6
 KIND_AUDITED: Final = 7
 KIND_GROUP: Final = 8
+KIND_CUTS: Final = 9
 
 BLOCK: Final = Struct(">II")
 HEAD: Final = Struct(">12sHq")

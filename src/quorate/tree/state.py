@@ -32,6 +32,7 @@ from quorate.objects.wire import pack_call
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
 from quorate.tree.changes import ChangeListener
+from quorate.tree.commit_wait import CommitWait
 from quorate.tree.digest import Digest
 from quorate.tree.footprint import acl_bytes, data_factor, footprint_bytes
 from quorate.tree.group.group import Group
@@ -42,6 +43,7 @@ from quorate.tree.reply_cache import ReplyCache
 from quorate.tree.sessions import Session
 from quorate.tree.snapshot import Capture
 from quorate.tree.table import DEFAULT_PACKING, Packing, Table
+from quorate.tree.views import Views
 from quorate.tree.watch_events import EventSink
 from quorate.tree.znode import (
     RECIPE_OWNER,
@@ -85,6 +87,8 @@ class State:
         replaced: paths of objects that this transaction created, deleted or set.
         group: ``None`` on a single cluster.
         is_trying, is_finishing: a transaction across groups is being prepared, or finished.
+        mark, cut_due_ms: the highest cut, and when the next may come (``cuts.py``).
+        views, commit_wait: what cuts leave on this node; not state.
         host: this node's classes; not state.
         acls: one object for equal ACLs; a cache, not state.
         replies: encoded ``getData`` replies; a cache, not state.
@@ -111,6 +115,7 @@ class State:
         self.host = host or Host()
         self.exists_needs_read = exists_needs_read
         self.acls = InternedAcls()
+        self.commit_wait = CommitWait()
         self.capture: Capture | None = None
         self.excesses: dict[Excess, None] = {}
         self.time_ms = self.level = 0
@@ -134,6 +139,8 @@ class State:
         assert self.capture is None
         self.listeners: list[ChangeListener] = []
         self.is_observed = False
+        self.mark = self.cut_due_ms = 0
+        self.views = Views(self.host)
         self.zxid = self.size_bytes = self.guessed_bytes = 0
         self.guesses: dict[bytes, int] = {}
         self.sessions: dict[int, Session] = {}

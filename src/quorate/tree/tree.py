@@ -38,7 +38,7 @@ from quorate.protocol.zookeeper import (
     OpCode,
 )
 from quorate.replication.zxid_floor import raised
-from quorate.tree import audits, classes, object_tables, parked_calls, reads
+from quorate.tree import audits, classes, cuts, object_tables, parked_calls, reads
 from quorate.tree.acl import OPEN_ACL, Acl, Identities
 from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
@@ -50,7 +50,7 @@ from quorate.tree.refused import Blocked, Refused
 from quorate.tree.requests import TABLES, apply_set_data
 from quorate.tree.restore import restore_state
 from quorate.tree.sessions import Owner, Session
-from quorate.tree.snapshot import KIND_AUDITED, KIND_CLASSES, Capture
+from quorate.tree.snapshot import KIND_AUDITED, KIND_CLASSES, KIND_CUTS, Capture
 from quorate.tree.state import ROOT, State, Transaction
 from quorate.tree.table import DEFAULT_PACKING, Packing, Table
 from quorate.tree.watch_events import NullWatches, Watches
@@ -453,6 +453,7 @@ class Tree:
             {
                 KIND_CLASSES: object_tables.encode_level_1(state),
                 KIND_AUDITED: object_tables.encode_level_2(state),
+                KIND_CUTS: cuts.encode_cuts(state),
             },
             [] if state.group is None else state.group.rows(),
             self._forget_capture,
@@ -519,4 +520,5 @@ class Tree:
         table = object_tables.encode_level_1(state) + object_tables.encode_classes(state)
         if state.group is not None:
             table += b"".join(state.group.rows(for_digest=True))
+        table += cuts.encode_cuts(state)
         return digest ^ hash_record(table) if table else digest

@@ -50,7 +50,7 @@ def test_a_prepared_transaction_ends_as_its_home_says(outcome, finish, result):
 def decides_alone(patches):
     def outcome(_self, _txn):
         yield from ()
-        return False
+        return False, 0
 
     patches.put(Supervisor, "_outcome", outcome)
 

@@ -18,11 +18,12 @@ from typing import Final, TypeAlias
 
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.protocol.directory import read_directory
-from quorate.protocol.groups import TransactionId, read_id, read_longs
+from quorate.protocol.groups import TransactionId, encode_mark, read_id, read_longs, read_mark
 from quorate.protocol.jute import Reader
 from quorate.protocol.moves import read_reshard
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
+from quorate.tree import cuts
 from quorate.tree.group import adoption, hand_over, roster
 from quorate.tree.group.group import Group, across_shards, require_supervisor
 from quorate.tree.group.ledger import COMMITTED_MAX, Committed, Prepared
@@ -76,8 +77,9 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
         results, exclusive = _HANDED_OVER, {moving.path: None}
     shared = [path for path in checked_paths(parts) if path not in exclusive]
     yield_to_parked(group, [*exclusive, *shared])
-    ledger.add(txn_id, Prepared(*asker, encoded, list(exclusive), shared, moving is not None))
-    return False, results
+    locks = (list(exclusive), shared)
+    ledger.add(txn_id, Prepared(*asker, encoded, *locks, moving is not None, state.mark))
+    return False, results + encode_mark(state.mark)
 
 
 def _regroup_in(parts: list[Part]) -> Regroup | None:
@@ -148,6 +150,7 @@ def _admit_parts(
 def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     txn_id, others, forgotten = read_id(reader), reader.string(), read_longs(reader)
     parts, session, ledger = read_multi(reader, ALL_PARTS), txn.session, group.ledger
+    mark = read_mark(reader)
     is_known = all(other and other != group.number for other in others)
     if txn_id.home != group.number or not is_known or len(set(others)) < len(others):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -176,13 +179,15 @@ def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if happened:
         group.commits += 1
+        cuts.carry_mark(state, mark)
+        results += encode_mark(state.mark)
         if others:
-            ledger.committed[txn_id] = Committed(state.time_ms, others)
+            ledger.committed[txn_id] = Committed(state.time_ms, others, state.mark)
     return happened, results
 
 
 def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
-    txn_id, is_commit = read_id(reader), reader.boolean()
+    txn_id, is_commit, mark = read_id(reader), reader.boolean(), read_mark(reader)
     prepared = group.ledger.prepared.get(txn_id)
     if prepared is None:
         return False, b""
@@ -194,15 +199,25 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         group.aborts += 1
         return False, b""
     group.commits += 1
+    cuts.carry_mark(state, mark)
+    shards = group.shards
+    # The parts are in the views above the home's mark, although those were opened before now.
+    state.views.begin_finish(max(mark, prepared.mark), prepared.exclusive)
+    results = _apply_committed(state, group, txn, prepared)
+    state.views.end_finish(None if group.shards is shards else group.shards)
+    return True, results
+
+
+def _apply_committed(state: State, group: Group, txn: Transaction, prepared: Prepared) -> bytes:
     parts = read_multi(Reader(prepared.parts), ALL_PARTS)
     for part in parts:
         if isinstance(part, Regroup):
             roster.regroup(state, group, txn, part)
-            return True, _HANDED_OVER
+            return _HANDED_OVER
         if isinstance(part, HandOver):
             hand_over.hand_over(state, group, txn, part)
-            return True, _HANDED_OVER
-    return True, _apply_prepared(state, txn, prepared, parts)
+            return _HANDED_OVER
+    return _apply_prepared(state, txn, prepared, parts)
 
 
 def _apply_prepared(state: State, txn: Transaction, prepared: Prepared, parts: list[Part]) -> bytes:
@@ -231,7 +246,7 @@ def _outcome(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     if txn_id.home != group.number:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if txn_id in group.ledger.committed:
-        return False, b"\1"
+        return False, b"\1" + encode_mark(group.ledger.committed[txn_id].mark)
     if txn_id.session in state.sessions:  # else nobody can decide it any more
         group.ledger.record_abort(txn_id)
     return False, b"\0"

@@ -45,6 +45,7 @@ class Prepared(NamedTuple):
         time_ms: of the log.
         parts: as the client sent them.
         exclusive, shared: the paths that it locks. A hand-over locks its top.
+        mark: the group's at that time; the transaction's own is at least as high.
     """
 
     session_id: int
@@ -54,6 +55,7 @@ class Prepared(NamedTuple):
     exclusive: list[bytes]
     shared: list[bytes]
     is_hand_over: bool
+    mark: int
 
 
 class Committed(NamedTuple):
@@ -61,6 +63,7 @@ class Committed(NamedTuple):
 
     time_ms: int
     others: bytes
+    mark: int
 
 
 class Ledger:
@@ -133,7 +136,9 @@ class Ledger:
         for txn, done in self.committed.items():
             others[done.others] = others.get(done.others, 0) + 1
             if others[done.others] <= LISTED_MAX:
-                found.append(OpenTransaction(txn, time_ms - done.time_ms, done.others, 0))
+                found.append(
+                    OpenTransaction(txn, time_ms - done.time_ms, done.others, 0, done.mark)
+                )
         return sorted(found, key=lambda each: -each.age_ms)
 
     def rows(self, *, for_digest: bool = False) -> list[bytes]:
@@ -145,10 +150,11 @@ class Ledger:
             parts = LONG.pack(crc32(each.parts)) if for_digest else each.parts
             rows += (LONG.pack(each.time_ms), INT.pack(len(parts)), parts)
             rows += (encode_strings(each.exclusive), encode_strings(each.shared))
-            rows.append(bytes([each.is_hand_over]))
+            rows.append(bytes([each.is_hand_over]) + LONG.pack(each.mark))
         rows.append(INT.pack(len(self.committed)))
         for txn, done in self.committed.items():
             rows += (encode_id(txn), LONG.pack(done.time_ms), encode_buffer(done.others))
+            rows.append(LONG.pack(done.mark))
         rows.append(INT.pack(len(self.aborted)))
         rows += [LONG.pack(key) + encode_longs(numbers) for key, numbers in self.aborted.items()]
         return rows
@@ -161,15 +167,12 @@ class Ledger:
             identities = tuple(zip(texts[::2], texts[1::2], strict=False))
             time_ms, parts = reader.int64(), reader.string()
             exclusive, shared = reader.strings(), reader.strings()
-            self.add(
-                txn,
-                Prepared(
-                    session_id, identities, time_ms, parts, exclusive, shared, reader.boolean()
-                ),
-            )
+            is_hand_over, mark = reader.boolean(), reader.int64()
+            asker = (session_id, identities, time_ms)
+            self.add(txn, Prepared(*asker, parts, exclusive, shared, is_hand_over, mark))
         for _ in range(reader.count(32)):
             txn = read_id(reader)
-            self.committed[txn] = Committed(reader.int64(), reader.string())
+            self.committed[txn] = Committed(reader.int64(), reader.string(), reader.int64())
         for _ in range(reader.count(12)):
             session_id = reader.int64()
             self.aborted[session_id] = read_longs(reader)

@@ -190,7 +190,7 @@ class Committer:
         elif shares.are_all_prepared():
             waiting = self._forgettable.get(txn[:2], [])
             riders, waiting[:RIDERS_MAX] = waiting[:RIDERS_MAX], []
-            request = messages.decide(txn, shares.others, riders, parts, due_ms)
+            request = messages.decide(txn, shares.others, riders, parts, due_ms, shares.mark)
         elif shares.needs_trial():
             failing = requests.unchanged(
                 messages.routed_path(parts[0]), "", ANY_ZXID, _NO_SUCH_ZXID
@@ -219,7 +219,9 @@ class Committer:
         until_ms = now_ms + max(wait_ms, _FINISH_WAIT_MS_MIN)
         answers = yield from _to_each(
             shares.others,
-            lambda group: messages.finish(txn, shares.of(group), until_ms, commit=True),
+            lambda group: messages.finish(
+                txn, shares.of(group), until_ms, commit=True, mark=shares.mark
+            ),
         )
         for group, answer in zip(shares.others, answers, strict=True):
             shares.finished(group, answer)
@@ -260,6 +262,11 @@ class _Shares:
     def of(self, group: int) -> list[Request[Any]]:
         """A group's parts, in the caller's order."""
         return [part.request for part in self._shares[group]]
+
+    @property
+    def mark(self) -> int:
+        """The highest that a group has answered; after the decide, that is the home's."""
+        return max([each.mark for each in self.answers.values() if isinstance(each, Applied)])
 
     def are_all_prepared(self) -> bool:
         """Whether the home may decide."""

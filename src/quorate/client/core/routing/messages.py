@@ -18,13 +18,15 @@ from quorate.protocol.groups import (
     TransactionId,
     encode_id,
     encode_longs,
+    encode_mark,
+    read_mark,
     read_page,
     read_pending,
 )
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.moves import Progress, Reshard, encode_reshard, read_progress
 from quorate.protocol.shards import ShardMap
-from quorate.protocol.zookeeper import REPLY_HEADER, STAT, ErrorCode, OpCode
+from quorate.protocol.zookeeper import MULTI_END, REPLY_HEADER, STAT, ErrorCode, OpCode
 
 T = TypeVar("T")
 Parts = Sequence[Request[Any]]
@@ -79,6 +81,7 @@ class Applied(NamedTuple):
 
     values: list[str | Stat | None]
     zxid: int
+    mark: int = 0
 
 
 class Rejected(NamedTuple):
@@ -98,18 +101,27 @@ def prepare(txn: TransactionId, parts: Parts, due_ms: int | None) -> Request[Ans
 
 
 def decide(
-    txn: TransactionId, others: Sequence[int], forget: list[int], parts: Parts, due_ms: int | None
+    txn: TransactionId,
+    others: Sequence[int],
+    forget: list[int],
+    parts: Parts,
+    due_ms: int | None,
+    mark: int = 0,
 ) -> Request[Answer]:
     """Apply the home's parts and record the commit; forget earlier ones of this session."""
     head = encode_id(txn) + encode_buffer(bytes(others)) + encode_longs(forget)
-    request = _about(parts, OpCode.DECIDE, head + _encode(parts), due_ms)
+    request = _about(parts, OpCode.DECIDE, head + _encode(parts) + encode_mark(mark), due_ms)
     request.is_bound = True  # the id names this session
     return request
 
 
-def finish(txn: TransactionId, parts: Parts, due_ms: int, *, commit: bool) -> Request[Answer]:
+def finish(
+    txn: TransactionId, parts: Parts, due_ms: int, *, commit: bool, mark: int = 0
+) -> Request[Answer]:
     """Apply or drop the prepared parts; a supervisor, which does not know them, names none."""
-    return _about(parts, OpCode.FINISH, encode_id(txn) + bytes([commit]), due_ms)
+    return _about(
+        parts, OpCode.FINISH, encode_id(txn) + bytes([commit]) + encode_mark(mark), due_ms
+    )
 
 
 def multi(parts: Parts, due_ms: int | None) -> Request[Answer]:
@@ -119,9 +131,9 @@ def multi(parts: Parts, due_ms: int | None) -> Request[Answer]:
     return request
 
 
-def outcome(txn: TransactionId, due_ms: int) -> Request[bool]:
-    """Ask the home whether it has committed; if not, it never will."""
-    return _request("outcome", "", (OpCode.OUTCOME, encode_id(txn)), _boolean, Kind.WRITE, due_ms)
+def outcome(txn: TransactionId, due_ms: int) -> Request[tuple[bool, int]]:
+    """Ask the home whether it has committed, and at which mark; if not, it never will."""
+    return _request("outcome", "", (OpCode.OUTCOME, encode_id(txn)), _outcome, Kind.WRITE, due_ms)
 
 
 def forget(session: int, numbers: list[int], due_ms: int) -> Request[None]:
@@ -152,7 +164,9 @@ def _answer(count: int, is_finish: bool, frame: bytes, at: int) -> Answer:
         if opcode == -1 and code not in _NO_ERRORS:
             return Rejected(position, code)
         values.append(value.decode() if isinstance(value, bytes) else value and Stat._make(value))
-    return Applied(values, REPLY_HEADER.unpack_from(frame)[2])
+    has_mark = frame[-len(MULTI_END) :] != MULTI_END  # a mark is not negative
+    mark = LONG.unpack(frame[-LONG.size :])[0] if has_mark else 0
+    return Applied(values, REPLY_HEADER.unpack_from(frame)[2], mark)
 
 
 # ---- shards --------------------------------------------------------------------------------------
@@ -220,8 +234,9 @@ def _nothing(_frame: bytes, _at: int) -> None:
     return None
 
 
-def _boolean(frame: bytes, at: int) -> bool:
-    return Reader(frame, at).boolean()
+def _outcome(frame: bytes, at: int) -> tuple[bool, int]:
+    reader = Reader(frame, at)
+    return reader.boolean(), read_mark(reader)
 
 
 def _exported(frame: bytes, at: int) -> tuple[int, bytes]:

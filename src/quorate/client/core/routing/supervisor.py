@@ -66,10 +66,10 @@ class Supervisor:
 
     def attend(self, pending: Pending) -> None:
         """Begin the work that is overdue and not yet begun, as far as the bounds allow."""
-        for txn, age_ms, others, _ in pending.transactions:
+        for txn, age_ms, others, _, mark in pending.transactions:
             lane = others or bytes([txn.home])
             if age_ms >= TRANSACTION_AGE_MS_MAX and self._lanes[lane] < LANE_TASKS_MAX:
-                work = self._complete(txn, others) if others else self._resolve(txn)
+                work = self._complete(txn, others, mark) if others else self._resolve(txn)
                 self._begin(f"transaction {name_of(txn)}", lane, work)
         if pending.reshards and not self._lanes[_RESHARDS]:  # hand-overs conflict with each other
             self._turn += 1  # so that one that keeps failing does not starve the rest
@@ -102,18 +102,20 @@ class Supervisor:
 
     def _resolve(self, txn: TransactionId) -> Procedure[str]:
         """Finish a transaction that is prepared here."""
-        is_committed = yield from self._outcome(txn)
-        yield from _ask(self._group, messages.finish(txn, (), self._due_ms, commit=is_committed))
+        is_committed, mark = yield from self._outcome(txn)
+        request = messages.finish(txn, (), self._due_ms, commit=is_committed, mark=mark)
+        yield from _ask(self._group, request)
         return "committed" if is_committed else "aborted"
 
-    def _outcome(self, txn: TransactionId) -> Procedure[bool]:
+    def _outcome(self, txn: TransactionId) -> Procedure[tuple[bool, int]]:
         """Only the home knows, however long it takes to answer."""
-        return bool((yield from _ask(txn.home, messages.outcome(txn, self._due_ms))))
+        is_committed, mark = yield from _ask(txn.home, messages.outcome(txn, self._due_ms))
+        return is_committed, mark
 
-    def _complete(self, txn: TransactionId, others: bytes) -> Procedure[str]:
+    def _complete(self, txn: TransactionId, others: bytes, mark: int) -> Procedure[str]:
         """Finish a transaction that was committed here in all other groups, then forget it."""
         answers = yield [
-            Send(group, Role.COMMIT, messages.finish(txn, (), self._due_ms, commit=True))
+            Send(group, Role.COMMIT, messages.finish(txn, (), self._due_ms, commit=True, mark=mark))
             for group in others
         ]
         if not commit.are_all_finished(answers):

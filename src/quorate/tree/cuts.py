@@ -1,0 +1,103 @@
+"""Cuts and the mark, which is the highest cut that a cluster knows of (``protocol/cuts.py``).
+
+A write has the mark at which it is applied, a transaction across groups that of its home at its
+``decide``. It is in exactly the views with a higher number.
+
+Invariants:
+    * the mark never falls, and a view opens only above it; so nothing later is in that view
+    * below feature level 2, and until its first cut, a cluster has no trace of all this
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.cuts import (
+    GAP_FACTOR,
+    GAP_MS_MIN,
+    MARK_STEP_MAX,
+    WAIT_MS_MAX,
+    CutAnswer,
+    encode_answer,
+)
+from quorate.protocol.jute import LONG, Reader
+from quorate.protocol.zookeeper import ErrorCode, encode_reply
+from quorate.replication.log_state import LEVEL_WITH_GROUPS
+from quorate.tree.refused import Refused
+from quorate.tree.sessions import Owner
+from quorate.tree.state import State, Transaction
+from quorate.tree.views import View
+
+_MARK_MAX: Final = 1 << 61
+
+
+def apply_cut(
+    state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
+) -> bytes:
+    """``number, wait -> accepted, mark, retry``. It takes no zxid."""
+    if state.level < LEVEL_WITH_GROUPS:
+        raise Refused(ErrorCode.UNIMPLEMENTED)
+    reader = Reader(frames, at + 12, stop)
+    try:
+        number, wait_ms = reader.int64(), reader.int32()
+    except RemoteProtocolError:
+        raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+    if number < 1 or not 0 <= wait_ms <= WAIT_MS_MAX:
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    retry_ms = state.cut_due_ms - state.time_ms
+    if not 0 < retry_ms <= GAP_FACTOR * WAIT_MS_MAX:  # after a restore, the log's time is another
+        retry_ms = 0
+    is_accepted = not retry_ms and cut(state, number, wait_ms, txn.time_ms, txn.session.owner, xid)
+    txn.zxid = state.zxid
+    answer = encode_answer(CutAnswer(is_accepted, state.mark, retry_ms))
+    return encode_reply(xid, txn.zxid, 0, answer) if with_reply else b""
+
+
+def cut(
+    state: State, number: int, wait_ms: int, date_ms: int, asker: Owner | None = None, xid: int = 0
+) -> bool:
+    """Open a view and begin the commit wait, if ``number`` can become the mark."""
+    if number <= state.mark or _raise_mark(state, number) != number:
+        return False
+    group = state.group
+    wait_ms = 0 if group is None else wait_ms
+    state.cut_due_ms = state.time_ms + max(GAP_MS_MIN, GAP_FACTOR * wait_ms)
+    state.views.add(View(number, None if group is None else group.shards, state.time_ms, date_ms))
+    state.listen(state.views)
+    state.commit_wait.begin(wait_ms, asker, xid)
+    return True
+
+
+def carry_mark(state: State, mark: int) -> None:
+    """Take on a transaction's mark, so that no view has what follows it here, and lacks it."""
+    _raise_mark(state, mark)
+
+
+def _raise_mark(state: State, mark: int) -> int:
+    state.mark = max(state.mark, min(mark, state.mark + MARK_STEP_MAX, _MARK_MAX))
+    return state.mark
+
+
+def sweep_views(state: State, now_ms: int) -> None:
+    """Call on each tick; without views, writes pay nothing again."""
+    state.views.sweep(now_ms)
+    if not state.views.open:
+        state.stop_listening(state.views)
+
+
+def encode_cuts(state: State) -> bytes:
+    """What is replicated, for snapshots and the digest; empty before the first cut."""
+    return LONG.pack(state.mark) + LONG.pack(state.cut_due_ms) if state.mark else b""
+
+
+def read_cuts(state: State, reader: Reader) -> None:
+    """Inverse of ``encode_cuts``; raises ``RemoteProtocolError`` if it is malformed."""
+    state.mark, state.cut_due_ms = reader.int64(), reader.int64()
+    state.views.loaded_mark = state.mark
+
+
+def wait_after_loading(state: State) -> None:
+    """A snapshot may hold a cut whose wait is not over, and writes that followed it."""
+    if state.mark and state.group is not None:
+        state.commit_wait.begin(WAIT_MS_MAX)
