@@ -38,6 +38,7 @@ from quorate.node.disk.read_ahead import read_ahead
 from quorate.node.disk.snapshot_thread import SnapshotThread
 from quorate.node.listeners.clients import ClientListener
 from quorate.node.memory import loading
+from quorate.service.controls import CommitWaitOver
 from quorate.service.reconfigurations import ReconfigRequest
 from quorate.service.server import CoordinationServer, ServerTurn
 from quorate.storage.store import Store
@@ -316,6 +317,16 @@ class Driver:
             self._server.end_commit_delay(wait)
             self.wake_if_due()
 
+    def _end_commit_wait(self, due_seconds: float) -> None:
+        left_seconds = due_seconds - monotonic()
+        if left_seconds > 0:  # also if the loop's timer, which counts milliseconds, was early
+            self._loop.call_later(
+                max(left_seconds, MOMENT_SECONDS), self._end_commit_wait, due_seconds
+            )
+        elif not self._stopped:
+            self._server.control(CommitWaitOver())
+            self.wake()
+
     def _answer(self, turn: ServerTurn) -> None:
         if turn.writes:
             begin = monotonic()
@@ -333,6 +344,8 @@ class Driver:
                 self._membership.begin_reconfig(asked)
         if turn.closings or turn.pauses or turn.resumes:
             self._control_connections(turn)
+        if turn.commit_wait_ms:
+            self._end_commit_wait(monotonic() + turn.commit_wait_ms / 1000)
         if turn.abandon_snapshot:
             self._snapshots.cancel()
         if turn.install is not None:

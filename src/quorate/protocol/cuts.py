@@ -19,7 +19,7 @@ Besides the errors of that read, which follow from the map as of the cut, it may
     VIEW_PENDING      this node has not applied enough of the log; sync, and ask again
     VIEW_MISSING      this node never had the view; another may
     VIEW_EXPIRED      this node has dropped it, and most likely all have
-    OBJECT_NOT_KEPT   the object has changed since, and the view does not have its old state
+    OBJECT_NOT_KEPT   this node's copy of the object was in doubt at the cut
 """
 
 from __future__ import annotations

@@ -129,6 +129,7 @@ READS: Final = frozenset(
         OpCode.COUNT,
         OpCode.EXPORT,
         OpCode.PENDING,
+        OpCode.IN_VIEW,
     }
 )
 """Requests that one replica answers from its own tree."""

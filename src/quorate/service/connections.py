@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from quorate.protocol.extensions import SocketAddress
 from quorate.protocol.handshake import ConnectRequest
+from quorate.protocol.jute import INT
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, encode_reply
 from quorate.service.admission import AdmissionControl
 from quorate.service.authenticator import Credentials
@@ -19,6 +20,7 @@ from quorate.service.read_barriers import ReadBarriers
 from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.settings import ServiceSettings
 from quorate.service.submissions import Submissions
+from quorate.tree.commit_wait import CommitWait
 from quorate.tree.watches import ClientWatches
 
 
@@ -238,6 +240,27 @@ class Connections:
         if self._full or self.full_before:
             self.full_before, self._full = self._full, []
         return writes
+
+    def take_cut_answer(self, wait: CommitWait) -> list[tuple[int, bytes]]:
+        """In place of ``take_writes`` in a commit wait: only the output up to the cut's answer.
+
+        The rest stays with the clients, where it counts towards their limits.
+        """
+        self._full += self.full_before
+        self.full_before = []
+        asker, wait.asker = wait.asker, None
+        client = None if asker is None else self.clients.get(asker.connection)
+        if client is None or client.session is None or client.session.owner != asker:
+            return []
+        xid = INT.pack(wait.xid)
+        for count, frame in enumerate(client.out, 1):
+            if frame[4:8] == xid:
+                data = b"".join(client.out[:count])
+                del client.out[:count]
+                self.counters.bytes_out += len(data)
+                client.traffic.sent += count
+                return [(client.number, data)]
+        return []
 
     def take_closings(self) -> list[int]:
         """Connections to be closed once their output has left."""

@@ -69,10 +69,15 @@ class ReconfigDone(NamedTuple):
     version: int = 0
 
 
+class CommitWaitOver(NamedTuple):
+    """The time of one ``ServerTurn.commit_wait_ms`` has passed."""
+
+
 Control: TypeAlias = (
     ClientRefused
     | ClientCertified
     | ClientCongested
+    | CommitWaitOver
     | ResetCounters
     | SetLimits
     | NodeAddresses

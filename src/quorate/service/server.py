@@ -10,7 +10,7 @@ In each turn the clients' writes become one batch for the replica, committed ent
 the service, and the replies leave as one write per connection.
 
 Invariants:
-    * what a turn applied reaches clients in the same turn
+    * what a turn applied reaches clients in the same turn, or at the end of a commit wait
     * the service learns of a leadership change before it is asked for writes again
 """
 
@@ -39,6 +39,7 @@ from quorate.service.controls import (
     ClientCertified,
     ClientCongested,
     ClientRefused,
+    CommitWaitOver,
     Control,
     NodeAddresses,
     ReconfigDone,
@@ -99,6 +100,7 @@ class ServerTurn(Turn):
         excesses: exceeded quotas, for logs; only the leader reports them.
         changed_timeouts: session timeouts that were not granted as requested, for logs.
         audit_records: who changed which znode, for the audit log.
+        commit_wait_ms: if not 0, send ``CommitWaitOver`` after at least this time.
     """
 
     writes: Sequence[tuple[int, bytes]] = ()
@@ -110,6 +112,7 @@ class ServerTurn(Turn):
     excesses: Sequence[Excess] = ()
     changed_timeouts: Sequence[ChangedTimeout] = ()
     audit_records: Sequence[AuditRecord] = ()
+    commit_wait_ms: int = 0
 
 
 class CoordinationServer:
@@ -169,6 +172,7 @@ class CoordinationServer:
             if settings.service.earlier_environment and batches:
                 self._objects.doubt_replay(batches[-1].index, decode_entry(batches[-1].payload)[0])
         self._state = self.service.tree.state
+        self._commit_wait = self._state.commit_wait
         self._is_in_group = settings.service.group > 0
         self._why_not_group = self.service.group.why_not_serving()
         self._tracker = self.service.expiry.tracker
@@ -319,6 +323,8 @@ class CoordinationServer:
                 service.connections.set_subject(event.connection, event.subject)
             case ClientCongested():
                 service.connections.set_congested(event.connection, event.is_congested)
+            case CommitWaitOver():
+                self._commit_wait.end_timer()
             case ResetCounters():
                 service.words.reset_counters(server=event.server)
             case SetLimits():
@@ -418,7 +424,7 @@ class CoordinationServer:
 
     # ---- output ---------------------------------------------------------------------------------
 
-    def take(self) -> ServerTurn:
+    def take(self) -> ServerTurn:  # noqa: C901 - each branch that stays here saves a call
         """Process pending input; return all effects since the last call."""
         service, replica = self.service, self.replica
         while (batch := service.submissions.take_batch()) is not None:
@@ -452,7 +458,9 @@ class CoordinationServer:
                 excesses = service.tree.take_excesses()
                 turn.excesses = excesses if replica.leadership.established else []
         connections = service.connections
-        if connections.has_output:
+        if self._commit_wait.is_on:
+            self._withhold(turn)
+        elif connections.has_output:
             turn.writes = connections.take_writes()
             if connections.has_connection_changes:
                 turn.closings = connections.take_closings()
@@ -463,6 +471,12 @@ class CoordinationServer:
             turn.reconfig_requests = self._reconfigurations.take_requests()
         turn.again |= service.wants_turn  # last, because replies admit held requests
         return turn
+
+    def _withhold(self, turn: ServerTurn) -> None:
+        """Commit wait: no reply, event, handshake or closing may show what followed a cut."""
+        turn.commit_wait_ms = self._commit_wait.take_timer()
+        turn.writes = self.service.connections.take_cut_answer(self._commit_wait)
+        turn.pauses = self.service.connections.take_pauses()
 
     def take_audit_records(self) -> list[AuditRecord]:
         """Those that no turn has carried yet; a turn after a tick takes them."""

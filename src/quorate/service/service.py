@@ -40,6 +40,7 @@ from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.session_expiry import SessionExpiry
 from quorate.service.settings import ServiceSettings
 from quorate.service.submissions import Submissions
+from quorate.tree.cuts import sweep_views
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches
 
@@ -242,6 +243,8 @@ class ClientService(RequestHandler):
         self.now_ms = now_ms
         if self.machine.is_catching_up:
             self.machine.is_catching_up = self.tree.catch_up()
+        if self._state.is_observed:
+            sweep_views(self._state, now_ms)
         if self.watches.unswept:
             self.watches.sweep()
         if self.data_cap.waiting:

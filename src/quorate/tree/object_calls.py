@@ -6,7 +6,7 @@ A command that returns counts as a setData, and the first one as a create.
 from __future__ import annotations
 
 from struct import error as struct_error
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects.active import ActiveClass
@@ -184,10 +184,19 @@ def _command(
     return answer
 
 
-def ask(state: State, session: Session, frame: bytes, at: int) -> bytes:
+class Then(NamedTuple):
+    """What a query in a view sees in place of the present znode and times."""
+
+    znode: Znode | None
+    time_ms: int
+    date_ms: int
+
+
+def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None = None) -> bytes:
     """Answer a query. An object that does not exist yet answers like a new one."""
     path, _, name, _, asked = parse_call(frame, at, len(frame))
-    host, znode = state.host, state.znodes.get(path)
+    host = state.host
+    znode: Stored | None = state.znodes.get(path) if then is None else then.znode
     if asked == DESCRIBE and not name:
         if not isinstance(znode, ObjectZnode):
             return failed("not an object")
@@ -219,7 +228,8 @@ def ask(state: State, session: Session, frame: bytes, at: int) -> bytes:
         return _REPAIRING
     if rests.until_us and rests.left_ms(method_key(name, asked), time_ms):
         return _RESTING
-    call = pack_call(asked, time_ms, host.date_ms, state.zxid)
+    times = (time_ms, host.date_ms) if then is None else (then.time_ms, then.date_ms)
+    call = pack_call(asked, times[0], times[1], state.zxid)
     instance = _new(active, path, call) if znode is None else znode.instance
     if znode is not None and instance.is_outdated:
         try:

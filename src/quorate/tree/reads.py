@@ -53,6 +53,10 @@ _STAT_REPLY_SIZE: Final = REPLY_SIZE + STAT.size
 _RECORD_SIZE: Final = RECORD.size
 
 
+class NotARead(RemoteProtocolError):
+    """The request is none of those here; so reads in a view cost the others nothing."""
+
+
 def read(
     state: State,
     watches: Watches,
@@ -94,10 +98,10 @@ def read(
                 reply = _encode_data(xid, state.zxid, znode)
             state.replies.offer(path, znode, reply)
             return reply
-        handler = _HANDLERS.get(opcode)
+        handler = HANDLERS.get(opcode)
         if handler is None:
-            raise RemoteProtocolError(f"opcode {opcode} is not a read request")
-        return handler(_Request(state, watches, session, watcher, xid), Reader(frame, 12))
+            raise NotARead(f"opcode {opcode} is not a read request")
+        return handler(Request(state, watches, session, watcher, xid), Reader(frame, 12))
     except Refused as refused:
         return REPLY_HEADER.pack(REPLY_SIZE, xid, state.zxid, refused.code)
 
@@ -162,7 +166,7 @@ def _encode_data(xid: int, zxid: int, znode: Znode) -> bytes:
     return _DATA_HEAD(_STAT_REPLY_SIZE + 4 + size, xid, zxid, 0, size) + data + stat
 
 
-class _Request:
+class Request:
     """What a handler needs besides the body."""
 
     __slots__ = ("session", "state", "watcher", "watches", "xid")
@@ -195,7 +199,7 @@ class _Request:
         return znode
 
 
-_Handler: TypeAlias = Callable[[_Request, Reader], bytes]
+_Handler: TypeAlias = Callable[[Request, Reader], bytes]
 
 
 def _path_and_watch(reader: Reader) -> tuple[bytes, bool]:
@@ -212,7 +216,7 @@ def _path(reader: Reader) -> bytes:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
 
 
-def _exists(request: _Request, reader: Reader) -> bytes:
+def _exists(request: Request, reader: Reader) -> bytes:
     path, watch = _path_and_watch(reader)
     if b"\0" in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -226,7 +230,7 @@ def _exists(request: _Request, reader: Reader) -> bytes:
     return encode_stat_reply(request.xid, request.state.zxid, znode)
 
 
-def _get_acl(request: _Request, reader: Reader) -> bytes:
+def _get_acl(request: Request, reader: Reader) -> bytes:
     znode = request.find(_path(reader), _READ_OR_ADMIN)
     acl = znode.acl
     if not acl.permits(ADMIN, request.session.identities):
@@ -236,7 +240,7 @@ def _get_acl(request: _Request, reader: Reader) -> bytes:
     return request.reply(acl.wire, encode_stat(znode))
 
 
-def _children_of(request: _Request, reader: Reader) -> tuple[Znode, bytes]:
+def _children_of(request: Request, reader: Reader) -> tuple[Znode, bytes]:
     path, watch = _path_and_watch(reader)
     znode = request.find(path, READ)
     if watch and request.watcher is not None:
@@ -254,11 +258,11 @@ def child_names(path: bytes, znode: Znode) -> list[bytes]:
     return [child[skip:] for child in znode.children]
 
 
-def _get_children(request: _Request, reader: Reader) -> bytes:
+def _get_children(request: Request, reader: Reader) -> bytes:
     return request.reply(_children_of(request, reader)[1])
 
 
-def _get_children2(request: _Request, reader: Reader) -> bytes:
+def _get_children2(request: Request, reader: Reader) -> bytes:
     znode, names = _children_of(request, reader)
     return request.reply(names, encode_stat(znode))
 
@@ -267,7 +271,7 @@ REPLY_SIZE_MAX: Final = 64 * 1024 * 1024
 """Maximum size of a multiRead reply; its parts can name the same large znode many times."""
 
 
-def _multi_read(request: _Request, reader: Reader) -> bytes:
+def _multi_read(request: Request, reader: Reader) -> bytes:
     """Several getData and getChildren in one request; each part fails alone."""
     results: list[bytes] = []
     size = 0
@@ -288,7 +292,7 @@ def _multi_read(request: _Request, reader: Reader) -> bytes:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
 
 
-def _read_part(request: _Request, opcode: int, path: bytes) -> tuple[bytes, ...]:
+def _read_part(request: Request, opcode: int, path: bytes) -> tuple[bytes, ...]:
     try:
         znode = request.find(path, READ)
     except Refused as refused:
@@ -299,7 +303,7 @@ def _read_part(request: _Request, opcode: int, path: bytes) -> tuple[bytes, ...]
     return head, encode_strings(child_names(path, znode))
 
 
-def _get_ephemerals(request: _Request, reader: Reader) -> bytes:
+def _get_ephemerals(request: Request, reader: Reader) -> bytes:
     try:
         prefix = reader.buffer() or b""
     except RemoteProtocolError:
@@ -311,7 +315,7 @@ def _get_ephemerals(request: _Request, reader: Reader) -> bytes:
     return request.reply(encode_strings(paths))
 
 
-def _get_all_children_number(request: _Request, reader: Reader) -> bytes:
+def _get_all_children_number(request: Request, reader: Reader) -> bytes:
     return request.reply(INT.pack(count_below(request.state, request.find(_path(reader), READ))))
 
 
@@ -328,11 +332,11 @@ def count_below(state: State, top: Stored) -> int:
     return count
 
 
-def _only_in_groups(_request: _Request, _: Reader) -> bytes:
+def _only_in_groups(_request: Request, _: Reader) -> bytes:
     raise Refused(ErrorCode.UNIMPLEMENTED)
 
 
-def _who_am_i(request: _Request, _: Reader) -> bytes:
+def _who_am_i(request: Request, _: Reader) -> bytes:
     identities = request.session.identities
     parts = [INT.pack(len(identities))]
     for scheme, id_ in identities:
@@ -341,7 +345,7 @@ def _who_am_i(request: _Request, _: Reader) -> bytes:
     return request.reply(*parts)
 
 
-def _ask(request: _Request, reader: Reader) -> bytes:
+def _ask(request: Request, reader: Reader) -> bytes:
     return request.reply(object_calls.ask(request.state, request.session, reader.data, reader.at))
 
 
@@ -376,7 +380,7 @@ def encode_stat_reply(xid: int, zxid: int, znode: Stored) -> bytes:
     )
 
 
-_HANDLERS: Final[dict[int, _Handler]] = {
+HANDLERS: Final[dict[int, _Handler]] = {
     OpCode.EXISTS: _exists,
     OpCode.GET_ACL: _get_acl,
     OpCode.GET_CHILDREN: _get_children,

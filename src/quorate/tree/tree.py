@@ -38,7 +38,7 @@ from quorate.protocol.zookeeper import (
     OpCode,
 )
 from quorate.replication.zxid_floor import raised
-from quorate.tree import audits, classes, cuts, object_tables, parked_calls, reads
+from quorate.tree import audits, classes, cuts, object_tables, parked_calls, reads, view_reads
 from quorate.tree.acl import OPEN_ACL, Acl, Identities
 from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
@@ -138,14 +138,21 @@ class Tree:
         Raises:
             RemoteProtocolError: the frame is not a read; close the connection. Nothing happened.
         """
-        if self._state.group is None:
-            out.append(reads.read(self._state, self.watches, session, frame, watcher))
-        else:
-            out.append(group_reads.read(self._state, self.watches, session, frame, watcher))
+        try:
+            if self._state.group is None:
+                out.append(reads.read(self._state, self.watches, session, frame, watcher))
+            else:
+                out.append(group_reads.read(self._state, self.watches, session, frame, watcher))
+        except reads.NotARead:
+            if not view_reads.is_in_view(frame):
+                raise
+            out.append(view_reads.read(self._state, self.watches, session, frame))
 
     def must_wait(self, session: Session, frame: bytes) -> bool:
         """Whether a read has to wait for a prepared transaction; ``read`` does not ask."""
         group = self._state.group
+        if group is not None and view_reads.is_in_view(frame):
+            return view_reads.must_wait(group, frame)
         return group is not None and group_reads.must_wait(group, session, frame)
 
     def _is_foreign(self, path: bytes) -> bool:

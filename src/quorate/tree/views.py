@@ -137,22 +137,14 @@ class Views(ChangeListener):
     def _keep(self, path: bytes, znode: Stored) -> None:
         view = self._keeper
         if view is not None and path not in view.kept:
-            old: Stored = self._copy(path, znode) if isinstance(znode, Znode) else znode
+            old = znode
+            if isinstance(znode, Znode):
+                fork = self._fork(path, znode) if isinstance(znode, ObjectZnode) else None
+                old = copy_of(znode, fork)
             self.size_bytes += view.keep(path, old)
             while self.size_bytes > self.bytes_max:
                 self.evicted += 1
                 self._drop_oldest()
-
-    def _copy(self, path: bytes, znode: Znode) -> Znode:
-        """Cheaper than its record, and shares the data."""
-        if isinstance(znode, ObjectZnode):
-            copy: Znode = ObjectZnode(self._fork(path, znode), znode.acl, znode.czxid, znode.ctime)
-        else:
-            copy = Znode(znode.data, znode.acl, znode.czxid, znode.ctime, znode.ephemeral_owner)
-        copy.mzxid, copy.pzxid, copy.mtime = znode.mzxid, znode.pzxid, znode.mtime
-        copy.version, copy.cversion, copy.aversion = znode.version, znode.cversion, znode.aversion
-        copy.sequence = znode.sequence
-        return copy
 
     def _fork(self, path: bytes, znode: ObjectZnode) -> object:
         """An object is its base and the calls since; only a read pays for replaying them."""
@@ -219,6 +211,18 @@ class Views(ChangeListener):
         self.size_bytes -= view.size_bytes
         if view is self._keeper:
             self._keeper = None
+
+
+def copy_of(znode: Znode, instance: object) -> Znode:
+    """A znode without its children; cheaper than its record. An object may get another instance."""
+    if isinstance(znode, ObjectZnode):
+        copy: Znode = ObjectZnode(instance or znode.instance, znode.acl, znode.czxid, znode.ctime)
+    else:
+        copy = Znode(znode.data, znode.acl, znode.czxid, znode.ctime, znode.ephemeral_owner)
+    copy.mzxid, copy.pzxid, copy.mtime = znode.mzxid, znode.pzxid, znode.mtime
+    copy.version, copy.cversion, copy.aversion = znode.version, znode.cversion, znode.aversion
+    copy.sequence = znode.sequence
+    return copy
 
 
 def _size_of(znode: Stored) -> int:

@@ -37,6 +37,7 @@ class FakeTurn:
     may_wait_for_disk: bool = False
     announce_soon: bool = False
     propose_soon: int = 0
+    commit_wait_ms: int = 0
     submitted: int = 0
     departed: int = 0
     results: list[tuple[int, Any]] = field(default_factory=list)

@@ -54,6 +54,7 @@ from quorate.errors import (
 from quorate.replication.controls import ReplicaControl, SnapshotFailed
 from quorate.replication.replica import Replica
 from quorate.replication.turn import Channel, SnapshotJob, Turn
+from quorate.service.controls import CommitWaitOver
 from quorate.service.server import CoordinationServer
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.faults.ambush import FORWARDS
@@ -707,6 +708,8 @@ class Host:
             self._soon(MOMENT_US, self._announce)
         if turn.propose_soon:
             self._soon(MOMENT_US, partial(self._end_commit_delay, turn.propose_soon))
+        if wait_ms := getattr(turn, "commit_wait_ms", 0):
+            self._soon(1_000 * wait_ms, self._end_commit_wait)
         if turn.abandon_snapshot:
             self._job = None
         if turn.install is not None and not self._guarded(
@@ -726,6 +729,11 @@ class Host:
 
     def _announce(self) -> None:
         self.core.announce()
+        self.drive()
+
+    def _end_commit_wait(self) -> None:
+        core: Any = self.core
+        core.control(CommitWaitOver())
         self.drive()
 
     def _end_commit_delay(self, wait: int) -> None:

@@ -64,8 +64,8 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     asker = (session.session_id, session.identities, state.time_ms)
     if (change := _regroup_in(parts)) is not None:
         roster.admit(state, group, session, change, txn_id.home)
-        ledger.add(txn_id, Prepared(*asker, encoded, [change.path], [], True))
-        return False, _HANDED_OVER
+        ledger.add(txn_id, Prepared(*asker, encoded, [change.path], [], True, state.mark))
+        return False, _HANDED_OVER + encode_mark(state.mark)
     roster.admit_groups(group, [group.number, txn_id.home])
     moving = _admit_parts(state, group, session, parts, txn_id.home)
     if moving is None:

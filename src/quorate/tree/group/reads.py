@@ -37,9 +37,9 @@ _WITHOUT_ZNODE: Final = frozenset(
 )
 
 
-def _asked_in(frame: bytes, opcode: int) -> list[tuple[int, bytes]]:
+def asked_in(frame: bytes, opcode: int) -> list[tuple[int, bytes]]:
     """Opcode and path of a read, or of each of its parts; nothing if it is malformed."""
-    if opcode in _WITHOUT_ZNODE:
+    if opcode in _WITHOUT_ZNODE or opcode == OpCode.IN_VIEW:
         return []
     reader = Reader(frame, _BODY_AT)
     asked: list[tuple[int, bytes]] = []
@@ -63,7 +63,7 @@ def must_wait(group: Group, session: Session, frame: bytes) -> bool:
     opcode = header_at(frame, 0)[2]
     if opcode == OpCode.GET_EPHEMERALS:
         return any(group.is_changing(path) for path in group.locks if path in session.ephemerals)
-    for _, path in _asked_in(frame, opcode) if opcode != OpCode.EXPORT else []:
+    for _, path in asked_in(frame, opcode) if opcode != OpCode.EXPORT else []:
         if group.is_changing(path):
             return True
         if opcode in _OF_SUBTREE:
@@ -84,7 +84,7 @@ def read(state: State, watches: Watches, session: Session, frame: bytes, watcher
         try:
             if opcode in _OF_GROUPS:
                 return encode_reply(xid, state.zxid, 0, _answer(state, group, session, frame))
-            for kind, path in _asked_in(frame, opcode):
+            for kind, path in asked_in(frame, opcode):
                 if not _is_whole(state, group, kind, path):
                     raise moved(session)
         except Refused as refused:
