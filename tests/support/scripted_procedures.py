@@ -144,6 +144,8 @@ class Script:
                 self._runs.remove(run)
 
     def _answer(self, sent):
+        if sent.request.opcode == OpCode.MOVES and not self._answers[OpCode.MOVES, sent.group]:
+            return []
         waiting = self._answers[sent.opcode, sent.group]
         answer = waiting.popleft() if waiting else None
         answer = answer(sent) if callable(answer) else answer

@@ -8,19 +8,18 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from typing import Any, TypeVar
 
 import click
 
+from quorate.cli import regroup
 from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.columns import Cell, Painted, print_table
 from quorate.cli.options import (
     EXIT_AT_RISK,
     InOrder,
-    exit_if_unknown,
     json_option,
     print_json,
     strict_option,
@@ -28,19 +27,18 @@ from quorate.cli.options import (
 from quorate.cli.status import ask_all, status_context
 from quorate.cli.summary import ClusterStatus
 from quorate.cli.tls_options import TlsFiles, tls_options
-from quorate.client import Groups, connect, sync
+from quorate.client import Groups, connect
 from quorate.client.core.routing import messages
 from quorate.client.hosts import read_hosts
 from quorate.errors import DidNotHappen, QuorateError
 from quorate.printable import printable
 from quorate.protocol.groups import OpenTransaction, name_of
+from quorate.protocol.moves import Progress
 from quorate.protocol.shards import RANGES
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 _SHOW_TIMEOUT_MS = 3_000
-_CHANGE_TIMEOUT_MS = 30_000
 _LISTED_MAX = 20
-_SINGLE = "this is a single cluster, which has no groups; `quorate up --groups 4` starts some"
 
 _HELP = """Show the groups that share one namespace, and choose which of them own a path.
 
@@ -48,6 +46,8 @@ _HELP = """Show the groups that share one namespace, and choose which of them ow
 quorate groups show                  leaders, fault tolerance, shards, open transactions
 quorate groups spread /accounts      share the children of /accounts among all groups
 quorate groups place /shop --to 3    give /shop and all below it to group 3
+quorate groups move /accounts --ranges 0-63 --to 2
+quorate groups add HOST:PORT,...     take in a new group; also: remove, address
 
 Commands use the client address of any node of any group (--servers). Exit codes: 0 done, 1 refused
 or a group has no quorum, 2 usage error, 3 outcome unknown, 4 (show --strict) one more failure would
@@ -67,6 +67,7 @@ class _Group:
     is_estranged: bool = False
     transactions: list[OpenTransaction] = field(default_factory=list)
     reshards: dict[bytes, int] = field(default_factory=dict)
+    moves: list[Progress] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     @property
@@ -106,6 +107,8 @@ async def _read(group: _Group, auth: tuple[str, str] | None, tls: ssl.SSLContext
     async with asyncio.timeout(2 * _SHOW_TIMEOUT_MS / 1000), client:
         await client.sync("/zookeeper")
         group.transactions, group.reshards = await client._call(messages.pending(), None)  # noqa: SLF001
+        if group.reshards:
+            group.moves = await client._call(messages.moves(), None)  # noqa: SLF001
         group.layout = await client.groups()
         if (told := client._engine.core.layout) is not None:  # noqa: SLF001
             group.namespace = told.namespace
@@ -174,6 +177,16 @@ def _report(groups: list[_Group]) -> dict[str, Any]:
             for group in groups
             for path, to in group.reshards.items()
         ],
+        "moves": [
+            {
+                **each._asdict(),
+                "path": each.path.decode(errors="replace"),
+                "source": group.number,
+                "text": regroup.describe(group.number, each),
+            }
+            for group in groups
+            for each in group.moves
+        ],
         "transactions": sorted(transactions, key=lambda each: -each["age_ms"]),
     }
 
@@ -211,9 +224,8 @@ def _show(report: dict[str, Any]) -> None:
         return
     click.echo()
     print_table(("shard", "owner"), map(_shard_row, report["shards"]))
-    for each in report["requested"]:
-        what = f"placed in group {each['group']}" if each["group"] else "spread"
-        click.echo(printable(f"  {each['path']} waits to be {what}"))
+    for each in report["moves"]:
+        click.echo(printable(f"  {each['text']}"))
     click.echo()
     if transactions:
         columns = ("transaction", "home", "state", "age", "locks")
@@ -255,7 +267,7 @@ def show(
 
     async def ask() -> list[_Group]:
         user = auth or read_hosts(servers).auth
-        numbered = enumerate(first.groups, 1)
+        numbered = [each for each in enumerate(first.groups, 1) if each[1]]
         return await asyncio.gather(*(_ask(*each, user, tls, servers) for each in numbered))
 
     groups = asyncio.run(ask())
@@ -264,7 +276,7 @@ def show(
     elif groups:
         _show(_report(groups))
     else:
-        click.echo(_SINGLE)
+        click.echo(regroup.SINGLE)
     if not (first.has_quorum or groups) or any(
         each.is_estranged or not each.serves for each in groups
     ):
@@ -273,44 +285,5 @@ def show(
         raise SystemExit(EXIT_AT_RISK)
 
 
-@command.command("spread", short_help="Share the children of PATH among all groups.")
-@click.argument("path")
-@_client_options
-def spread(path: str, servers: str, auth: tuple[str, str] | None, tls: TlsFiles) -> None:
-    """Share the children of PATH among all groups, by a hash of their names.
-
-    PATH is created if it is missing. It must have no children yet, and all groups must serve.
-    This cannot be undone.
-    """
-    with _connected(servers, auth, tls) as client:
-        client.spread(path)
-        count = len(client.groups().servers)
-    click.echo(printable(f"the children of {path} are spread over {count} groups"))
-
-
-@command.command("place", short_help="Give PATH and all below it to one group.")
-@click.argument("path")
-@click.option(
-    "--to", "group", type=click.IntRange(1), required=True, metavar="N", help="The group."
-)
-@_client_options
-def place(path: str, group: int, servers: str, auth: tuple[str, str] | None, tls: TlsFiles) -> None:
-    """Give PATH, and all that is created below it, to group N.
-
-    PATH is created if it is missing. It must have no children, and all groups must serve. To delete
-    it later, first place it back in the group of its parent.
-    """
-    with _connected(servers, auth, tls) as client:
-        client.place(path, group=group)
-    click.echo(printable(f"{path} is in group {group}"))
-
-
-@contextmanager
-def _connected(servers: str, auth: tuple[str, str] | None, tls: TlsFiles) -> Iterator[sync.Client]:
-    client = sync.connect(
-        servers, auth=auth, tls=tls.context(), request_timeout_ms=_CHANGE_TIMEOUT_MS
-    )
-    with exit_if_unknown(), client:
-        if not client.groups().entry:
-            raise DidNotHappen(_SINGLE)
-        yield client
+for _each in regroup.COMMANDS:
+    command.add_command(_each)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Generator, Sequence
+from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from functools import partial
 from typing import Any, Literal, Self, TypeVar, cast, overload
 from zoneinfo import ZoneInfo
@@ -525,25 +525,48 @@ class Client:
 
     # ---- groups (docs/groups.md) ---------------------------------------------------------------
 
-    async def spread(self, path: str, *, timeout_ms: float | None = None) -> None:
+    async def spread(
+        self, path: str, *, even: bool = False, timeout_ms: float | None = None
+    ) -> None:
         """Let all groups share the children of a path, by a hash of their names; idempotent.
 
-        A missing path is created, with its parents. On a single cluster nothing else happens.
-
-        Raises:
-            NotEmpty: it has children, and is not spread yet.
+        A missing path is created, with its parents. On a single cluster nothing else happens. A
+        path that is spread already stays as it is, unless ``even`` asks for equal shares again.
         """
-        await self._reshard(path, SPREAD, due(timeout_ms))
+        await self._reshard("spread", path, SPREAD, due(timeout_ms), even=even)
 
     async def place(self, path: str, *, group: int, timeout_ms: float | None = None) -> None:
-        """Let this group own a path and all that will be below it; idempotent.
+        """Let this group own a path and all that is below it; idempotent.
 
         A missing path is created, with its parents. On a single cluster nothing else happens.
+        """
+        await self._reshard("place", path, positive("group", group), due(timeout_ms))
+
+    async def move(
+        self,
+        path: str,
+        *,
+        group: int,
+        ranges: Iterable[int] | None = None,
+        force: bool = False,
+        timeout_ms: float | None = None,
+    ) -> None:
+        """Move a path to this group while it is in use. On a single cluster nothing happens.
+
+        Args:
+            path: it moves with what is below it, except placed paths and spread children.
+            group: the target.
+            ranges: move only the children in these of the 256 ranges; the path becomes spread.
+            force: go on although ZooKeeper clients lose their ephemeral znodes.
+            timeout_ms: stop waiting; the move goes on. By default wait while it makes progress.
 
         Raises:
-            NotEmpty: it has children, and belongs to another group.
+            Refused: the message says why it cannot move.
         """
-        await self._reshard(path, positive("group", group), due(timeout_ms))
+        from quorate.client.core.routing.reshard import ranges_in  # noqa: PLC0415 - for groups
+
+        chosen = b"" if ranges is None else ranges_in(ranges)
+        await self._reshard("move", path, positive("group", group), due(timeout_ms), chosen, force)
 
     async def group_of(self, path: str, *, timeout_ms: float | None = None) -> int:
         """The group that owns a path, whether or not it exists; 1 on a single cluster."""
@@ -557,18 +580,27 @@ class Client:
         await meet_service(self._engine, due(timeout_ms))
         return groups_of(self._engine.core, self._engine.router, self._root)
 
-    async def _reshard(self, path: str, group: int, due_ms: int | None) -> None:
-        wire_path = encode_path(path, self._root)
-        await meet_service(self._engine, due_ms)
-        if (router := self._engine.router) is None:
-            await self.ensure(path, timeout_ms=left(due_ms))
-            return
+    async def _reshard(
+        self,
+        name: str,
+        path: str,
+        group: int,
+        due_ms: int | None,
+        ranges: bytes = b"",
+        force: bool = False,
+        **options: Any,
+    ) -> None:
         from quorate.client.core.routing import messages, reshard  # noqa: PLC0415 - for groups
 
-        request = messages.reshard(wire_path, path, group)
-        reshard.require_possible(router, request)
-        await self.ensure(path, timeout_ms=left(due_ms))
-        await self._call(request, left(due_ms))
+        request = messages.reshard(encode_path(path, self._root), path, group, ranges, force=force)
+        request.name = name
+        await meet_service(self._engine, due_ms)
+        if (router := self._engine.router) is not None:
+            reshard.require_possible(router, request)
+        if name != "move":
+            await self.ensure(path, timeout_ms=left(due_ms))
+        if router is not None:
+            await self._call(reshard.errand(request, **options), left(due_ms))
 
     # ---- recipes (docs/locks.md) ---------------------------------------------------------------
 

@@ -53,6 +53,8 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
             service.tree.state.znodes, settings.group, b"", founding_map(settings.group, count)
         )
     hosts = {number: each.hosts for number, each in service.group.directory().items()}
+    if not group.shards.is_blank:
+        hosts = {number: hosts.get(number, "") for number in group.shards.groups}
     ledger, waiting = group.ledger, service.connections.lock_waits.clients.values()
     transactions = [
         {

@@ -8,7 +8,7 @@ from quorate.client.core import requests
 from quorate.client.core.requests import Multi
 from quorate.client.core.routing import listing, messages
 from quorate.client.core.routing.procedure import Role
-from quorate.client.errors import BadVersion, NoAuth, NoNode, NotEmpty, TimedOutBefore, Unreachable
+from quorate.client.errors import BadVersion, NoAuth, NoNode, TimedOutBefore, Unreachable
 from quorate.client.values import OPEN_ACL
 from quorate.errors import OutcomeUnknown, UsageError
 from quorate.protocol.groups import ANY_ZXID, SPREAD
@@ -144,15 +144,15 @@ def test_place_repeats_its_request_and_waits_for_every_group():
     script.on(RESHARD, 1, None, hand_over)
     script.on(LIST, 2, script.page(2, [], version=old))
     assert script.call(messages.reshard(b"/p", "/p", 3)) is None
-    asked = ["reshard 1", "reshard 1", "reshard 3"]
+    asked = ["reshard 1", "moves 1", "reshard 1"]
     assert script.story == [*asked, "list 1", "list 2", "list 2", "list 3"]
 
 
 def test_spreading_twice_changes_nothing():
-    """The owner is still asked, since it checks the caller's rights."""
+    """No group is asked to even it out, which would undo an operator's moves."""
     script = Script()
     script.call(messages.reshard(b"/s", "/s", SPREAD))
-    assert script.story == ["reshard 1", "list 1", "list 2", "list 3"]
+    assert script.story == ["list 1", "list 2", "list 3"]
 
 
 @pytest.mark.parametrize(
@@ -163,7 +163,6 @@ def test_spreading_twice_changes_nothing():
         ("/zookeeper/quota", 2, None, UsageError, "neither spread nor placed"),
         ("/s", 2, None, UsageError, "it is spread"),
         ("/" + "p" * 256, 2, None, UsageError, "at most 256 bytes"),
-        ("/p", SPREAD, ErrorCode.NOT_EMPTY, NotEmpty, "spread a path before filling it"),
         ("/p", 2, ErrorCode.NO_NODE, NoNode, "place /p: there is no such znode"),
         ("/p", 2, ErrorCode.ACROSS_SHARDS, UsageError, "no object and is under no quota"),
     ],

@@ -510,6 +510,17 @@ def unchanged(wire_path: bytes, path: str, mzxid: int, pzxid: int) -> Request[No
     return Request("check", path, wire.Part(OpCode.UNCHANGED, body), _nothing)
 
 
+class Errand(Request[Any]):
+    """A caller's request that a router serves with a procedure of its context; no node gets it."""
+
+    __slots__ = ("work",)
+
+    def __init__(self, name: str, work: Callable[[Any], Any]) -> None:
+        part = wire.Part(OpCode.RESHARD, encode_buffer(b"/zookeeper"))
+        super().__init__(name, "", part, _nothing, Kind.WRITE)
+        self.work = work
+
+
 class Pinned(Request[None]):
     """An ``unchanged`` part for one group's copy of a spread path."""
 

@@ -100,9 +100,9 @@ def end_ms_of(request: Request[Any]) -> int:
 class Committer:
     """Commits the transactions of one client, any number at a time."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, first_number: int = 1) -> None:
         self._context = context
-        self._numbers = count(1)
+        self._numbers = count(first_number)
         self._forgettable: dict[tuple[int, int], list[int]] = {}  # by home and session
 
     def commit(

@@ -1,0 +1,291 @@
+"""The commands of ``quorate groups`` that move data, and that change the groups."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import time
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Final, TypeVar
+
+import click
+
+from quorate.cli.client_options import auth_option, servers_option
+from quorate.cli.options import EXIT_UNKNOWN, exit_if_unknown, json_option, print_json
+from quorate.cli.status import ask_all, status_context
+from quorate.cli.tls_options import TlsFiles, tls_options
+from quorate.client import Groups, connect
+from quorate.client.core.effects import SessionSettings
+from quorate.client.core.requests import Errand
+from quorate.client.core.routing import reshard, roster
+from quorate.client.core.routing.procedure import Context, Procedure
+from quorate.client.engine import Engine
+from quorate.client.hosts import read_hosts
+from quorate.client.placement import groups_of
+from quorate.errors import DidNotHappen, Refused
+from quorate.node.settings.group_settings import GroupsSecret
+from quorate.printable import printable
+from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME
+from quorate.protocol.moves import Progress
+from quorate.protocol.shards import RANGES
+
+SINGLE: Final = "this is a single cluster, which has no groups; `quorate up --groups 4` starts some"
+
+_T = TypeVar("_T")
+_F = TypeVar("_F", bound=Callable[..., Any])
+_LINE_SECONDS: Final = 2.0
+
+
+class _Meter:
+    """Progress on stderr: one line that is redrawn on a terminal, else a line now and then."""
+
+    def __init__(self) -> None:
+        self._shown: tuple[object, ...] = ()
+        self._due = 0.0
+        self._is_drawn = False
+
+    def show(self, source: int, progress: Progress) -> None:
+        line = printable(describe(source, progress))
+        subject = (source, progress.path, progress.group, progress.phase)
+        if sys.stderr.isatty():
+            click.echo(f"\r{line}\x1b[K", nl=False, err=True)
+            self._is_drawn = True
+        elif subject != self._shown or time.monotonic() >= self._due:
+            click.echo(line, err=True)
+            self._shown, self._due = subject, time.monotonic() + _LINE_SECONDS
+
+    def run(self, work: Awaitable[_T], afterwards: str) -> _T:
+        """Do the work; ``afterwards`` says what Ctrl-C has left."""
+
+        async def main() -> _T:
+            try:
+                return await work
+            finally:
+                if self._is_drawn:
+                    click.echo("\r\x1b[K", nl=False, err=True)
+
+        try:
+            with exit_if_unknown():
+                return asyncio.run(main())
+        except KeyboardInterrupt:
+            click.echo(f"quorate: interrupted; {afterwards}", err=True)
+            raise SystemExit(EXIT_UNKNOWN) from None
+
+
+def describe(source: int, progress: Progress) -> str:
+    """One line about a move."""
+    target = f"group {progress.group}" if progress.group else "all groups"
+    detail = (
+        progress.reason or f"{progress.znodes:,} znodes, {progress.size_bytes / 2**20:,.1f} MiB"
+    )
+    path = progress.path.decode(errors="replace")
+    return f"{path} from group {source} to {target}: {progress.phase}, {detail}"
+
+
+def _finish(groups: Groups, as_json: bool, text: str) -> None:
+    if as_json:
+        print_json(groups._asdict())
+    else:
+        click.echo(printable(text))
+
+
+# ---- moves ---------------------------------------------------------------------------------------
+
+
+def _read_ranges(_context: click.Context, _option: click.Parameter, text: str | None) -> bytes:
+    numbers: set[int] = set()
+    for part in [] if text is None else text.split(","):
+        ends = [int(end) if end.strip().isdecimal() else RANGES for end in part.split("-", 1)]
+        if not ends[0] <= ends[-1] < RANGES:
+            raise click.BadParameter(f"name ranges from 0 to {RANGES - 1}, as in 0-63 or 0-7,12")
+        numbers.update(range(ends[0], ends[-1] + 1))
+    return bytes(sorted(numbers))
+
+
+_to_option = click.option(
+    "--to", "group", type=click.IntRange(1), required=True, metavar="N", help="The group."
+)
+_force_option = click.option(
+    "--force", is_flag=True, help="Go on although ZooKeeper clients lose their ephemeral znodes."
+)
+
+
+def _move_options(command: _F) -> _F:
+    command = servers_option(auth_option(tls_options(command)))
+    return click.argument("path")(_force_option(json_option(command)))
+
+
+def _reshard(name: str, path: str, group: int, ranges: bytes = b"", **options: Any) -> Groups:
+    meter, tls = _Meter(), options["tls"].context()
+
+    async def work() -> Groups:
+        patience_ms = reshard.PATIENCE_MS
+        async with connect(
+            options["servers"], auth=options["auth"], tls=tls, request_timeout_ms=patience_ms
+        ) as client:
+            if not (await client.groups()).entry:
+                raise DidNotHappen(SINGLE)
+            await client._reshard(  # noqa: SLF001
+                name, path, group, None, ranges, options["force"], even=True, report=meter.show
+            )
+            return await client.groups()
+
+    return meter.run(work(), "a move that has begun goes on; see `quorate groups show`")
+
+
+@click.command("spread", short_help="Share the children of PATH evenly among all groups.")
+@_move_options
+def spread(path: str, as_json: bool, **options: Any) -> None:
+    """Share the children of PATH evenly among all groups, by a hash of their names.
+
+    PATH is created if it is missing, and stays spread for good. Run this again after `add`; it
+    moves as few ranges as it can. All groups must serve.
+    """
+    groups = _reshard("spread", path, SPREAD, **options)
+    _finish(groups, as_json, f"the children of {path} are spread over {len(groups.servers)} groups")
+
+
+@click.command("place", short_help="Give PATH to one group; create it if it is missing.")
+@_to_option
+@_move_options
+def place(path: str, group: int, as_json: bool, **options: Any) -> None:
+    """Give PATH, and all that is below it, to group N.
+
+    PATH is created if it is missing. All groups must serve. To delete it later, first place it back
+    in the group of its parent.
+    """
+    _finish(_reshard("place", path, group, **options), as_json, f"{path} is in group {group}")
+
+
+@click.command("move", short_help="Move PATH, or ranges of its children, to a group.")
+@_to_option
+@click.option(
+    "--ranges", callback=_read_ranges, metavar="0-63", help="Move only these of the 256 ranges."
+)
+@_move_options
+def move(path: str, group: int, ranges: bytes, as_json: bool, **options: Any) -> None:
+    """Move PATH and what is below it to group N, while clients use it.
+
+    Placed paths below PATH, and the children of a spread path, stay where they are; --ranges moves
+    the latter. All groups must serve. To cancel a move, move PATH to the group that still has it.
+    """
+    what = f"{len(ranges)} ranges of {path} are" if ranges else f"{path} is"
+    _finish(_reshard("move", path, group, ranges, **options), as_json, f"{what} in group {group}")
+
+
+# ---- the groups ----------------------------------------------------------------------------------
+
+
+def _secret_options(command: _F) -> _F:
+    secret = click.option(
+        "--groups-secret-file",
+        "secret",
+        required=True,
+        envvar="QUORATE_GROUPS_SECRET_FILE",
+        metavar="FILE",
+        help="The secret that the groups' nodes have.",
+    )
+    return secret(json_option(servers_option(tls_options(command))))
+
+
+def _supervise(
+    meter: _Meter,
+    work: Callable[[Context], Procedure[_T]],
+    servers: str,
+    secret: str,
+    tls: TlsFiles,
+) -> tuple[_T, Groups]:
+    """Run a procedure with the identity of a supervisor."""
+    hosts = read_hosts(servers)
+    settings = SessionSettings(
+        hosts.endpoints,
+        request_timeout_ms=roster.STEP_MS,
+        credentials=((SUPERVISOR_SCHEME, GroupsSecret(secret).secret),),
+        exactly_once=True,
+        is_supervisor=True,
+    )
+
+    async def run() -> tuple[_T, Groups]:
+        engine = Engine(settings, tls.context() or hosts.tls())
+        try:
+            await engine.start()
+            if engine.router is None:
+                raise DidNotHappen(SINGLE)
+            result = await engine.call(Errand("groups", work))
+            return result, groups_of(engine.core, engine.router, "")
+        finally:
+            await engine.stop()
+
+    return meter.run(run(), "run the command again to complete it")
+
+
+def _group_at(addresses: str, servers: str, tls: TlsFiles) -> int:
+    """The group whose nodes these are, by what they say."""
+    status = ask_all(addresses, status_context(servers, tls))
+    numbers = {each.group for each in status.servers if not each.reason}
+    if not numbers:
+        reasons = "; ".join(f"{each.server}: {each.reason}" for each in status.servers)
+        raise DidNotHappen(f"no node answers ({reasons}); start the group first")
+    if len(numbers) > 1 or not status.group:
+        raise Refused(f"the nodes at {addresses} do not all run with one --group")
+    if not status.has_quorum or not any(each.znodes for each in status.servers):
+        reasons = "; ".join([status.verdict, *status.notes])
+        raise Refused(f"group {status.group} does not serve ({reasons}); a new group must be empty")
+    return status.group
+
+
+@click.command("add", short_help="Take in a new, empty group.")
+@click.argument("addresses", metavar="HOST:PORT,...")
+@_secret_options
+def add(addresses: str, as_json: bool, servers: str, secret: str, tls: TlsFiles) -> None:
+    """Take in the empty group that has these client addresses.
+
+    Start its nodes with a --group that no group has had, and the --groups and the secret of the
+    others. It owns nothing until you spread or move paths. All groups must serve.
+    """
+    number = _group_at(addresses, servers, tls)
+    work = partial(roster.add_group, number=number, hosts=addresses)
+    _, groups = _supervise(_Meter(), work, servers, secret, tls)
+    _finish(groups, as_json, f"group {number} is added; give it data with `spread` or `move`")
+
+
+@click.command("remove", short_help="Move a group's data to the others, and take it out.")
+@click.argument("group", type=click.IntRange(1))
+@_force_option
+@_secret_options
+def remove(
+    group: int, force: bool, as_json: bool, servers: str, secret: str, tls: TlsFiles
+) -> None:
+    """Move all that GROUP owns to the other groups, and take it out.
+
+    Its number is never used again. Group 1 cannot be removed. All groups must serve.
+    """
+    meter = _Meter()
+    work = partial(roster.remove_group, number=group, report=meter.show, force=force)
+    _, groups = _supervise(meter, work, servers, secret, tls)
+    _finish(groups, as_json, f"group {group} is removed; its nodes can be stopped")
+
+
+@click.command("address", short_help="Tell all groups and clients the new addresses of a group.")
+@click.argument("group", type=click.IntRange(1))
+@click.argument("addresses", metavar="HOST:PORT,...")
+@_secret_options
+def address(
+    group: int, addresses: str, as_json: bool, servers: str, secret: str, tls: TlsFiles
+) -> None:
+    """Publish the client addresses of GROUP, which override those in the nodes' --groups.
+
+    Running clients follow. Exits with 1 if some group could not be told; run it again when that
+    one is back.
+    """
+    if (found := _group_at(addresses, servers, tls)) != group:
+        raise Refused(f"the nodes at {addresses} are of group {found}, not of group {group}")
+    work = partial(roster.publish, servers={group: addresses})
+    untold, groups = _supervise(_Meter(), work, servers, secret, tls)
+    _finish(groups, as_json, f"group {group} is at {addresses}")
+    if untold:
+        raise DidNotHappen(f"group {untold[0]} was not told; run this again when it serves")
+
+
+COMMANDS: Final = (spread, place, move, add, remove, address)

@@ -1,0 +1,184 @@
+"""Publishing addresses, and adding and removing groups; for operators and the coordinator.
+
+The router's sessions need the identity ``supervisor``. Each procedure completes what an earlier
+run has left, and returns once all groups know the result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, Final
+
+from quorate.client.core.requests import Kind, Request
+from quorate.client.core.routing import messages, reshard
+from quorate.client.core.routing.commit import Committer, Part
+from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send
+from quorate.client.core.routing.siblings import nodes_in
+from quorate.client.errors import ClientClosed, Conflict, TimedOut, as_unknown
+from quorate.errors import QuorateError, Refused, UsageError
+from quorate.protocol.directory import (
+    GROUP_NUMBER_MAX,
+    NOWHERE,
+    Servers,
+    encode_directory,
+    is_fit,
+)
+from quorate.protocol.jute import INT, Reader, encode_buffer
+from quorate.protocol.shards import GROUPS_MAX, ROOT_GROUP, ShardMap, read_map, roster_path
+from quorate.protocol.zookeeper import OpCode
+
+STEP_MS: Final = 10_000
+"""How long a group may take to answer, or stay busy."""
+
+_POLL_MS: Final = 100
+
+
+def publish(
+    context: Context, servers: Mapping[int, str], wait_ms: int = STEP_MS
+) -> Procedure[list[int]]:
+    """Give these groups these addresses; return the groups that could not be told."""
+    for group, hosts in servers.items():
+        if not is_fit(hosts) or (hosts and not nodes_in(hosts)):
+            raise UsageError(f"group {group}: {hosts!r} is not a list of HOST:PORT")
+    while True:
+        directory = {group: each for group, each in context.directory.items() if each.version}
+        for group, hosts in servers.items():
+            known = directory.get(group, NOWHERE)
+            if known.hosts != hosts or not known.version:
+                directory[group] = Servers(known.version + 1, hosts)
+        groups = sorted({*context.shards.groups, *servers})
+        body, due_ms = encode_directory(directory), context.now_ms + wait_ms
+        answers = yield [
+            Send(group, Role.COMMIT, _request("publish", OpCode.PUBLISH, body, Kind.WRITE, due_ms))
+            for group in groups
+        ]
+        failed = {g: a for g, a in zip(groups, answers, strict=True) if isinstance(a, QuorateError)}
+        if len(failed) == len(groups):
+            raise failed[groups[0]]
+        # A group tells its directory before it answers, and may have had a higher version.
+        if all(context.directory.get(g, NOWHERE) <= directory[g] for g in servers):
+            return list(failed)
+
+
+def add_group(context: Context, number: int, hosts: str) -> Procedure[None]:
+    """Take in an empty group that waits to be added. It owns nothing afterwards."""
+    shards, _ = yield from _roster_of(context, ROOT_GROUP)
+    known = context.directory.get(number, NOWHERE).hosts
+    if number in shards.groups:
+        if known and not set(nodes_in(known)) & set(nodes_in(hosts)):
+            raise Refused(f"group {number} exists already, at {known}; {_next(shards)}")
+    elif not shards.last_group < number <= GROUP_NUMBER_MAX:
+        raise Refused(f"the number {number} cannot be used, or used again; {_next(shards)}")
+    elif len(shards.groups) >= GROUPS_MAX:
+        raise Refused(f"there are {GROUPS_MAX} groups already, which is the limit")
+    else:
+        untold = yield from publish(context, {number: hosts})
+        if not (yield from _roster_of(context, number))[0].is_blank:
+            raise Refused(
+                f"group {number} is not new: it was founded as one of the first, or restored "
+                "from a backup. Empty it, and name only the existing groups in its --groups"
+            )
+        if untold:
+            raise Conflict(f"all groups must serve, and group {untold[0]} does not answer")
+        yield from _regroup(context, number, joins=True)
+    yield from _await_finish(context, number)
+    if (yield from _roster_of(context, number))[0].is_blank:
+        raise Refused(f"group {number} was added before, and has been wiped; restore all groups")
+
+
+def remove_group(
+    context: Context, number: int, report: reshard.Report | None = None, *, force: bool = False
+) -> Procedure[None]:
+    """Move all that a group owns to the others, and take it out. Then its nodes can be stopped."""
+    if number == ROOT_GROUP:
+        raise UsageError(f"group {ROOT_GROUP} is the root, and cannot be removed")
+    while True:
+        shards, _ = yield from _roster_of(context, ROOT_GROUP)
+        if not 1 <= number <= shards.last_group:
+            raise UsageError(reshard.no_such_group(shards, number))
+        if number not in shards.groups:
+            break
+        step = reshard.next_to_vacate(shards, number)
+        if step is None:
+            yield from _regroup(context, number, joins=False)
+        else:
+            wire_path, group, ranges = step
+            request = messages.reshard(wire_path, wire_path.decode(), group, ranges, force=force)
+            request.name, request.deadline_ms = "move", context.now_ms + reshard.PATIENCE_MS
+            yield from reshard.reshard(context, request, report)
+    yield from _await_finish(context, number)
+
+
+def _regroup(context: Context, number: int, *, joins: bool) -> Procedure[None]:
+    """Commit the change, unless the map no longer asks for it or no longer allows it."""
+    caller = _request("add" if joins else "remove", 0, b"", Kind.WRITE, context.now_ms + STEP_MS)
+    caller.deadline_ms = context.now_ms + STEP_MS
+    # Its ids must differ from those of the other committers that use these sessions.
+    committer = Committer(context, first_number=1 << 62 | context.rng.randrange(1 << 61))
+    try:
+        split = partial(_parts, context, number, joins)
+        yield from committer.commit(caller, split, ROOT_GROUP)
+    except _Overtaken:
+        pass
+    except Conflict:
+        raise Conflict(
+            f"{caller.name} group {number}: transactions or moves were open all the time, or the "
+            "groups' shard maps differ; see quorate groups show, and run this again"
+        ) from None
+
+
+class _Overtaken(Exception):
+    """The map has changed since it was decided to change the groups."""
+
+
+def _parts(context: Context, number: int, joins: bool) -> Procedure[list[Part]]:
+    shards, roster = yield from _roster_of(context, ROOT_GROUP)
+    if (number in shards.groups) == joins or number in shards.groups_within(b"/"):
+        raise _Overtaken
+    body = encode_buffer(roster_path(number)) + INT.pack(number) + encode_buffer(roster)
+    request = _request("regroup", OpCode.REGROUP, body, Kind.WRITE, None)
+    return [Part(group, request) for group in sorted({*shards.groups, number})]
+
+
+def _await_finish(context: Context, number: int) -> Procedure[None]:
+    """Wait until the root group has forgotten the change, so that every group has applied it."""
+    due_ms, awaited = context.now_ms + STEP_MS, None
+    while True:
+        request = messages.pending()
+        request.due_ms = due_ms
+        transactions = (yield from _ask(ROOT_GROUP, request)).transactions
+        still_open = {each.txn for each in transactions if number in each.others}
+        if not (awaited := still_open if awaited is None else awaited & still_open):
+            return
+        if context.is_closing:
+            raise ClientClosed("the client was closed")
+        if context.now_ms + 2 * _POLL_MS >= due_ms:
+            error = TimedOut(f"group {number}: it is decided, but not all groups know yet")
+            raise as_unknown(error, "run this again when all groups serve")
+        yield Pause(_POLL_MS)
+
+
+def _roster_of(context: Context, group: int) -> Procedure[tuple[ShardMap, bytes]]:
+    due_ms = context.now_ms + STEP_MS
+    yield from _ask(group, reshard.barrier(due_ms))
+    request = _request("groups", OpCode.ROSTER, b"", Kind.READ, due_ms)
+    roster = Reader((yield from _ask(group, request))).string()
+    return read_map(Reader(roster)), roster
+
+
+def _next(shards: ShardMap) -> str:
+    return f"start the new group with --group {shards.last_group + 1}"
+
+
+def _request(name: str, opcode: int, body: bytes, kind: Kind, due_ms: int | None) -> Request[bytes]:
+    request = Request(name, "", (opcode, body), lambda frame, at: frame[at:], kind)
+    request.due_ms = due_ms
+    return request
+
+
+def _ask(group: int, request: Request[Any]) -> Procedure[Any]:
+    (answer,) = yield [Send(group, Role.MAIN, request)]
+    if isinstance(answer, QuorateError):
+        raise answer
+    return answer
