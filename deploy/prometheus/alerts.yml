@@ -252,6 +252,15 @@ groups:
             Run quorate groups show, and start the group that is down. If all serve, the leader's
             log says why it cannot reach the others.
 
+      # Longer than --rebuild-after and a rebuild.
+      - alert: QuorateGroupShort
+        expr: max by (cluster, group) (quorate_group_replicas_wanted - quorate_group_replicas_up) > 0
+        for: 15m
+        labels: {severity: page}
+        annotations:
+          summary: Group {{ $labels.group }} of {{ $labels.cluster }} stays short of replicas
+          action: Run quorate groups show. It says which machine to start, or that one must be added.
+
       - alert: QuorateObjectFrozen
         expr: quorate_objects_frozen > 0
         for: 1m

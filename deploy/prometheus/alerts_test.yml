@@ -226,3 +226,16 @@ tests:
           - {labels: '{alertname="QuorateDataNearCap",cluster="full"}', value: 1}
           - {labels: '{alertname="QuorateDataAtCap",cluster="full"}', value: 1}
           - {labels: '{alertname="QuorateLinkOutlivesCertificate",cluster="expired"}', value: 1}
+
+  - name: a group that stays short of replicas is a page, and one that is rebuilt is not
+    interval: 1m
+    input_series:
+      - {series: 'quorate_group_replicas_wanted{cluster="c",group="1"}', values: '3x30'}
+      - {series: 'quorate_group_replicas_up{cluster="c",group="1"}', values: '2x5 3x24'}
+      - {series: 'quorate_group_replicas_wanted{cluster="c",group="2"}', values: '3x30'}
+      - {series: 'quorate_group_replicas_up{cluster="c",group="2"}', values: '2x30'}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="QuorateGroupShort",group="2"}', value: 1}
