@@ -273,6 +273,21 @@ def test_local_groups_commit_a_transaction(quorate: Installation) -> None:
     assert up.wait(PATIENCE) == 0
 
 
+@runs("machine", "groups drain")
+def test_a_machine_runs_its_replicas(quorate: Installation, tmp_path: Path) -> None:
+    """It founds two groups alone, and its coordinator takes an operator's request."""
+    (secret := tmp_path / "secret").touch(0o600)
+    secret.write_text("0123456789abcdef" * 2)
+    address, own = f"{HOST}:{free_ports(300)[0]}", ("--secret-file", secret)
+    founding = ("--cluster", f"a={address}", "--replicas", 1)
+    machine = quorate.spawn("machine", "--name", "a", "--data", "a", *founding, *own)
+    quorate.wait_for(machine, "connected to")
+    wait_until(lambda: '"serving"' in (tmp_path / "a/plan.json").read_text(), PATIENCE, "a plan")
+    assert "may hold" in quorate("groups", "drain", "a", "--undo", "--servers", address, *own)
+    machine.terminate()
+    assert machine.wait(PATIENCE) == 0
+
+
 # ---- clients ------------------------------------------------------------------------------------
 
 

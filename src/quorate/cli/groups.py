@@ -17,6 +17,7 @@ import click
 from quorate.cli import regroup
 from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.columns import Cell, Painted, print_table
+from quorate.cli.drain import drain, machine_lines, read_machines
 from quorate.cli.options import (
     EXIT_AT_RISK,
     InOrder,
@@ -65,6 +66,7 @@ class _Group:
     layout: Groups | None = None
     namespace: bytes = b""
     is_estranged: bool = False
+    on_machines: dict[str, Any] | None = None
     transactions: list[OpenTransaction] = field(default_factory=list)
     reshards: dict[bytes, int] = field(default_factory=dict)
     moves: list[Progress] = field(default_factory=list)
@@ -112,6 +114,8 @@ async def _read(group: _Group, auth: tuple[str, str] | None, tls: ssl.SSLContext
         group.layout = await client.groups()
         if (told := client._engine.core.layout) is not None:  # noqa: SLF001
             group.namespace = told.namespace
+        if group.number == 1:
+            group.on_machines = await read_machines(client)
 
 
 def _newest(groups: list[_Group]) -> Groups | None:
@@ -172,6 +176,7 @@ def _report(groups: list[_Group]) -> dict[str, Any]:
         ],
         "map_version": newest.version if newest else None,
         "shards": shards,
+        "on_machines": groups[0].on_machines if groups else None,
         "requested": [
             {"path": path.decode(errors="replace"), "group": to or None}
             for group in groups
@@ -220,6 +225,8 @@ def _show(report: dict[str, Any]) -> None:
     for group in groups:
         for note in group["notes"]:
             click.echo(printable(f"  group {group['group']}: {note}"))
+    if report["on_machines"]:
+        click.echo("\n".join(["", *machine_lines(report["on_machines"])]))
     if not report["shards"]:
         return
     click.echo()
@@ -245,6 +252,9 @@ def _client_options(command: _F) -> _F:
 @click.group("groups", cls=InOrder, help=_HELP, context_settings={"max_content_width": 100})
 def command() -> None:
     """Find the subcommand and run it."""
+
+
+command.add_command(drain)
 
 
 @command.command("show", short_help="Show groups, shards and open transactions.")
