@@ -22,6 +22,7 @@ from itertools import cycle
 from pathlib import Path
 
 import against
+import groups_snapshots
 import machine
 from command_line import Progress, begin, comparison, finish, positive
 from compare import WORKS
@@ -204,11 +205,13 @@ def main() -> None:
     args = parser.parse_args()
     args.systems = ["quorate"]
     results = begin(args, "groups")
-    progress = Progress(args.rotations * (1 + 6 * len(LOADS)), 80 * args.rotations * args.seconds)
+    progress = Progress(args.rotations * (7 + 6 * len(LOADS)), 110 * args.rotations * args.seconds)
     for _ in range(args.rotations):
         progress.step(f"up --groups {GROUPS}")
         measure_up(args, results)
     for count in (2, 8):
         measure_cpu(args, count, results, progress)
+    for count in groups_snapshots.COUNTS:
+        groups_snapshots.measure_snapshots(args, count, results, progress)
     progress.done()
     finish(args, results)

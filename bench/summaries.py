@@ -23,7 +23,15 @@ LARGE_TREE_CPU_MAX = 1.5
 """Of a write, divided by that on the small tree."""
 ZNODE_BYTES_MAX = 350
 FAILOVER_MS_MAX = {"kill": 35, "stop": 1_000, "term": 10, "transfer": 5}
-GROUP_GOALS = {"ready": 5, "idle": 20, "share": 30, "cpu": 1.1, "commit": 3.5, "freed": 2}
+GROUP_GOALS = {
+    "ready": 5,
+    "idle": 20,
+    "share": 30,
+    "cpu": 1.1,
+    "commit": 3.5,
+    "freed": 2,
+    "snapshots": 15,
+}
 """Upper bounds on the medians of ``groups``, by kind of row."""
 PROJECTED_WRITES_S = 10_000
 

@@ -118,6 +118,10 @@ def data_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
         "data_max_bytes": cap_bytes,
         "data_max_member": member,
         "writes_over_data_max": service.data_cap.refused,
+        "cuts": state.views.opened,
+        "views_bytes": state.views.size_bytes,
+        "views_evicted": state.views.evicted,
+        "commit_wait_ms": state.commit_wait.total_ms,
     }
 
 

@@ -1,0 +1,91 @@
+"""What snapshots in a loop cost writers; a part of ``python bench groups``.
+
+The same nodes take the same load in turn with and without one client that takes a snapshot, reads
+a znode in it, and takes the next at once. With groups, the load goes to group 1. The last view
+stays open during the turn without snapshots, which costs a write one lookup.
+"""
+
+from __future__ import annotations
+
+import argparse
+import tempfile
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, nullcontext
+from pathlib import Path
+from threading import Event
+
+import against
+from command_line import Progress
+from compare import WORKS
+from results import Results
+from run_load import Load, measure, warm_up
+from systems import Quorate
+
+import quorate
+from support.groups import Groups
+from support.harness import Cluster
+
+LOADS = (("set-hot", "1x1"), ("set-hot", "64x16"), ("set", "64x16"))
+COUNTS = (1, 2)
+"""Of groups; 1 is a single cluster."""
+
+
+@contextmanager
+def snapshots_in_a_loop(servers: str) -> Iterator[None]:
+    has_begun, is_over = Event(), Event()
+
+    def loop() -> None:
+        with quorate.connect_sync(servers) as client:
+            while not is_over.is_set():
+                with client.snapshot() as then:
+                    then.get("/")
+                has_begun.set()
+
+    with ThreadPoolExecutor(1) as pool:
+        looping = pool.submit(loop)
+        looping.add_done_callback(lambda _: has_begun.set())
+        try:
+            has_begun.wait()
+            yield
+        finally:
+            is_over.set()
+        looping.result()
+
+
+def start(stack: ExitStack, directory: Path, count: int, keys: int) -> tuple[Quorate, str]:
+    """The nodes that take the load, and the addresses for the client that takes snapshots."""
+    if count == 1:
+        system = against.start(stack, directory, None, keys)
+        return system, system.cluster.servers
+    place = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)))
+    groups = stack.enter_context(Groups(place, count, 3, kind=Cluster))
+    for node in groups.nodes:
+        node.environ = node.environ | Quorate.search_path()
+    groups.start()
+    system = Quorate(place)
+    system.cluster = groups[1]
+    system.ports = {number: [node.client_port] for number, node in groups[1].nodes.items()}
+    warm_up(system, keys)
+    return system, groups.servers
+
+
+def measure_snapshots(
+    args: argparse.Namespace, count: int, results: Results, progress: Progress
+) -> None:
+    with ExitStack() as stack:
+        system, servers = start(stack, args.dir, count, args.keys)
+        where = "one cluster" if count == 1 else f"{count} groups"
+        for name, load in LOADS:
+            work = WORKS[name]
+            title = f"writes lost to snapshots in a loop, %: {where}, {work.title}, {load}"
+            for number in range(args.rotations):
+                progress.step(f"snapshots, {where}, {work.title}, {load}")
+                rates = {}
+                for is_looping in (True, False) if number % 2 else (False, True):
+                    with snapshots_in_a_loop(servers) if is_looping else nullcontext():
+                        sample = measure(system, work, Load.parse(load), 2 * args.seconds)
+                    rates[is_looping] = sample.ops_s
+                if rates[False]:
+                    lost = 100 * (1 - rates[True] / rates[False])
+                    results.add(kind="snapshots", title=title, value=lost)
