@@ -202,10 +202,9 @@ class Connections:
     @property
     def has_output(self) -> bool:
         """Whether one of the ``take_`` methods for the driver has something."""
-        return (
-            bool(self.dirty or self._full or self.full_before or self._to_close)
-            or self.has_connection_changes
-        )
+        if self.dirty or self._full or self.full_before or self._to_close:
+            return True
+        return self.has_connection_changes
 
     @property
     def has_connection_changes(self) -> bool:

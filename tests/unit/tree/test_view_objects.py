@@ -37,6 +37,7 @@ def test_a_query_sees_the_object_as_it_was_at_the_cut():
         if number == 4:
             replica.tree.host.doubts[b"/t"] = 0
             replica.mark()
+            del replica.tree.host.doubts[b"/t"]
         else:
             replica.call("/t", "add", (number,), {}, number)
     assert len(set(then.values())) == 4

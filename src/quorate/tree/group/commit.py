@@ -165,8 +165,9 @@ def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         if roster.admit(state, group, session, change, group.number)[1:] != sorted(others):
             raise Refused(ErrorCode.BAD_ARGUMENTS)
         roster.regroup(state, group, txn, change)
-        ledger.committed[txn_id] = Committed(state.time_ms, others)
-        return True, _HANDED_OVER
+        cuts.carry_mark(state, mark)
+        ledger.committed[txn_id] = Committed(state.time_ms, others, state.mark)
+        return True, _HANDED_OVER + encode_mark(state.mark)
     roster.admit_groups(group, [group.number, *others])
     roster.admit_acls(group, parts, len(others))
     moving = _admit_parts(state, group, session, parts, group.number)
