@@ -74,7 +74,7 @@ async def asleep(client, path, **options):
 
 def is_asleep(client):
     core = client._engine.core
-    runs = list(core.participants._runs.items())
+    runs = list(core.participants.runs.items())
     return any(party.path and run.answers is None for party, run in runs) and not core.traffic
 
 

@@ -82,6 +82,8 @@ class Line:
                 self.send(encode_reply(Xid.PING, self.zxid))
             elif self.asked[0].opcode == OpCode.NEGOTIATE:
                 self.answer(encode_granted(Granted(0, 1 << 20, 1 << 20, self.layout)))
+            elif self.asked[0].opcode == OpCode.CLAIM and self.asked[0].body.endswith(bytes(4)):
+                self.answer()
             else:
                 break
 

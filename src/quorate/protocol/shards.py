@@ -195,6 +195,18 @@ def founding_map(number: int, count: int) -> ShardMap:
     return first_map(count) if number <= count else ShardMap(-1, {}, {}, [ROOT_GROUP], ROOT_GROUP)
 
 
+def changes_between(old: ShardMap, new: ShardMap) -> list[tuple[bytes, int, int]]:
+    """Path, old and new owner of each subtree, and of ranges of its children, that differ."""
+    changes: dict[tuple[bytes, int, int], None] = {}
+    for top in {**old.placed, **new.placed}:
+        changes[top, old.owner_of(top), new.owner_of(top)] = None
+    for path in {**old.spread, **new.spread}:
+        before, after = old.owners_of_ranges(path), new.owners_of_ranges(path)
+        for number in range(RANGES if before != after else 0):
+            changes[path, before[number], after[number]] = None
+    return [change for change in changes if change[1] != change[2]]
+
+
 def encode_map(shards: ShardMap) -> bytes:
     """Encode a map; equal maps give equal bytes."""
     tops = sorted({*shards.placed, *shards.spread})

@@ -10,6 +10,7 @@ Invariants:
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from quorate.objects.running import Unusable
@@ -38,7 +39,7 @@ from quorate.tree.objects import (
     run,
 )
 from quorate.tree.refused import Refused
-from quorate.tree.sessions import Session
+from quorate.tree.sessions import ADOPTED, Session
 from quorate.tree.state import State, Transaction
 from quorate.tree.watch_events import EventSink
 from quorate.tree.writes import remove, require
@@ -48,8 +49,29 @@ LOCKED_RETRY_MS: Final = 20
 """After this time, the calls of an object that a transaction had locked are tried again."""
 
 
-def _child_path(path: bytes, session: Session, token: int) -> bytes:
-    return path + f"/call-{session.session_id:x}-{token:d}".encode()
+def _child_path(state: State, path: bytes, session: Session, token: int) -> bytes:
+    """Where a session's call is, or would be. One that has moved here keeps its name."""
+    child_path = path + f"/call-{session.session_id:x}-{token:d}".encode()
+    if state.group is None or child_path in session.ephemerals:
+        return child_path
+    for own in _calls_among(session.ephemerals, path, token):
+        return own
+    while child_path in state.znodes:  # session ids repeat between groups
+        child_path = child_path.rpartition(b"-")[0] + b"--%d" % token
+    return child_path
+
+
+def _calls_among(paths: Iterable[bytes], path: bytes, token: int) -> list[bytes]:
+    begin, end = path + b"/call-", b"-%d" % token
+    return sorted([each for each in paths if each.endswith(end) and each.startswith(begin)])
+
+
+def _may_be_unclaimed(state: State, path: bytes, znode: ObjectZnode, token: int) -> bool:
+    for child_path in _calls_among(znode.children or (), path, token):
+        child = state.znodes[child_path]
+        if isinstance(child, Znode) and state.sessions[child.ephemeral_owner].standing == ADOPTED:
+            return True
+    return False
 
 
 def waiting_calls(state: State, znode: ObjectZnode) -> dict[bytes, list[bytes]]:
@@ -67,7 +89,7 @@ def why_not_parked(
     state: State, session: Session, path: bytes, znode: ObjectZnode, token: int, asked: bytes
 ) -> str:
     require(znode.acl, READ, session)  # the caller has to read the answer
-    child = _child_path(path, session, token)
+    child = _child_path(state, path, session, token)
     if token < 0 or child in state.znodes:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if state.quotas is not None:
@@ -87,7 +109,7 @@ def park(
 ) -> bytes:
     """Store a call as a child of its object; return the child's name."""
     waiting = waiting_calls(state, znode)
-    child_path = _child_path(path, txn.session, token)
+    child_path = _child_path(state, path, txn.session, token)
     child = Znode(PARKED + asked, znode.acl, txn.zxid, txn.time_ms, txn.session.session_id)
     add_child(state, txn, child_path, child, znode)
     waiting.setdefault(asked, []).append(child_path)
@@ -207,7 +229,7 @@ def withdraw(state: State, txn: Transaction, path: bytes, token: int, may_forget
 
     An answer stays until the caller acknowledges it, since this reply may be lost.
     """
-    child_path = _child_path(path, txn.session, token)
+    child_path = _child_path(state, path, txn.session, token)
     znode, child = state.objects.get(path), state.znodes.get(child_path)
     if path in state.frozen:
         # Whether the call exists may differ by node. Strangers must not put the repair off.
@@ -215,7 +237,8 @@ def withdraw(state: State, txn: Transaction, path: bytes, token: int, may_forget
             raise Refused(ErrorCode.THROTTLED_OP)
         state.renew_freeze(path, txn.zxid)
     if znode is None or child is None:
-        raise Refused(ErrorCode.NO_NODE)
+        is_early = znode is not None and _may_be_unclaimed(state, path, znode, token)
+        raise Refused(ErrorCode.CONFLICT if is_early else ErrorCode.NO_NODE)
     waiting = waiting_calls(state, znode)
     data = data_of(child) or b""
     if data[:1] == PARKED:

@@ -293,15 +293,18 @@ class ClientWatches(Watches):
     def fire_moved(self, top: bytes, zxid: int, acl: Acl, owns: Callable[[bytes], bool]) -> None:
         """Show a change to those who would miss events from now on; their next read is refused.
 
-        A client that routes has its persistent watches in all groups, so those are not told.
+        A client that routes takes its persistent watches along. Any other loses its connection too,
+        since such a watch would stay silent for ever.
         """
         changed = int(EventType.DATA_CHANGED)
         for path in [each for each in self.data if is_within(each, top) and not owns(each)]:
             holders = self._take(self.data, path, in_data=True)
             self._tell_moved(holders, changed, path, zxid, acl if path == top else OPEN_ACL)
-        if top in self.children:
-            holders = self._take(self.children, top, in_data=False)
-            self._tell_moved(holders, int(EventType.CHILDREN_CHANGED), top, zxid, acl)
+        listed = [each for each in self.children if is_within(each, top)]
+        for path in [each for each in listed if each == top or not owns(each)]:
+            holders = self._take(self.children, path, in_data=False)
+            event_type = int(EventType.CHILDREN_CHANGED)
+            self._tell_moved(holders, event_type, path, zxid, acl if path == top else OPEN_ACL)
         for path, holders in list(self.recursive.items()):
             if is_within(top, path):
                 self._tell_moved(holders, changed, top, zxid, acl)
@@ -312,11 +315,15 @@ class ClientWatches(Watches):
         self, holders: dict[Any, int], event_type: int, path: bytes, zxid: int, acl: Acl
     ) -> None:
         for watcher, bits in list(holders.items()):
-            if watcher in self.unswept or not acl.permits(READ, watcher.session.identities):
+            if watcher in self.unswept:
                 continue
             is_own = is_own_session(watcher.session.password)
-            if bits & _ONE_SHOT or not is_own or getattr(watcher, "is_older", False):
+            routes = is_own and not getattr(watcher, "is_older", False)
+            may_read = acl.permits(READ, watcher.session.identities)
+            if may_read and (bits & _ONE_SHOT or not routes):
                 watcher.notify(encode_event(event_type, path, zxid))
+            if not routes and (bits & _PERSISTENT or not may_read):
+                watcher.refuse_watch()
 
     def _take(self, table: Table, path: bytes, *, in_data: bool) -> dict[Watcher, int]:
         """Return the watchers of a path and remove their one-shot watches."""

@@ -22,6 +22,7 @@ from quorate.client.errors import (
 )
 from quorate.client.schedule import Every
 from quorate.client.values import OPEN_ACL, EventKind, State
+from quorate.protocol.groups import Presence
 from quorate.protocol.jute import encode_buffer, encode_strings
 from quorate.protocol.zookeeper import STAT, ErrorCode, EventType, OpCode, encode_reply
 from support.scripted_groups import SERVERS, SHARDS, TIMEOUT_MS, GroupStory
@@ -393,6 +394,8 @@ def test_a_contender_with_a_stale_map_goes_on_in_the_right_group():
     story[1].answer(error=MOVED)
     story[1].answer(error=MOVED)
     grant(story[2])
+    story[2].answer(stat())
+    assert story[2].answer(bytes([Presence.OWN])).opcode == OpCode.CLAIM
     assert (lock.stage, lock.core, lock.error) == (Stage.HOLDING, story[2].core, None)
     assert not story.entry.alarms
     assert not story.entry.participants

@@ -82,6 +82,11 @@ class Alarms:
             for participant, name in waiting.items():
                 participant.on_alarm(kind, name)
 
+    def ring_all(self, participant: Participant) -> None:
+        """Ring the alarms of a participant that leaves this session."""
+        for wire_path in participant.watched_paths():
+            self.ring(wire_path, EventKind.MISSED)
+
     def reconnected(self) -> None:
         """Ring all alarms, whose watches have ended with their connection."""
         for wire_path in list(self._by_path):

@@ -13,9 +13,17 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.client.core import requests
-from quorate.client.core.participant import RETRY_MS, TRANSIENT, Participant, Stage, Steps, ask
+from quorate.client.core.participant import (
+    ADOPTED,
+    RETRY_MS,
+    TRANSIENT,
+    Participant,
+    Stage,
+    Steps,
+    ask,
+)
 from quorate.client.core.requests import Kind, Request
-from quorate.client.errors import NoAuth, NoNode
+from quorate.client.errors import Conflict, NoAuth, NoNode
 from quorate.errors import OutcomeUnknown, QuorateError
 from quorate.objects.wire import FORGET, INACTIVE, PARKED, REQUEST_HEAD, WITHDRAW, WITHDRAWN
 from quorate.protocol.jute import INT
@@ -77,6 +85,7 @@ class ParkedCall(Participant):
         self.wants_out = not parked
         self._is_removed = False
         self._token = token
+        self._adopter = 0
         self._name = parked[1:].decode()
 
     def run(self) -> Steps[None]:
@@ -102,6 +111,8 @@ class ParkedCall(Participant):
             (child,) = yield from self._read([read])
             if child is None:
                 raise NoNode(self._name)
+            if self.core.sibling is not None and child.stat.ephemeral_owner != self.core.session.id:
+                self._ask_for_claim(child.stat.ephemeral_owner)
             if child.data[:1] == PARKED:
                 yield None
             else:
@@ -115,9 +126,19 @@ class ParkedCall(Participant):
 
     def _send(self, asked: bytes) -> Steps[bytes]:
         while True:
-            answer = yield from ask(command(*self._at(), b"", asked, self._token))
+            try:
+                answer = yield from ask(command(*self._at(), b"", asked, self._token))
+            except Conflict:  # the call has moved here, and is not claimed yet
+                self._ask_for_claim(ADOPTED)
+                yield self.core.now_ms + RETRY_MS
+                continue
             if answer != ANSWERS_FULL:
                 return answer
+
+    def _ask_for_claim(self, owner: int) -> None:
+        """Once for each adoption: the claim wakes it, and may have failed to take the call."""
+        self.core.participants.wants_claim |= owner != self._adopter
+        self._adopter = owner
 
     def _finish(self, answer: bytes) -> None:
         self.answer = answer

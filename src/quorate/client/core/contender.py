@@ -26,11 +26,21 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from quorate.client.core import requests
 from quorate.client.core.lease import MARGIN_PARTS
-from quorate.client.core.participant import PARENT, UNIQUE_MAX, Participant, Stage, Steps, ask
+from quorate.client.core.participant import (
+    ADOPTED,
+    PARENT,
+    RETRY_MS,
+    UNIQUE_MAX,
+    Participant,
+    Stage,
+    Steps,
+    ask,
+)
 from quorate.client.errors import BadVersion, NodeExists, NoNode, Refused, Unreachable
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import Overloaded, QuorateError
 from quorate.protocol import recipe_layout as layout
+from quorate.protocol.groups import Presence
 from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place
 
 if TYPE_CHECKING:
@@ -91,8 +101,23 @@ class ContenderCore(Participant):
         """How long the hold lasts unless the lease is renewed; 0 if there is none."""
         if not self.was_granted:
             return 0
-        left_ms = self.core.lease.until_ms - now_ms  # read first: another thread may be asking
+        core = self.core  # the stage is read last: another thread may be asking
+        left_ms = (core.lease.until_ms if core.sibling is None else self.until_ms) - now_ms
         return max(left_ms, 0) if self.stage is Stage.HOLDING else 0
+
+    @property
+    def until_ms(self) -> int:
+        """In groups: when its lease ends unless it is renewed (``routing/hold_leases.py``)."""
+        lease = self.core.lease
+        return self.own_until_ms if self.is_unclaimed else min(self.own_until_ms, lease.until_ms)
+
+    def move_to(self, core: SessionCore) -> None:
+        """Go on there with what is left of its lease."""
+        old = self.core
+        self.own_until_ms = self.until_ms
+        super().move_to(core)
+        if self in old.lease_keeper.holders:
+            core.lease_keeper.holders[self] = old.lease_keeper.holders.pop(self)
 
     def is_sure(self, now_ms: int) -> bool:
         """Whether its caller may act as the holder."""
@@ -108,7 +133,10 @@ class ContenderCore(Participant):
         """End the hold, so that its work stops; the next contender waits for ``leave``."""
         if self.stage is Stage.HOLDING:
             self._ended_ms = self.core.now_ms
-            self.work_due_ms = self._ended_ms + self.core.lease.span_ms
+            span_ms = self.core.lease.span_ms
+            if not span_ms and self.is_unclaimed:  # it has no session here yet
+                span_ms = self.core.session.timeout_ms
+            self.work_due_ms = self._ended_ms + span_ms
             self._set_stage(Stage.LEAVING)
             self.core.participants.wake(self)
 
@@ -120,7 +148,7 @@ class ContenderCore(Participant):
     @property
     def is_at_work(self) -> bool:
         """Whether its znode keeps others from running beside its work."""
-        has_znode = bool(self._name) and self._owner == self.core.session.id
+        has_znode = bool(self._name) and self._owner in (self.core.session.id, ADOPTED)
         return self.worker is not None and self.was_granted and has_znode
 
     def wind_down(self, error: QuorateError) -> None:
@@ -401,7 +429,11 @@ class ContenderCore(Participant):
                 with suppress(NodeExists):  # from an attempt whose answer was lost
                     marker = requests.create(part, wire_path, path)
                     yield from ask(requests.Multi([self.guard(), marker]))
-            while self._is_present and not lease.is_fresh(self.core.now_ms):
+            while (
+                self.core.sibling is None
+                and self._is_present
+                and not lease.is_fresh(self.core.now_ms)
+            ):
                 sent_ms = self.core.now_ms
                 if sent_ms < lease.useful_ms:
                     if sent_ms - began_ms > self.core.session.timeout_ms:  # too slow, as below
@@ -415,7 +447,26 @@ class ContenderCore(Participant):
                     return False
         except NoNode:
             return False
-        return self._is_present
+        return self._is_present if self.core.sibling is None else (yield from self._confirm_own())
+
+    def _confirm_own(self) -> Steps[bool]:
+        """The same in groups, where it must find its znode in its session."""
+        slow_probes = 0
+        while self._is_present:
+            core, sent_ms = self.core, self.core.now_ms
+            lease = core.lease
+            if lease.is_fresh(sent_ms) and self.until_ms - sent_ms > lease.span_ms // 2:
+                return True
+            (presence,) = yield from ask(requests.claim(0, [], [self.wire_path]))
+            if presence == Presence.OWN and self.core is core:
+                lease.prove(sent_ms, core.now_ms)
+                self.own_until_ms = sent_ms + lease.span_ms
+                slow_probes += core.now_ms - sent_ms >= lease.span_ms // 2
+            elif presence != Presence.GONE:
+                yield self.core.now_ms + RETRY_MS
+            if presence == Presence.GONE or slow_probes > 1:
+                break
+        return False
 
     # ---- leaving -------------------------------------------------------------------------------
 

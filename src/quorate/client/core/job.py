@@ -31,7 +31,7 @@ from quorate.client.core.participant import (
     Steps,
     ask,
 )
-from quorate.client.errors import BadVersion, Moved, NodeExists, NoNode, QuotaExceeded
+from quorate.client.errors import BadVersion, NodeExists, NoNode, QuotaExceeded
 from quorate.client.schedule import Schedule
 from quorate.client.values import OPEN_ACL, AclEntry, Znode, acl_for_contenders
 from quorate.errors import OutcomeUnknown, QuorateError
@@ -72,10 +72,6 @@ class Term(ContenderCore):
         super()._set_stage(stage)
         self.core.participants.changed[self._job] = None
         self.core.participants.wake(self._job)
-
-    def _follow(self, error: Moved) -> Steps[bool]:
-        yield from self._handle(error)  # the job goes, and makes a new term there
-        return False
 
     def _take_part(self) -> Steps[None]:
         self.core.participants.wake(self._job)  # it has its znode
@@ -181,9 +177,6 @@ class JobCore(Participant):
                 yield from self._take_part()
             except TRANSIENT:
                 yield self.core.now_ms + RETRY_MS
-            except Moved as error:
-                yield from self._follow(error)
-                return
             except QuorateError as error:
                 yield from self._step_back(error)
         self._resign()

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast
 from quorate.client.address import encode_path
 from quorate.client.core import requests
 from quorate.client.core.requests import Request
-from quorate.client.errors import Moved, NoAuth, NodeExists, NoNode, SessionExpired, Unreachable
+from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, UsageError
 from quorate.protocol.recipe_layout import Place, prefix_of
@@ -42,6 +42,8 @@ RETRY_MS: Final = 100
 REFUSED_RETRY_MS: Final = 2_000
 UNIQUE_MAX: Final = (1 << 128) - 1
 """Bounds the random part of a name; a power of two would take two draws on average."""
+ADOPTED: Final = -1
+"""In place of a session id: the present or first session of the group that it has moved to."""
 PARENT: Final = ""
 """In place of a child's name: the recipe's path."""
 
@@ -73,10 +75,13 @@ class Participant(ABC):
         wants_out: its caller has released it or stopped waiting.
         error: why it gave up, or why it cannot delete its znode.
         observers: to be called after every change; owned by the engine, opaque to the core.
+        is_unclaimed: it has moved to another group, which has not been sent the claim yet.
+        own_until_ms: in groups, until when its znode is certain not to expire.
     """
 
     core: SessionCore
-    _was_moved = False
+    is_unclaimed = _has_moved = False
+    own_until_ms = 0
 
     def __init__(
         self,
@@ -116,9 +121,6 @@ class Participant(ABC):
             try:
                 yield from self._create()
                 yield from self._persist()
-            except Moved as error:
-                if (yield from self._follow(error)):
-                    return
             except QuorateError as error:
                 yield from self._handle(error)
             yield from self._clean_up()
@@ -128,18 +130,16 @@ class Participant(ABC):
             self.core.made_paths.add(self._root, self.parent, self._made_czxid, self._acl)
         self._set_stage(Stage.OUT)
 
-    def _follow(self, _error: Moved) -> Steps[bool]:
-        """Ask to be entered in the group that owns its path; return whether it stops here."""
-        if self._was_moved:  # the client's map may be no better than before
-            yield self.core.now_ms + RETRY_MS
-        self._was_moved = True
-        self.core.participants.moved.append(self)
-        return True
+    def move_to(self, core: SessionCore) -> None:
+        """Go on in another group's session, with the same znode."""
+        self._owner = ADOPTED if self._has_znode else None
+        self.is_unclaimed = self._has_moved = True
+        self.core = core  # last: another thread may be asking whether a hold is sure
 
-    @property
-    def is_creating(self) -> bool:
-        """Whether it waits for the answer to the create of its znode."""
-        return bool(self._creation)
+    def forget_adoption(self) -> None:
+        """The session that it has moved to is over."""
+        if self._owner == ADOPTED:
+            self._owner = None
 
     def leave(self) -> None:
         """Release, or stop waiting."""
@@ -211,7 +211,13 @@ class Participant(ABC):
     @property
     def _is_present(self) -> bool:
         """Whether it still takes part, in the session that owns its znode."""
-        return self.stage is not Stage.LEAVING and self._owner == self.core.session.id
+        owner = self._owner
+        return self.stage is not Stage.LEAVING and owner in (self.core.session.id, ADOPTED)
+
+    @property
+    def _has_znode(self) -> bool:
+        """Whether its session owns its znode, as far as it knows."""
+        return self._owner in (self.core.session.id, ADOPTED)
 
     # ---- its znode -----------------------------------------------------------------------------
 
@@ -240,11 +246,11 @@ class Participant(ABC):
             self._creation = [self._creation_of(self._prefix)]
             if (listing := self._listing_for_create()) is not None:
                 self._creation.append(listing)
+            core, creation = self.core, self._creation[0]
             answers = yield self._creation
             self._creation = []
             answer, names = answers[0], answers[-1]
-            is_listed = isinstance(names, list) and not isinstance(answer, Moved)
-            self._first_listing = names if is_listed else None
+            self._first_listing = names if isinstance(names, list) else None
             if self._first_listing is None:
                 self._unwatch(keep=())
             if isinstance(answer, QuorateError):
@@ -259,6 +265,14 @@ class Participant(ABC):
                 self._name = created.rpartition("/")[2]
                 self.path, self.fence = self._above + self._name, stat.czxid
                 self._owner, self._created_date_ms = stat.ephemeral_owner, stat.ctime
+                if core.sibling is not None:
+                    self._note_creation(core, creation.sent_ms)
+
+    def _note_creation(self, asked: SessionCore, sent_ms: int) -> None:
+        """It may have moved since it asked, and then either group may have answered."""
+        self.own_until_ms = sent_ms + asked.lease.span_ms if asked is self.core else 0
+        if self._has_moved:
+            self._owner = ADOPTED
 
     def _refuse_spread_path(self) -> None:
         if (layout := self.core.layout) is not None and self.wire_parent in layout.shards.spread:
@@ -322,7 +336,7 @@ class Participant(ABC):
     def _delete_own(self) -> Steps[None]:
         if not self._name:
             yield from self._search()
-        elif self._owner == self.core.session.id:
+        elif self._owner == self.core.session.id or self._has_moved:  # a later one may claim it
             yield from self._delete(self._name)
 
     def _search(self) -> Steps[None]:
@@ -335,6 +349,11 @@ class Participant(ABC):
         return [name for name in (yield from self._list()) if name.startswith(self._prefix)]
 
     # ---- requests ------------------------------------------------------------------------------
+
+    @property
+    def wire_path(self) -> bytes:
+        """That of its znode."""
+        return self._wire_above + self._name.encode()
 
     def _at(self, name: str = PARENT) -> tuple[bytes, str]:
         """The wire path and the path of a child, or of the parent."""
@@ -389,6 +408,10 @@ class Participant(ABC):
         return [place for place in places if place.count_max == count]
 
     # ---- watches -------------------------------------------------------------------------------
+
+    def watched_paths(self) -> list[bytes]:
+        """The wire paths of its alarms."""
+        return [self._at(name)[0] for name in self._watches]
 
     def _watch(self, name: str, read: Request[Any]) -> None:
         """Wake at the first change after this read of a child or of the parent."""

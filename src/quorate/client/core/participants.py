@@ -3,18 +3,25 @@
 Participants advance only in ``advance``, never from within the processing of a reply, so they may
 submit requests freely. The work of a turn does not grow with the number of sleeping participants.
 
+A participant can be handed to the session of another group at any point. Its requests stay where
+they are; those that are answered ``Moved`` are sent again, and it notices only ``MISSED`` alarms.
+
 Invariant: a wake-up is never lost: one that comes during a request ends the next sleep at once.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from quorate.client.core.participant import Participant, Steps
-from quorate.client.errors import Moved, NoNode
+from quorate.client.core.participant import RETRY_MS, Participant, Steps
+from quorate.client.core.requests import Request
+from quorate.client.errors import Moved, NodeExists, NoNode
 from quorate.errors import QuorateError
+from quorate.protocol.jute import Reader
+from quorate.protocol.shards import is_within
+from quorate.protocol.zookeeper import OpCode
 
 if TYPE_CHECKING:
     from quorate.client.core.session import SessionCore
@@ -22,6 +29,9 @@ if TYPE_CHECKING:
 
 class _Run:
     """Where one participant stands."""
+
+    asked: Sequence[Request[Any]] = ()
+    resend_ms: int | None = None  # when to send again what was answered ``Moved``
 
     def __init__(self, steps: Steps[None]) -> None:
         self.steps = steps
@@ -35,39 +45,56 @@ class Participants:
 
     Attributes:
         changed: those whose stage changed since the last ``SessionCore.take``.
+        runs: where each stands.
         ready: those that can take a step.
         crowded: the path at which the latest contender had to wait, if it had to.
-        moved: those that have stopped here, for the router to enter in another group.
+        is_misplaced: one was answered ``Moved``; for the router, as is the next.
+        wants_claim: one has found its znode adopted.
     """
 
     def __init__(self, core: SessionCore) -> None:
         self.changed: dict[Participant, None] = {}
         self.ready: dict[Participant, None] = {}
         self.crowded = b""
-        self.moved: list[Participant] = []
+        self.is_misplaced = self.wants_claim = False
         self._core = core
-        self._runs: dict[Participant, _Run] = {}
+        self.runs: dict[Participant, _Run] = {}
         self._timers: dict[Participant, int] = {}
 
     def __len__(self) -> int:
-        return len(self._runs)
+        return len(self.runs)
 
     def __iter__(self) -> Iterator[Participant]:
-        return iter(self._runs)
+        return iter(self.runs)
+
+    def __contains__(self, participant: Participant) -> bool:
+        return participant in self.runs
 
     @property
     def are_at_work(self) -> bool:
         """Whether ending the session would hand over a hold whose work still runs."""
-        return any(participant.is_at_work for participant in self._runs)
+        return any(participant.is_at_work for participant in self.runs)
 
     def add(self, participant: Participant) -> None:
         """Start a participant."""
-        self._runs[participant] = _Run(participant.run())
+        self.runs[participant] = _Run(participant.run())
         self.ready[participant] = None
+
+    def hand_over(self, participant: Participant, core: SessionCore) -> None:
+        """Let a participant go on in another session."""
+        self._core.alarms.ring_all(participant)
+        run = core.participants.runs[participant] = self.runs.pop(participant)
+        self.ready.pop(participant, None)
+        self._timers.pop(participant, None)
+        if run.resend_ms is not None:
+            run.resend_ms = 0
+        participant.move_to(core)
+        core.expect_participants()
+        core.participants.wake(participant)
 
     def wake(self, participant: Participant) -> None:
         """End a participant's current or next sleep."""
-        if run := self._runs.get(participant):
+        if run := self.runs.get(participant):
             run.is_woken = True
             if not run.unanswered:
                 self.ready[participant] = None
@@ -76,16 +103,19 @@ class Participants:
         """Let every participant take the steps that it can."""
         while self.ready:
             for participant in list(self.ready):
-                self._step(participant, self._runs[participant])
+                self._step(participant, self.runs[participant])
 
     def _step(self, participant: Participant, run: _Run) -> None:
         self._timers.pop(participant, None)
         if run.answers is None:
             run.is_woken = False
+        elif run.resend_ms is not None:
+            self._resend(participant, run, run.resend_ms)
+            return
         try:
             wanted = next(run.steps) if run.answers is None else run.steps.send(run.answers)
         except StopIteration:
-            del self._runs[participant], self.ready[participant]
+            del self.runs[participant], self.ready[participant]
             return
         if wanted is None or isinstance(wanted, int):
             run.answers = None
@@ -94,22 +124,54 @@ class Participants:
             if wanted is not None:
                 self._timers[participant] = wanted
             return
-        run.answers, run.unanswered = [None] * len(wanted), len(wanted)
+        run.answers, run.unanswered, run.asked = [None] * len(wanted), len(wanted), wanted
         if wanted:
             del self.ready[participant]
         for position, request in enumerate(wanted):
             request.reply_to = partial(self._on_answer, participant, position)
             self._core.submit(request, self._core.now_ms)
 
+    def _resend(self, participant: Participant, run: _Run, due_ms: int) -> None:
+        del self.ready[participant]
+        if self._core.now_ms < due_ms:
+            self._timers[participant] = due_ms
+            return
+        refused = [at for at, answer in enumerate(run.answers) if isinstance(answer, Moved)]
+        run.resend_ms, run.unanswered = None, len(refused)
+        for position in refused:
+            request = run.asked[position]
+            request.renew()
+            request.is_bound = False
+            request.reply_to = partial(self._on_answer, participant, position)
+            self._core.submit(request, self._core.now_ms)
+
     def _on_answer(self, participant: Participant, position: int, answer: object) -> None:
-        if run := self._runs.get(participant):
-            # Only a path without children changes its group, so its znodes are gone.
-            if isinstance(answer, Moved) and not (position == 0 and participant.is_creating):
-                answer = NoNode(str(answer))
+        home = participant.core.participants
+        if run := home.runs.get(participant):
+            if isinstance(answer, Moved):
+                answer = self._on_moved(participant, run, run.asked[position], answer)
             run.answers[position] = answer
             run.unanswered -= 1
             if not run.unanswered:
-                self.ready[participant] = None
+                home.ready[participant] = None
+            if home is not self and (sibling := participant.core.sibling) is not None:
+                sibling.touch()
+
+    def _on_moved(
+        self, participant: Participant, run: _Run, request: Request[Any], error: Moved
+    ) -> QuorateError:
+        is_create = request.opcode == OpCode.CREATE2
+        if is_create and not is_within(Reader(request.body).string(), participant.wire_parent):
+            return NodeExists(str(error))  # else this group would own nothing below that ancestor
+        layout = self._core.layout
+        if layout is not None and participant.wire_parent in layout.shards.spread:
+            return NoNode(str(error))  # a path in use is never spread, so it has no znode there
+        if participant.core is self._core:  # the client's map may be no better than before
+            run.resend_ms = self._core.now_ms + RETRY_MS
+            self.is_misplaced = True
+        else:
+            run.resend_ms = 0
+        return error
 
     # ---- time ----------------------------------------------------------------------------------
 
@@ -128,20 +190,21 @@ class Participants:
     def end_session(self) -> None:
         """End all holds; the other participants notice that their znodes are gone."""
         self._core.lease_keeper.end_holds("the session has expired")
-        for participant in self._runs:
+        for participant in self.runs:
+            participant.forget_adoption()
             self.wake(participant)
 
     def wind_down(self, error: QuorateError) -> None:
         """End all holds and waits, because the client closes when their work has ended."""
         self._core.lease_keeper.end_holds("the client was closed")
-        for participant in self._runs:
+        for participant in self.runs:
             participant.wind_down(error)
             self.wake(participant)
 
     def end(self, error: QuorateError) -> None:
         """Stop all participants because the client is closing."""
         self._core.lease_keeper.end_holds("the client was closed")
-        for participant in self._runs:
+        for participant in self.runs:
             participant.end(error)
-        for table in (self._runs, self._timers, self.ready):
+        for table in (self.runs, self._timers, self.ready):
             table.clear()

@@ -18,7 +18,7 @@ from itertools import takewhile
 from typing import Final
 
 from quorate.client.core import requests
-from quorate.client.core.participant import TRANSIENT, Participant, Stage, Steps, ask
+from quorate.client.core.participant import ADOPTED, TRANSIENT, Participant, Stage, Steps, ask
 from quorate.client.errors import (
     BadVersion,
     ExpiredMeanwhile,
@@ -147,7 +147,8 @@ class PartyCore(Participant):
         try:
             yield from super()._create()
         except OutcomeUnknown as error:
-            self._owner = None if isinstance(error, SessionExpired) else self.core.session.id
+            owner = ADOPTED if self._has_moved else self.core.session.id
+            self._owner = None if isinstance(error, SessionExpired) else owner
             raise
 
     def _delete_own(self) -> Steps[None]:
@@ -173,7 +174,7 @@ class PartyCore(Participant):
 
     def _delete_uncounted(self) -> Steps[bool]:
         """Return False if the znode may have gone in another way, which hides its version."""
-        if self._owner != self.core.session.id:
+        if not self._has_znode:
             return False
         names = [self._name] if self._name else (yield from self._find())
         for name in names:
@@ -187,4 +188,4 @@ class PartyCore(Participant):
                 raise
             else:
                 return True
-        return self._owner == self.core.session.id
+        return self._has_znode

@@ -31,7 +31,7 @@ from quorate.protocol.extensions import (
     parse_granted,
 )
 from quorate.protocol.groups import ANY_ZXID
-from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import (
     ANY_VERSION,
     REPLY_HEADER,
@@ -177,6 +177,11 @@ class Request(Generic[T]):
 
     def __repr__(self) -> str:
         return f"<{self.name} {self.path}>"
+
+    def renew(self) -> None:
+        """Make a request that was answered ``Moved`` a new command, for another session."""
+        self.is_settled = self.in_doubt = False
+        self.serial = self.sendings = 0
 
     def read(self, code: int, frame: bytes) -> tuple[T | None, QuorateError | None]:
         """Decode a reply into a value or an error.
@@ -354,6 +359,16 @@ def sasl(token: bytes) -> Request[bytes | None]:
     """A step of a SASL exchange; the answer is the service's token."""
     part = wire.Part(OpCode.SASL, encode_buffer(token))
     return Request("authenticate", "", part, _token)
+
+
+def claim(map_version: int, passwords: list[bytes], wire_paths: list[bytes]) -> Request[bytes]:
+    """A write to a group that is safe to resend; its value has a ``Presence`` for each path."""
+    body = LONG.pack(map_version) + encode_strings(passwords) + encode_strings(wire_paths)
+    return Request("claim", "", (OpCode.CLAIM, body), _rest)
+
+
+def _rest(frame: bytes, at: int) -> bytes:
+    return frame[at:]
 
 
 def negotiate(

@@ -154,11 +154,16 @@ class SessionCore:
         if self.is_closing:
             participant.end(self.failure or ClientClosed("this client is closed"))
             return
+        self.participants.add(participant)
+        if self._hangup_timeout_ms is None or self._phase is not _READY:
+            self.expect_participants()
+
+    def expect_participants(self) -> None:
+        """Ask for the hang-up timeout, and connect soon."""
         if self._hangup_timeout_ms is None:
             self._hangup_timeout_ms = HANGUP_TIMEOUT_MS
             if self._phase is _READY and is_own_session(self._password):
                 self._negotiate()
-        self.participants.add(participant)
         self._limit_backoff()
 
     def leave(self, participant: Participant, now_ms: int) -> None:
@@ -204,6 +209,11 @@ class SessionCore:
     def group(self) -> int:
         """The group that it is for; 0 without a router."""
         return 0 if self.sibling is None else self.sibling.group
+
+    @property
+    def password(self) -> bytes:
+        """That of its session."""
+        return self._password
 
     @property
     def is_own(self) -> bool:
@@ -559,6 +569,10 @@ class SessionCore:
             return
         self.session, self._password = Session(session_id, timeout_ms), password
         self._is_new_session = session_id != known
+        if self.layout is None:  # it may be a group by now, where a handshake renews no hold
+            for holder in self.lease_keeper.holders:
+                if not holder.is_unclaimed:
+                    holder.own_until_ms = self.lease.until_ms
         self.lease.attached(
             self._handshake_ms,
             self.now_ms,

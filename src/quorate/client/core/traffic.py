@@ -58,6 +58,7 @@ _AUTH: Final = Kind.AUTH
 _PING_XID: Final = int(Xid.PING)
 _AUTH_XID: Final = int(Xid.AUTH)
 _SET_WATCHES: Final = int(OpCode.SET_WATCHES2)
+_CALL: Final = int(OpCode.CALL)
 _UNIMPLEMENTED: Final = int(ErrorCode.UNIMPLEMENTED)
 _SESSION_GONE: Final = frozenset(map(int, (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED)))
 _PING: Final = encode_request(Xid.PING, OpCode.PING)
@@ -243,6 +244,10 @@ class Traffic:
                         return
                     if request.is_ephemeral and request.reply_to is None:
                         self.has_ephemerals = True
+                    if self.sibling is not None and (
+                        request.is_ephemeral or request.opcode == _CALL
+                    ):
+                        self.sibling.declare()
                 elif self.sibling is not None:
                     self.sibling.precede(request)
                 self.send(request)

@@ -226,8 +226,7 @@ class Dispatch:
         return is_plain and self._procedures.of(request) is not None
 
     def _hold(self, request: Request[Any], call: _Call) -> None:
-        request.is_settled = request.in_doubt = False
-        request.serial = request.sendings = 0
+        request.renew()
         call.core = None
         if call.version == self._sessions.shards.version:
             call.backoff_ms = min(max(2 * call.backoff_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX)
@@ -262,6 +261,12 @@ class Dispatch:
                 else:
                     del self.held[request]
                     self._send(request, call)
+
+    def share_anchor(self, old: SessionCore, new: SessionCore) -> None:
+        """What the unanswered writes relied on in one session has moved to another."""
+        for call in self._calls.values():
+            if old in call.anchors and new not in call.anchors:
+                call.anchors = (*call.anchors, new)
 
     def fail_bound(self, lost: SessionCore) -> None:
         """Fail the writes for other groups that relied on this session, and are not on the wire."""

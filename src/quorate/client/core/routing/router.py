@@ -5,8 +5,9 @@ place from then on. The events of a connection still go to its own session.
 
     submit, enter, watch, tick  ->  Router  ->  take: the effects of each session that has some
 
-``sessions.py`` opens the sessions, ``dispatch.py`` routes requests, ``watches.py`` watches, and
-``running.py`` runs procedures. The work of a turn does not grow with the number of idle sessions.
+``sessions.py`` opens the sessions, ``dispatch.py`` routes requests, ``watches.py`` watches,
+``claims.py`` moves participants, and ``running.py`` runs procedures. The work of a turn does not
+grow with the number of idle sessions.
 
 Invariant: no session closes before the work under all holds has ended, or a lease has passed.
 """
@@ -20,6 +21,7 @@ from quorate.client.core.effects import Effects
 from quorate.client.core.host_selector import Rng
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request, add_watch
+from quorate.client.core.routing.claims import Claims
 from quorate.client.core.routing.dispatch import Dispatch
 from quorate.client.core.routing.procedure import Procedure
 from quorate.client.core.routing.running import Running
@@ -60,14 +62,14 @@ class Router:
         self._running = Running(sessions)
         self._watches = Watches(sessions, self._running)
         self._dispatch = Dispatch(self, sessions, self._running, self._watches)
-        self._shards = sessions.shards  # the map that requests and watches have followed
+        self._claims = Claims(sessions, self._running, self._dispatch.share_anchor)
         self._deadlines: dict[SessionCore, int] = {}
         self._calls_due_ms = self._work_due_ms = 0  # of a closing client
         self._states: list[State] = []  # for callers, and of no session
         self._take_over()
 
     def _take_over(self) -> None:
-        """Route what callers have asked of the entry. Its participants move when refused."""
+        """Route what callers have asked of the entry."""
         entry = self.entry
         self._sessions.follow_map()
         self._note_anchor(entry)
@@ -77,6 +79,7 @@ class Router:
             self._watches.add(inbox)
             if inbox.is_armed:
                 self._watches.follow(inbox)
+        self._claims.follow(ShardMap(-2, {}, {}, [], 0))  # it may have been a single cluster
         recalled = entry.traffic.recall()
         for request in entry.traffic.pending():
             if request.reply_to is None and request.then is None:
@@ -174,7 +177,7 @@ class Router:
         if self.is_closing:
             self._refuse(request)
             return
-        if self._shards is not self._sessions.shards:
+        if self._sessions.followed is not self._sessions.shards:
             self._follow_map()
         self._dispatch.submit(request)
 
@@ -207,6 +210,8 @@ class Router:
     def enter(self, participant: Participant, now_ms: int) -> None:
         """Start a participant in the group that owns its path."""
         self._sessions.now_ms = now_ms
+        if self._sessions.followed is not self._sessions.shards:
+            self._follow_map()
         group = self.entry_group if self.is_closing else self.group_of(participant.wire_parent)
         self._sessions.main(group).enter(participant, now_ms)
 
@@ -270,7 +275,7 @@ class Router:
         while True:
             if dispatch.anchors or sessions.lost:
                 self._fail_what_has_lost_its_hold()
-            if self._shards is not sessions.shards:
+            if sessions.followed is not sessions.shards:
                 self._follow_map()
             elif dispatch.is_disturbed:
                 dispatch.release(is_new_map=False)
@@ -303,8 +308,8 @@ class Router:
             self._deadlines[core] = core.sibling.look_ms(due_ms)
         if core.lease_keeper.holders or core.traffic.has_ephemerals or self._dispatch.anchors:
             self._note_anchor(core)
-        while core.participants.moved:
-            self.enter(core.participants.moved.pop(0), core.now_ms)
+        if core.participants.is_misplaced or core.participants.wants_claim:
+            self._claims.look_at(core)
         if changed:
             self._sessions.milestones += 1
         if states:
@@ -326,9 +331,10 @@ class Router:
         return self._sessions.report(core, states)
 
     def _follow_map(self) -> None:
-        self._shards = self._sessions.shards
+        old, self._sessions.followed = self._sessions.followed, self._sessions.shards
+        self._claims.follow(old)
         self._states += self._sessions.follow_map()
-        self._watches.remap()
+        self._watches.remap(old)
         self._dispatch.release(is_new_map=True)
 
     def _note_anchor(self, core: SessionCore) -> None:

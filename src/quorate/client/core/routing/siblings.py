@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, Final
 from quorate.client.address import parse_hosts
 from quorate.client.core.frames import Frames
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.requests import Kind, Request, sync
+from quorate.client.core.requests import Kind, Request, claim, sync
+from quorate.client.core.routing.hold_leases import HoldLeases
 from quorate.client.core.routing.procedure import Role
 from quorate.client.core.traffic import Reconnect
 from quorate.errors import QuorateError, UsageError
@@ -37,6 +38,7 @@ HELD_UP_MS: Final = 2 * TRANSACTION_AGE_MS_MAX
 _LOOK_MS: Final = 250
 _PING_XID: Final = INT.pack(Xid.PING)
 _SYNC: Final = int(OpCode.SYNC)
+_CLAIM: Final = int(OpCode.CLAIM)  # resent like a read, but it passes through the log
 _READ: Final = Kind.READ
 
 
@@ -49,6 +51,7 @@ class Siblings:
         directory: the newest addresses in those.
         given: by group, an address that the program gave and that the directory did not have.
         cores: all sessions, in the order in which they were opened.
+        followed: the map that requests, watches and participants have followed.
         news: how often any session has heard something.
         milestones: rises with the news by which programs order their steps: of a commit across
             groups, of a recipe, or of a ``sync``.
@@ -60,6 +63,7 @@ class Siblings:
     def __init__(self, layout: Layout, now_ms: int) -> None:
         self.now_ms = now_ms
         self.namespace, self.shards = layout.namespace, layout.shards
+        self.followed = layout.shards
         self.told: dict[SessionCore, Layout] = {}
         self.directory: Directory = {}
         self.given: dict[int, tuple[Endpoint, ...]] = {}
@@ -99,6 +103,8 @@ class Sibling:
         self._own_news = self._connected_ms = 0
         self._synced_news = 0  # of the others, when it sent its last sync
         self._hosts: str | None = None
+        self._declared = self._declaring = 0  # session ids
+        core.lease_keeper = HoldLeases(core)
         core.sibling = core.traffic.sibling = self
 
     def touch(self) -> None:
@@ -113,6 +119,18 @@ class Sibling:
             self._siblings.lost.append(self._core)
             self._siblings.expiries += 1
             self.touch()
+
+    def declare(self) -> None:
+        """Ahead of a session's first ephemeral znode, tell the group that it may move those."""
+        session_id = self._core.session.id
+        if session_id not in (self._declared, self._declaring):
+            self._declaring = session_id
+            request = claim(0, [], [])
+            request.then = self._on_declared
+            self._core.traffic.send(request)
+
+    def _on_declared(self, _zxid: int, _value: bytes | None, error: QuorateError | None) -> None:
+        self._declared, self._declaring = 0 if error else self._declaring, 0
 
     # ---- requests that wait at a locked path ---------------------------------------------------
 
@@ -195,7 +213,7 @@ class Sibling:
 
     def precede(self, request: Request[Any]) -> None:
         """Send a sync, if the request that is sent next needs one."""
-        if request.kind is _READ and self.needs_sync():
+        if request.kind is _READ and self.needs_sync() and request.opcode != _CLAIM:
             self._synced_news = self._siblings.news - self._own_news
             if request.opcode != _SYNC:
                 barrier = sync(SYNC_PATH, "")
@@ -204,7 +222,7 @@ class Sibling:
 
     def forget_sync(self) -> None:
         """The connection is gone, perhaps before the node has seen the last sync."""
-        self._synced_news = -1
+        self._synced_news, self._declaring = -1, 0
 
 
 def _insist(_zxid: int, _value: None, error: QuorateError | None) -> None:

@@ -6,6 +6,8 @@ Invariants:
     * only the group that owns a znode reports it, although others may keep a copy or a stub
     * an inbox that needs a further group gets ``MISSED`` after it has been registered there, and
       one that leaves a group gets it too
+    * a move within its scope gives it ``MISSED``, and the source's late events are dropped: they
+      could follow the target's newer ones
 """
 
 from __future__ import annotations
@@ -22,17 +24,17 @@ from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.values import EventKind
 from quorate.errors import QuorateError
-from quorate.protocol.shards import OWN_GROUP
+from quorate.protocol.shards import OWN_GROUP, ShardMap, changes_between, is_within
 
 
 class Part(WatchInbox):
     """Passes the events of one group on to a caller's inbox."""
 
-    __slots__ = ("_is_entry", "core", "whole")
+    __slots__ = ("_sessions", "core", "whole")
 
-    def __init__(self, whole: WatchInbox, core: SessionCore, *, is_entry: bool) -> None:
+    def __init__(self, whole: WatchInbox, core: SessionCore, sessions: Sessions) -> None:
         super().__init__(whole.wire_path, whole.prefix_size, recursive=whole.recursive)
-        self.whole, self.core, self._is_entry = whole, core, is_entry
+        self.whole, self.core, self._sessions = whole, core, sessions
 
     def deliver(self, kind: EventKind, wire_path: bytes, zxid: int = 0) -> None:
         """Pass an event on, unless it is another group's to report."""
@@ -47,7 +49,9 @@ class Part(WatchInbox):
         if kind is EventKind.CHILDREN and wire_path in layout.shards.spread:
             return True
         owner = layout.shards.owner_of(wire_path)
-        return self._is_entry if owner == OWN_GROUP else owner == layout.group
+        if owner == OWN_GROUP:
+            return self.core is self._sessions.entry
+        return owner == layout.group == self._sessions.shards.owner_of(wire_path)
 
 
 class Watches:
@@ -82,14 +86,19 @@ class Watches:
             if not inboxes:
                 del self._by_path[inbox.wire_path]
 
-    def remap(self) -> None:
-        """Follow a new map."""
-        for inboxes in self._by_path.values():
+    def remap(self, old: ShardMap) -> None:
+        """Follow the map that has replaced this one."""
+        new = self._sessions.shards
+        is_next = new.version == old.version + 1  # else a shard may have left and come back
+        tops = {top for top, _, _ in changes_between(old, new)} if self._by_path else set()
+        for path, inboxes in self._by_path.items():
+            has_moved = not is_next or old.owner_of(path) != new.owner_of(path)
             for inbox, parts in inboxes.items():
                 if parts and not self._running.is_closing:
-                    self.follow(inbox)
+                    is_above = any(is_within(top, path) for top in tops if inbox.recursive)
+                    self.follow(inbox, has_moved=has_moved or is_above)
 
-    def follow(self, inbox: WatchInbox) -> None:
+    def follow(self, inbox: WatchInbox, *, has_moved: bool = False) -> None:
         """Register an inbox in the groups that it now needs, and leave the others."""
         parts, groups = self._parts_of(inbox), self._groups_for(inbox)
         left = [parts.pop(group) for group in list(parts) if group not in groups]
@@ -97,8 +106,9 @@ class Watches:
         made = self._extend(inbox)
         for part in made:
             self._running.start(self._catch_up(part))
-        if left and not made:  # a lagging node there may not have sent its last events
-            self._sessions.main(left[0].core.group).watching.miss(left[0])
+        if (left or has_moved) and not made:  # a lagging node may not have sent its last events
+            part = next(iter(parts.values()))
+            self._sessions.main(part.core.group).watching.miss(part)
 
     def wake(self, woken: list[Inbox[Any]]) -> list[Inbox[Any]]:
         """The callers' inboxes behind these. One ends when any of its sessions does."""
@@ -128,7 +138,7 @@ class Watches:
         for group in self._groups_for(inbox):
             if group not in parts:
                 core = self._sessions.main(group)
-                parts[group] = Part(inbox, core, is_entry=core is self._sessions.entry)
+                parts[group] = Part(inbox, core, self._sessions)
                 made.append(parts[group])
         return made
 

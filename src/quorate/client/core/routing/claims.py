@@ -1,0 +1,122 @@
+"""Lets participants and ephemeral znodes follow their shard to another group.
+
+The target keeps them for one timeout (``tree/group/adoption.py``). Within that time the client
+shows it the passwords of its sessions, and so claims them for its session there.
+
+Invariants:
+    * each participant is in the session of the group that owns its path, by the router's map
+    * a claim names that map, so it takes no znode of a hold that depends on another session
+    * a claim is sent only in a session that is certain to live, and from then on the holds that
+      have arrived there end with that session's lease
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from quorate.client.core.participant import RETRY_MS, Participant
+from quorate.client.core.requests import claim
+from quorate.client.core.routing.procedure import Pause, Procedure, Role, Send
+from quorate.client.core.routing.running import Running
+from quorate.client.core.routing.sessions import Sessions
+from quorate.client.core.session import SessionCore
+from quorate.client.errors import ClientClosed
+from quorate.client.values import State
+from quorate.errors import QuorateError
+from quorate.protocol.shards import ShardMap, changes_between
+
+
+class Claims:
+    """The claims of one client.
+
+    Args:
+        on_moved: called with the old and the new session of a hold, or of callers' ephemerals.
+    """
+
+    def __init__(
+        self,
+        sessions: Sessions,
+        running: Running,
+        on_moved: Callable[[SessionCore, SessionCore], None],
+    ) -> None:
+        self._sessions, self._running, self._on_moved = sessions, running, on_moved
+        self._wanted: dict[int, int] = {}  # by group: how often, since its procedure began
+
+    def follow(self, old: ShardMap) -> None:
+        """Act on the change from this map to the newest."""
+        sessions = self._sessions
+        mains, new = dict(sessions.mains), sessions.followed
+        for core in mains.values():
+            for participant in list(core.participants):
+                self._place(participant)
+        if any(core.traffic.has_ephemerals for core in mains.values()):
+            for _top, source, target in changes_between(old, new):
+                if source in mains and mains[source].traffic.has_ephemerals:
+                    sessions.main(target).traffic.has_ephemerals = True
+                    self._on_moved(mains[source], sessions.main(target))
+                    self._want(target)
+        if new.version != old.version + 1:  # a shard may have left and come back
+            for group, core in mains.items():
+                if core.session.id and (core.participants or core.traffic.has_ephemerals):
+                    self._want(group)
+
+    def look_at(self, core: SessionCore) -> None:
+        """Serve the participants of this session that have met a move before the router did."""
+        participants = core.participants
+        if participants.wants_claim:
+            participants.wants_claim = False
+            self._want(core.group)
+        if participants.is_misplaced:
+            participants.is_misplaced = False
+            for participant in list(participants):
+                self._place(participant)
+
+    def _place(self, participant: Participant) -> None:
+        """Move a participant to the group that owns its path, if it is in another."""
+        sessions, old = self._sessions, participant.core
+        group = sessions.followed.owner_of(participant.wire_parent) or sessions.entry_group
+        if group == old.group or sessions.is_over or participant not in old.participants:
+            return
+        new = sessions.main(group)
+        sessions.touched[old] = None
+        old.now_ms = new.now_ms = sessions.now_ms
+        old.lease_keeper.check_lease()
+        if participant in old.lease_keeper.holders:
+            self._on_moved(old, new)
+        old.participants.hand_over(participant, new)
+        if new.state is State.CLOSED:
+            new.participants.end(new.failure or ClientClosed("the client was closed"))
+        else:
+            self._want(group)
+
+    def _want(self, group: int) -> None:
+        """Have a claim sent to this group, later than now."""
+        self._wanted[group] = self._wanted.get(group, 0) + 1
+        if self._wanted[group] == 1:
+            self._running.start(self._claim(group))
+
+    def _claim(self, group: int) -> Procedure[None]:
+        sessions = self._sessions
+        core = sessions.main(group)
+        yield []  # until all participants are placed
+        while core.state is not State.CLOSED and not sessions.is_over:
+            if sessions.shards.has_removed(group):
+                break
+            wanted, passwords = self._wanted[group], []
+            # After a silence, a write may come just before the session's expiry.
+            if core.lease.is_fresh(sessions.now_ms):
+                passwords = [each.password for each in sessions.mains.values() if each.session.id]
+                for participant in core.participants:
+                    participant.is_unclaimed = False
+            request = claim(sessions.followed.version, passwords, [])
+            (answer,) = yield [Send(group, Role.MAIN, request)]
+            if isinstance(answer, QuorateError):
+                yield Pause(RETRY_MS)
+            elif not passwords:
+                core.lease.prove(request.sent_ms, sessions.now_ms)
+            elif wanted == self._wanted[group]:
+                break
+        del self._wanted[group]
+        sessions.touched[core] = None
+        for participant in core.participants:
+            core.participants.wake(participant)

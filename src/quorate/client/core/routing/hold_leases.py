@@ -1,0 +1,94 @@
+"""In groups, each hold has a lease of its own (docs/groups-protocol.md).
+
+A hold's znode may have moved to another group without the client's knowledge, and expire there
+while the session here lives on. So only a write that has found the znode in this session renews
+its lease. That write precedes any hand-over, at which a full timeout begins.
+
+Invariant: a hold ends with its own lease, and with its session's unless it waits for a claim.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from quorate.client.core.lease_keeper import LeaseKeeper
+from quorate.client.core.participant import RETRY_MS
+from quorate.client.core.requests import claim
+from quorate.errors import QuorateError
+from quorate.protocol.groups import Presence
+
+if TYPE_CHECKING:
+    from quorate.client.core.contender import ContenderCore
+    from quorate.client.core.session import SessionCore
+
+_HEADS_BYTES: Final = 256
+
+
+class HoldLeases(LeaseKeeper):
+    """Takes the place of a session's keeper. One probe asks for all holds that fit a request."""
+
+    def __init__(self, core: SessionCore) -> None:
+        super().__init__(core)
+        self.holders = core.lease_keeper.holders
+        self._rested_ms = 0
+
+    def due_ms(self, *, is_connected: bool) -> int:
+        """When ``check_lease`` or ``renew`` is due, if there are holders."""
+        until_ms = min(holder.until_ms for holder in self.holders)
+        return min(until_ms, self._renewal_due_ms) if is_connected else until_ms
+
+    def check_lease(self) -> None:
+        """End the holds whose lease has run out."""
+        core = self._core
+        for holder in [each for each in self.holders if core.now_ms >= each.until_ms]:
+            holder.lose("the service did not confirm the session in time")
+            assert core.sibling is not None
+            core.sibling.lose()
+
+    @property
+    def _renewal_due_ms(self) -> int:
+        span_ms = self._core.lease.span_ms
+        if self._probe_ms is not None:
+            return self._probe_ms + span_ms * 3 // 8
+        until_ms = min(holder.own_until_ms for holder in self.holders)
+        return max(until_ms - span_ms * 3 // 4, self._rested_ms)
+
+    def renew(self) -> bool:
+        """Send a probe if one is due; return False if the client should try another node."""
+        core = self._core
+        if not self.holders or core.now_ms < self._renewal_due_ms:
+            return True
+        if self._probe_ms is not None:
+            return False
+        asked, room_bytes = [], core.traffic.request_bytes_max - _HEADS_BYTES
+        for holder in sorted(self.holders, key=lambda each: each.own_until_ms):
+            room_bytes -= 4 + len(holder.wire_path)
+            if room_bytes > 0 or not asked:
+                asked.append(holder)
+        self._probe_ms = core.now_ms
+        probe = claim(0, [], [holder.wire_path for holder in asked])
+        probe.then = partial(self._on_found, asked)
+        core.traffic.send(probe)  # ahead of the queue, which may be long
+        return True
+
+    def _on_found(
+        self,
+        asked: list[ContenderCore],
+        _zxid: int,
+        found: bytes | None,
+        _error: QuorateError | None,
+    ) -> None:
+        core, sent_ms = self._core, self._probe_ms
+        assert sent_ms is not None
+        if found is None:  # as if it were unanswered: another node may take it
+            return
+        self._probe_ms = None
+        core.lease.prove(sent_ms, core.now_ms)
+        for holder, presence in zip(asked, found, strict=True):
+            if presence == Presence.GONE:
+                holder.lose("its znode was deleted")
+            elif presence == Presence.OWN:
+                holder.own_until_ms = max(holder.own_until_ms, sent_ms + core.lease.span_ms)
+            else:
+                self._rested_ms = core.now_ms + min(RETRY_MS, core.lease.span_ms // 16)
