@@ -214,7 +214,7 @@ class Client:
         self.out.append(frame)
 
     def refuse_watch(self) -> None:
-        """Schedule the connection for closing: it exceeded a watch limit."""
+        """Schedule the connection for closing: its watches would miss events."""
         self._to_close.append(self)
 
     # ---- the order of requests -----------------------------------------------------------------

@@ -278,9 +278,12 @@ def test_watches_that_would_miss_events_are_fired(space: Namespace) -> None:
     def watch(group: int, password: bytes | None, kind: Kind, path: bytes) -> list[bytes]:
         tree, told = space.trees[group], []
         caller = Caller(tree, password=password) if password else space.clients[group]
-        tree.watches.arm(kind, path, Watcher(session=tree.sessions[caller.id], notify=told.append))
+        watcher = Watcher(session=tree.sessions[caller.id], notify=told.append)
+        watcher.refuse_watch = lambda: closed.append(path)
+        tree.watches.arm(kind, path, watcher)
         return told
 
+    closed: list[bytes] = []
     space.create(b"/b", b"/b/x")
     silent = [watch(group, None, Kind.RECURSIVE, b"/") for group in (1, 2)]
     silent += [watch(group, None, Kind.PERSISTENT, b"/b/x") for group in (1, 2)]
@@ -293,6 +296,7 @@ def test_watches_that_would_miss_events_are_fired(space: Namespace) -> None:
     assert told == [[encode_event(EventType.DATA_CHANGED, b"/b/x", zxid)]] * 2
     assert children == [encode_event(EventType.CHILDREN_CHANGED, b"/b/x", zxid)]
     assert missing == [encode_event(EventType.DATA_CHANGED, b"/b/x/y", zxid)]
+    assert closed == [b"/b"]
     space.reshard(b"/b/x", 1)
     assert not any(silent)
 
