@@ -99,6 +99,8 @@ __all__ = [
     "SessionExpired",
     "Setting",
     "Shared",
+    "Snapshot",
+    "SnapshotLost",
     "Stat",
     "State",
     "States",

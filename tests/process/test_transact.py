@@ -131,6 +131,8 @@ def test_an_older_service_refuses_conditions_and_update_uses_versions(older, mon
         states, conditions, plain_set = lazy.states(), [], lazy.set
         with pytest.raises(quorate.Unsupported):
             lazy.transact(lambda change: change.get("/a"))
+        with pytest.raises(quorate.Unsupported, match=r"snapshot.*level 2"), lazy.snapshot():
+            pass
 
         def noted_set(*arguments, **options):
             conditions.append("if_unchanged" in options)

@@ -29,6 +29,7 @@ from quorate.client.recipes.members import Members, Membership
 from quorate.client.recipes.objects import Handle
 from quorate.client.recipes.setting import Setting
 from quorate.client.run import Run
+from quorate.client.snapshot import Snapshot
 from quorate.client.transaction import Result, Transaction
 from quorate.client.values import (
     CREATOR_ACL,
@@ -103,6 +104,8 @@ __all__ = [
     "Session",
     "SessionExpired",
     "Setting",
+    "Snapshot",
+    "SnapshotLost",
     "Stat",
     "State",
     "States",

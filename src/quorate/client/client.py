@@ -46,6 +46,7 @@ from quorate.client.recipes.setting import Setting
 from quorate.client.recipes.update import Updater
 from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
+from quorate.client.snapshot import Snapshot
 from quorate.client.transaction import Transaction, call_multi, meet_service, transact
 from quorate.client.values import (
     OPEN_ACL,
@@ -266,6 +267,20 @@ class Client:
     async def sync(self, path: str = "/", *, timeout_ms: float | None = None) -> None:
         """Make later reads see every write acknowledged to any client before this call."""
         await self._call(requests.sync(encode_path(path, self._root), path), timeout_ms)
+
+    def snapshot(self, *, max_age_ms: float = 0, timeout_ms: float | None = None) -> Snapshot:
+        """Read many znodes as of one instant: ``async with client.snapshot() as then``.
+
+        It has every write that was acknowledged to any client before the block began.
+
+        Args:
+            max_age_ms: it may lack the writes of this last while, also this client's own.
+            timeout_ms: for entering the block; each read has its own.
+
+        Raises:
+            Unsupported: the service has no such reads.
+        """
+        return Snapshot(self._engine, partial(Client, root=self._root), max_age_ms, timeout_ms)
 
     def watch(self, path: str, *, recursive: bool = False) -> Watch:
         """Watch a znode for changes: ``async for event in client.watch("/a")``.

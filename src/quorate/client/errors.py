@@ -21,6 +21,7 @@ The branches are those of ``quorate.errors``; catch the branch, or the single er
     │   ├── Unreachable                no node answered in time; no write was sent
     │   ├── Overloaded                 (of quorate.errors) refused for now; try again later
     │   ├── Conflict                   other transactions were in the way until the time was over
+    │   ├── SnapshotLost               the nodes no longer have a snapshot's data; take another
     │   ├── ClientClosed               this client is closed
     │   ├── HoldLostBefore             a HoldLost: the transaction under it was refused
     │   ├── TimedOutBefore             a TimedOut: ``timeout_ms`` passed; no write was sent
@@ -82,6 +83,7 @@ __all__ = [
     "QuotaExceeded",
     "Refused",
     "SessionExpired",
+    "SnapshotLost",
     "TimedOut",
     "TimedOutBefore",
     "TimedOutMeanwhile",
@@ -139,6 +141,10 @@ class Moved(DidNotHappen):
 
 class Conflict(DidNotHappen):
     """A transaction met others, or changes to what it had read, until its time was over."""
+
+
+class SnapshotLost(DidNotHappen):
+    """The nodes no longer keep what a snapshot reads. What it has returned is right."""
 
 
 class AuthFailed(DidNotHappen):
@@ -240,6 +246,13 @@ _MISTAKES: Final[dict[int, tuple[type[UsageError], str]]] = {
         "the service could not read the request, or its answer would be too long (reply_max)",
     ),
 }
+_LOSSES: Final[dict[int, str]] = {
+    ErrorCode.VIEW_MISSING: "the nodes were restarted or restored since the snapshot was taken",
+    ErrorCode.VIEW_EXPIRED: (
+        "the snapshot was not read for 10 s, or over 64 MiB of znodes have changed since"
+    ),
+    ErrorCode.OBJECT_NOT_KEPT: "the node's copy of this object was under repair",
+}
 _SHOWN_CHARS_MAX: Final = 300
 _LATER: Final = (ErrorCode.THROTTLED_OP, ErrorCode.RESULTS_FULL)
 
@@ -296,6 +309,10 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
         return mistake(f"{where}: {reason}")
     if code == ErrorCode.MOVED:
         return Moved(f"{where}: another group owns this path")
+    if code == ErrorCode.VIEW_PENDING:  # a router asks again
+        return Moved(f"{where}: the node is not ready for this snapshot")
+    if code in _LOSSES:
+        return SnapshotLost(f"{where}: {_LOSSES[code]}; take another snapshot")
     if code == ErrorCode.CONFLICT:
         return Conflict(f"{where}: another transaction is in the way")
     if code in _LATER:

@@ -76,6 +76,8 @@ class OpCode(IntEnum):
     CUT = 0x71750040
     IN_VIEW = 0x71750041
     MAP = 0x71750042
+    TURN = 0x7175004E  # see cut_turns.py
+    END_TURN = 0x7175004F
     # quorate extensions for moves, see moves.py
     BEGIN_MOVE = 0x71750050
     NOTE_MOVE = 0x71750051
@@ -108,6 +110,8 @@ WRITES: Final = frozenset(
         OpCode.RESHARD,
         OpCode.CLAIM,
         OpCode.CUT,
+        OpCode.TURN,
+        OpCode.END_TURN,
     }
 )
 """Requests that go through the log."""

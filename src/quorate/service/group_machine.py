@@ -54,6 +54,7 @@ class GroupMachine:
         """Apply a run from the log, and then what it has freed."""
         group, date_ms = self._state.group, context.date_ms
         assert group is not None
+        group.cut_turns.epoch = context.epoch
         self._tracker.applied(session_id)
         client: GroupClient | None = None
         if context.local:  # parked bytes do not count, or they could keep a finish out of the log

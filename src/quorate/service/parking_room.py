@@ -29,7 +29,7 @@ _OPCODE_AT: Final = 8
 _ONCE_BYTES: Final = 20  # from its opcode to that of the write inside
 _STEPS: Final = frozenset(
     {OpCode.PREPARE, OpCode.DECIDE, OpCode.FINISH, OpCode.OUTCOME, OpCode.FORGET, OpCode.RESHARD}
-    | {OpCode.CLAIM, OpCode.PUBLISH}
+    | {OpCode.CLAIM, OpCode.PUBLISH, OpCode.CUT, OpCode.TURN, OpCode.END_TURN}
 )
 
 

@@ -254,7 +254,7 @@ OBJECT_HANDLERS: Final = _table(_OBJECT_ONCE)
 """While a class is active. Until then CALL is UNIMPLEMENTED, exactly as in releases without it."""
 
 TABLES: Final = [
-    [_table({**_OBJECT_ONCE, **commit.HANDLERS}), OBJECT_HANDLERS],
-    [_table({**_ONCE, **commit.HANDLERS}), HANDLERS],
+    [{**_table({**_OBJECT_ONCE, **commit.HANDLERS}), **commit.TURN_HANDLERS}, OBJECT_HANDLERS],
+    [{**_table({**_ONCE, **commit.HANDLERS}), **commit.TURN_HANDLERS}, HANDLERS],
 ]
 """By whether no class is active, then by whether the tree is that of a single cluster."""

@@ -83,6 +83,8 @@ WORKLOAD_COUNTERS = {
     "watches_missed": "watches told that they may have missed events",
     "snapshots_prepared": "snapshots with prepared transactions",
     "restored_prepared": "nodes started from such a snapshot",
+    "snapshots_read": "snapshots of all groups that clients have read",
+    "cuts_used": "cuts that those came from",
     "strict_seconds": "virtual seconds without an allowance for faults of the cluster",
 }
 

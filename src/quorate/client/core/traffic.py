@@ -50,6 +50,9 @@ if TYPE_CHECKING:
 MALFORMED: Final = (RemoteProtocolError, struct.error, ValueError, LookupError)
 """Exceptions raised by decoding a malformed reply."""
 
+VIEW_SENDINGS_MAX: Final = 5
+"""A read in a view goes from node to node until one has the view, but no more often than this."""
+
 XID_MAX: Final = 2**31 - 1
 _HEADER: Final = REPLY_HEADER.unpack_from
 # Looking up a member of an enum costs as much as a call.
@@ -60,7 +63,10 @@ _AUTH_XID: Final = int(Xid.AUTH)
 _SET_WATCHES: Final = int(OpCode.SET_WATCHES2)
 _CALL: Final = int(OpCode.CALL)
 _UNIMPLEMENTED: Final = int(ErrorCode.UNIMPLEMENTED)
-_SESSION_GONE: Final = frozenset(map(int, (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED)))
+_VIEW_MISSING: Final = int(ErrorCode.VIEW_MISSING)
+_ASK_ELSEWHERE: Final = frozenset(
+    map(int, (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED, _VIEW_MISSING))
+)
 _PING: Final = encode_request(Xid.PING, OpCode.PING)
 
 
@@ -312,8 +318,11 @@ class Traffic:
         waiting = self._auths if xid == _AUTH_XID else self._sent
         if not waiting or waiting[0].xid != xid:
             raise RemoteProtocolError(f"an answer to request {xid}, which is not the next")
-        if error in _SESSION_GONE:  # the next handshake tells which
-            raise Reconnect("the session has expired or moved", retry_same_node=False)
+        if error in _ASK_ELSEWHERE:
+            if error != _VIEW_MISSING:  # the next handshake tells which
+                raise Reconnect("the session has expired or moved", retry_same_node=False)
+            if waiting[0].sendings < VIEW_SENDINGS_MAX and not waiting[0].is_settled:
+                raise Reconnect("it lacks the view of a snapshot", retry_same_node=False)
         request = waiting.popleft()
         if request.serial:
             self.numbering.answered(request)

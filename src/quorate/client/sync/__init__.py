@@ -21,6 +21,7 @@ from quorate.client.sync.recipes.job import Job
 from quorate.client.sync.recipes.lock import IfFree, Lock
 from quorate.client.sync.recipes.members import Members, Membership
 from quorate.client.sync.recipes.setting import Setting
+from quorate.client.sync.snapshot import Snapshot
 from quorate.client.sync.transaction import Transaction
 from quorate.client.sync.watch import States, Watch
 
@@ -37,6 +38,7 @@ __all__ = [
     "Members",
     "Membership",
     "Setting",
+    "Snapshot",
     "States",
     "Transaction",
     "Watch",

@@ -47,6 +47,7 @@ from quorate.client.sync.recipes.members import Members
 from quorate.client.sync.recipes.objects import Handle, ObjectLink
 from quorate.client.sync.recipes.setting import Setting
 from quorate.client.sync.recipes.update import Updater
+from quorate.client.sync.snapshot import Snapshot
 from quorate.client.sync.transaction import Transaction, call_multi, meet_service, transact
 from quorate.client.sync.watch import States, Watch
 from quorate.client.values import (
@@ -258,6 +259,20 @@ class Client:
     def sync(self, path: str = "/", *, timeout_ms: float | None = None) -> None:
         """Make later reads see every write acknowledged to any client before this call."""
         self._call(requests.sync(encode_path(path, self._root), path), timeout_ms)
+
+    def snapshot(self, *, max_age_ms: float = 0, timeout_ms: float | None = None) -> Snapshot:
+        """Read many znodes as of one instant: ``with client.snapshot() as then``.
+
+        It has every write that was acknowledged to any client before the block began.
+
+        Args:
+            max_age_ms: it may lack the writes of this last while, also this client's own.
+            timeout_ms: for entering the block; each read has its own.
+
+        Raises:
+            Unsupported: the service has no such reads.
+        """
+        return Snapshot(self._engine, partial(Client, root=self._root), max_age_ms, timeout_ms)
 
     def watch(self, path: str, *, recursive: bool = False) -> Watch:
         """Watch a znode for changes: ``for event in client.watch("/a")``.

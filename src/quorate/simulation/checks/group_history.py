@@ -10,7 +10,7 @@ In the history a znode is two registers: its data, and whether it exists.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
@@ -55,6 +55,7 @@ class Call:
         after: for a plain read: the call of its client that it must follow.
         changes: those that carry its number.
         replaced: the data that each of those has replaced.
+        shown: the position from which no node withholds the first of those; 0: not yet.
     """
 
     number: int
@@ -67,6 +68,7 @@ class Call:
     after: Call | None = None
     changes: list[Change] = field(default_factory=list)
     replaced: dict[str, str] = field(default_factory=dict)
+    shown: int = 0
 
     def __str__(self) -> str:
         return f"call {self.number} of {self.client}, which writes {self.writes}"
@@ -97,12 +99,14 @@ class Ledger:
         paths: the znodes that are followed.
         ephemerals: those of them that only the end of a session deletes.
         tops: those that may be handed over, which neither creates nor deletes them.
+        when_shown: if there are cuts, it makes a call once a commit wait that began now is over.
     """
 
     def __init__(self, paths: set[str], ephemerals: set[str], tops: set[str]) -> None:
         self.paths, self.ephemerals, self.tops = paths, ephemerals, tops
         self.calls: dict[int, Call] = {}
         self.changes: list[Change] = []
+        self.when_shown: Callable[[Callable[[], None]], object] | None = None
         self._data: dict[str, str] = {}
         self._positions = count(1)
         self._heard: set[tuple[int, int, int, bytes]] = set()
@@ -146,12 +150,19 @@ class Ledger:
         if "#" in data:
             call = self.calls[int(data.partition("#")[2])]
             call.changes.append(change)
+            if self.when_shown is None:
+                call.shown = call.shown or change.at
+            elif len(call.changes) == 1:
+                self.when_shown(lambda: setattr(call, "shown", self.now()))
             if before is not None:
                 call.replaced[path] = before
         elif data == ABSENT and path in self.ephemerals:
             expiry = self.begin(f"the end of a session in group {group}")
             expiry.remove(path)
             self.end(expiry)
+            if self.when_shown is not None:
+                expiry.returned = UNKNOWN_RETURN
+                self.when_shown(partial(self.end, expiry))
 
     def history(self, *, with_plain_reads: bool) -> History:
         """The calls that have happened or may have, as transactions on registers."""
@@ -182,10 +193,10 @@ class Ledger:
 
 
 def _returned(call: Call) -> int:
-    """A call is decided by the time that any of its writes is applied."""
+    """A call is decided by the time that any of its writes can be read."""
     if call.outcome:
         return call.returned
-    return call.changes[0].at if call.changes else UNKNOWN_RETURN
+    return call.shown or UNKNOWN_RETURN
 
 
 def _steps(call: Call, *, is_followed: bool) -> Iterator[tuple[str, str, str]]:

@@ -126,7 +126,7 @@ class GroupChecker:
 
     @safety("Gray 1978")
     def transfers_keep_the_sum(self, who: str, balances: Sequence[int], total: int) -> str | None:
-        """All accounts together hold what they held at first, in every transaction that commits."""
+        """All accounts together hold what they held at first, in every commit and snapshot."""
         return None if sum(balances) == total else f"{who} has {balances}, not a sum of {total}"
 
     @safety("Chubby §2.4")
@@ -153,9 +153,11 @@ class GroupChecker:
 
     @safety(_SOURCE)
     def stats_count_the_children(
-        self, path: str, names: Sequence[str], znode: Znode | None
+        self, path: str, names: Sequence[str], znode: Znode | None, count: int | None = None
     ) -> str | None:
-        """In a transaction that commits, the Stat of a spread path agrees with its listing."""
+        """In a snapshot, or a transaction that commits, a Stat agrees with its listing."""
+        if count not in (None, len(names)):
+            return f"{path} has a count of {count} and the children {names}"
         if znode is None or znode.stat.num_children == len(names):
             return None
         return f"{path} has {znode.stat} and the children {names}"

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from quorate.errors import SettingsError
 from quorate.simulation.workloads.cells import CellsWorkload
+from quorate.simulation.workloads.groups.snapshots import SnapshotsWorkload
 from quorate.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.simulation.workloads.jobs import JobsWorkload
 from quorate.simulation.workloads.locks import LocksWorkload
@@ -20,6 +21,7 @@ _WORKLOADS: dict[str, tuple[Callable[[], Workload], str]] = {
     "jobs": (JobsWorkload, "coordination servers and quorate's client: a periodic job"),
     "objects": (ObjectsWorkload, "replicated objects: commands, parked calls and an upgrade"),
     "groups": (GroupsWorkload, "several clusters and quorate's client: transactions across them"),
+    "snapshots": (SnapshotsWorkload, "the same, with snapshots of all groups"),
 }
 
 

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from quorate.errors import InvariantBroken, RemoteProtocolError
+from quorate.protocol.cut_turns import TURN
 from quorate.protocol.directory import read_directory
 from quorate.protocol.groups import TransactionId, encode_mark, read_id, read_longs, read_mark
 from quorate.protocol.jute import Reader
@@ -277,6 +278,16 @@ def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> t
     return False, b""
 
 
+def _turn(state: State, group: Group, _txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    turn = group.cut_turns.ask(state.mark, reader.int64(), reader.int32(), state.time_ms)
+    return False, TURN.pack(*turn)
+
+
+def _end_turn(state: State, group: Group, _txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    group.cut_turns.end(state.mark, reader.int64(), reader.int32(), reader.int32(), state.time_ms)
+    return False, b""
+
+
 def _handler(step: _Step) -> Handler:
     def apply(
         state: State,
@@ -316,3 +327,9 @@ HANDLERS: Final[dict[int, Handler]] = {
     OpCode.RESHARD: _handler(_reshard),
     OpCode.CLAIM: _handler(adoption.claim),
 }
+
+TURN_HANDLERS: Final[dict[int, Handler]] = {
+    OpCode.TURN: _handler(_turn),
+    OpCode.END_TURN: _handler(_end_turn),
+}
+"""``once`` must not wrap these: their replies may differ between nodes."""

@@ -22,6 +22,7 @@ from quorate.protocol.groups import SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX, P
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import OWN_GROUP, ShardMap, encode_map, is_within, range_of, read_map
 from quorate.protocol.zookeeper import ErrorCode
+from quorate.tree.group.cut_turns import CutTurns
 from quorate.tree.group.ledger import EXCLUSIVE, Ledger
 from quorate.tree.group.listings import Listings
 from quorate.tree.group.parking import Parking
@@ -67,7 +68,7 @@ class Group:
         unlisted: by spread path, its children here that another group lists.
         is_freed: locks were released; whoever resumes what waited resets it. Not state.
         commits, aborts, conflicts: counted since this node loaded the group; not state.
-        listings: this node's; not state.
+        listings, cut_turns: this node's; not state.
         adopted: ids of adopted sessions by password, built on demand; not state.
         released: adopted sessions whose timeouts the service has yet to start; not state.
     """
@@ -84,6 +85,7 @@ class Group:
         self.is_freed = False
         self.commits = self.aborts = self.conflicts = 0
         self.listings = Listings()
+        self.cut_turns = CutTurns()
         self.adopted: dict[bytes, list[int]] | None = None
         self.released: list[Session] = []
         self.adopt(shards)

@@ -20,6 +20,7 @@ from quorate.client.core.routing.procedures import Procedures
 from quorate.client.core.routing.running import Running
 from quorate.client.core.routing.sessions import Sessions
 from quorate.client.core.routing.siblings import SYNC_PATH
+from quorate.client.core.routing.snapshots import Snapshots
 from quorate.client.core.routing.watches import Watches
 from quorate.client.core.session import SessionCore
 from quorate.client.errors import ExpiredBefore, ExpiredMeanwhile, Moved, Unreachable, shown_path
@@ -37,8 +38,9 @@ BACKOFF_MS_MAX: Final = 1_000
 _SYNC: Final = int(OpCode.SYNC)
 _ADD_WATCH: Final = int(OpCode.ADD_WATCH)
 _EPHEMERALS: Final = int(OpCode.GET_EPHEMERALS)
-_PATHLESS: Final = frozenset(map(int, (OpCode.AUTH, OpCode.WHO_AM_I, OpCode.PENDING)))
-_SPECIAL: Final = _PATHLESS | {_SYNC, _ADD_WATCH, _EPHEMERALS}
+_PATHLESS: Final = frozenset(map(int, (OpCode.AUTH, OpCode.WHO_AM_I, OpCode.PENDING, OpCode.CUT)))
+_OF_SNAPSHOTS: Final = frozenset(map(int, (OpCode.TURN, OpCode.IN_VIEW)))
+_SPECIAL: Final = _PATHLESS | _OF_SNAPSHOTS | {_SYNC, _ADD_WATCH, _EPHEMERALS}
 _FREQUENT: Final = frozenset(
     map(int, (OpCode.GET_DATA, OpCode.SET_DATA, OpCode.EXISTS, OpCode.CALL, OpCode.ASK))
 )
@@ -81,7 +83,7 @@ class Dispatch:
     ) -> None:
         self.anchors: tuple[SessionCore, ...] = ()
         self.is_disturbed = False
-        self._procedures = Procedures(context)
+        self._procedures, self._snapshots = Procedures(context), Snapshots(context)
         self._sessions, self._running, self._watches = sessions, running, watches
         self._timeout_ms = sessions.entry.settings.request_timeout_ms
         self._calls: dict[Request[Any], _Call] = {}  # in the order of submission
@@ -154,6 +156,9 @@ class Dispatch:
         if request.opcode in _PATHLESS:
             group = self._connected_group() if request.kind is Kind.AUTH else sessions.entry_group
             sessions.main(group).submit(request, sessions.now_ms)
+            return
+        if request.opcode in _OF_SNAPSHOTS:
+            self._running.start(self._snapshots.of(request), request)
             return
         wire_path = Reader(request.body, 0).string()
         if request.opcode == _ADD_WATCH:

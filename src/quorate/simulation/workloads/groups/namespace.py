@@ -35,6 +35,7 @@ class Namespace:
         first_data: of the znodes that exist before the first step, and stay.
         cells: the paths that steps may write, except accounts.
         released_at: for each lock, the position at which a sure holder last released it.
+        cuts: the numbers of those that snapshots have used.
     """
 
     def __init__(
@@ -58,6 +59,7 @@ class Namespace:
         self.checker = GroupChecker(self.ledger)
         self.watchers: list[Watcher] = []
         self.released_at: dict[str, int] = {}
+        self.cuts: set[int] = set()
         self._first_shards = first_map(self.groups)
         for path in SPREAD_PATHS:
             self._first_shards = self._first_shards.spreading(path.encode())

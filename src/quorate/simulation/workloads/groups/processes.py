@@ -19,7 +19,12 @@ from quorate.simulation.model.host import Host
 from quorate.simulation.model.sockets import Route, Socket
 from quorate.simulation.workloads.groups.namespace import SECRET, Namespace
 from quorate.simulation.workloads.groups.programs import Program
-from quorate.simulation.workloads.groups.steps import NODE_FAULTS, POINTS, GroupStep, group_among
+from quorate.simulation.workloads.groups.steps import (
+    ALL_POINTS,
+    NODE_FAULTS,
+    GroupStep,
+    group_among,
+)
 
 SAMPLE_US: Final = 20 * MS
 ATTEND_US: Final = 100 * MS
@@ -27,7 +32,12 @@ IDLE_US: Final = 300 * MS
 """A supervisor then closes its sessions; sooner than on a real node, so that runs show it."""
 
 _BEFORE: Final = {"prepared": OpCode.DECIDE, "decided": OpCode.FINISH}
-_AFTER: Final = {"prepare": OpCode.PREPARE, "decide": OpCode.DECIDE, "finish": OpCode.FINISH}
+_AFTER: Final = {
+    "prepare": OpCode.PREPARE,
+    "decide": OpCode.DECIDE,
+    "finish": OpCode.FINISH,
+    "cutting": OpCode.CUT,
+}
 
 
 class Client:
@@ -84,7 +94,7 @@ class Client:
         if "when" not in step.options:
             self._world.after(step.options.get("in", 0), partial(strike, 0))
             return
-        point = POINTS[step.options["when"]]
+        point = ALL_POINTS[step.options["when"]]
 
         def send(socket: Socket, data: bytes) -> None:
             if (_BEFORE | _AFTER)[point] not in _opcodes(data):

@@ -10,7 +10,7 @@ from collections.abc import Callable, Generator
 from functools import partial
 from typing import Any, Final, TypeAlias, TypeVar
 
-from quorate.client.core import requests
+from quorate.client.core import cuts, requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.draft import Draft, Reruns
 from quorate.client.core.participant import Stage
@@ -26,6 +26,7 @@ from quorate.simulation.checks.group_history import ABSENT, PRESENT, Call, prese
 from quorate.simulation.checks.groups import Watcher
 from quorate.simulation.faults.draft import MS
 from quorate.simulation.model.client_process import ClientProcess
+from quorate.simulation.model.clocks import DRIFT_PPM_MAX
 from quorate.simulation.workloads.groups.namespace import Namespace, balance_in
 from quorate.simulation.workloads.groups.plain_client import PlainClient
 from quorate.simulation.workloads.groups.steps import SPREAD_PATHS, GroupStep, group_among
@@ -311,6 +312,47 @@ class Program:
         yield from self._wait(WAIT_US, lambda: client.is_idle)
         if not client.is_idle:
             client.close()
+
+    # ---- snapshots -----------------------------------------------------------------------------
+
+    def _snapshot(self, *parents: str) -> Waits[int]:
+        space, call = self.space, self._begin_call()
+        age_ms = self._options.get("age", 0) // MS
+        if age_ms:  # so that whatever cut is young enough lies within this call
+            yield from self._wait((age_ms + 1) * MS)
+        cut = _value((yield from self._ask_all(cuts.of_all_groups(age_ms, None)))[0])
+        returned = self._ledger.now()
+        space.cuts.add(cut.number)
+        yield from self.think()
+        reads = {}
+        for parent in parents:
+            reads |= yield from self._list_at(cut, parent)
+        paths = [*space.first_data, *(p for it in parents for p in space.children_of(it).values())]
+        znodes = yield from self._ask_at(cut, *(requests.get(it.encode(), it) for it in paths))
+        call.reads = reads | {path: _text(znode) for path, znode in zip(paths, znodes, strict=True)}
+        self._end_call(call)
+        call.returned = returned
+        space.counts["snapshots_read"] += 1
+        return space.check_sum(call)
+
+    def _list_at(self, cut: cuts.Cut, parent: str) -> Waits[dict[str, str]]:
+        kinds = (requests.children, requests.get, requests.count)
+        names, znode, count = yield from self._ask_at(
+            cut, *(kind(parent.encode(), parent) for kind in kinds)
+        )
+        self.check_listing(parent, names)
+        self.space.checker.stats_count_the_children(parent, names, znode, count)
+        children = self.space.children_of(parent).items()
+        return {presence(path): PRESENT if name in names else ABSENT for name, path in children}
+
+    def _ask_at(self, cut: cuts.Cut, *reads: Request[Any]) -> Waits[list[Any]]:
+        results = yield from self._ask_all(*(cuts.in_view(cut, read) for read in reads))
+        return [None if isinstance(result, NoNode) else _value(result) for result in results]
+
+    def _drift(self, group: int) -> Waits[None]:
+        yield from ()
+        for host in self.space.clusters[group_among(group, self.space.groups) - 1].hosts.values():
+            host.clock.drift(-DRIFT_PPM_MAX if "slow" in self._options else DRIFT_PPM_MAX)
 
     # ---- transactions --------------------------------------------------------------------------
 

@@ -28,6 +28,9 @@ FAULTS: Final = (*CLIENT_FAULTS, *NODE_FAULTS)
 POINTS: Final = ("prepare", "prepared", "decide", "decided", "finish")
 """Of a commit: a request has just been sent, or has been answered and the next is about to be."""
 
+ALL_POINTS: Final = (*POINTS, "cutting")
+"""The last: a cut has been sent to its first group."""
+
 _KINDS: Final = {
     "ACCOUNT": r"[ab][1-9]",
     "CELL": r"[kxye][1-9]|d[12](/[xy])?",
@@ -44,6 +47,8 @@ _SYNTAX: Final = {
     "transfer": "ACCOUNT ACCOUNT NUMBER",
     "balance": "ACCOUNT",
     "audit": "",
+    "snapshot": "PARENT... think= age=",
+    "drift": "NUMBER slow",
     "get": "CELL",
     "sync": "CELL",
     "list": "PARENT",
@@ -104,9 +109,9 @@ def parse_step(words: Sequence[str]) -> GroupStep:
 
 def _value(name: str, text: str) -> int:
     if name == "when":
-        if text not in POINTS:
-            raise ValueError(f"when is one of {', '.join(POINTS)}")
-        return POINTS.index(text)
+        if text not in ALL_POINTS:
+            raise ValueError(f"when is one of {', '.join(ALL_POINTS)}")
+        return ALL_POINTS.index(text)
     value = parse_whole(text) if name in ("entry", "group") else parse_duration_us(text)
     if value < (1_000 if name in ("timeout", "request") else 0):
         raise ValueError(f"{name} is too small")

@@ -1,0 +1,265 @@
+"""Cuts of all groups, for the snapshots of one client (docs/groups-protocol.md).
+
+One procedure works for all callers. It asks the root for a turn, and either cuts, or is told of
+another client's cut. Turns only keep clients out of each other's way; no rule depends on them.
+
+Invariants:
+    * a cut counts only if every group of its own map has accepted it within the window
+    * a caller gets a cut that the root accepted after the call began, or one as young as it asks
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from quorate.client.core import cuts
+from quorate.client.core.cuts import NAME, Cut
+from quorate.client.core.requests import Request
+from quorate.client.core.routing.commit import end_ms_of
+from quorate.client.core.routing.procedure import (
+    Await,
+    Context,
+    Pause,
+    Procedure,
+    Role,
+    Send,
+    SessionIn,
+    Signal,
+)
+from quorate.client.errors import (
+    AuthFailed,
+    ClientClosed,
+    SnapshotLost,
+    TimedOutBefore,
+    Unreachable,
+)
+from quorate.errors import QuorateError, Refused, UsageError
+from quorate.protocol.cut_turns import NO_FLOOR, Turn
+from quorate.protocol.cuts import GAP_FACTOR, GAP_MS_MIN, WAIT_MS_MAX, CutAnswer
+from quorate.protocol.shards import ROOT_GROUP, ShardMap
+
+T = TypeVar("T")
+
+FIRST_WAIT_MS: Final = 10
+
+_STEP_MS: Final = 1_000  # then the groups and the callers are looked at again
+_RETRY_MS: Final = 50
+
+
+def is_in_window(took_ms: int, wait_ms: int) -> bool:
+    """Whether all groups had cut before the wait of any was over, even by a clock 10 % faster."""
+    return (took_ms + 1) * 11 <= wait_ms * 10  # whole milliseconds hide up to one
+
+
+def next_wait_ms(took_ms: int, wait_ms: int) -> int:
+    """Twice the measured time; but one slow or quick cut moves the wait only so far."""
+    return min(max(2 * (took_ms + 1), wait_ms * 3 // 4), 4 * wait_ms, WAIT_MS_MAX)
+
+
+class _Waiter:
+    """A caller.
+
+    Attributes:
+        oldest_ms: it accepts a cut that was made after this time; None: it has no ``max_age_ms``.
+        floor: it accepts a cut above this number; None until that is known.
+    """
+
+    def __init__(self, request: Request[Any], oldest_ms: int | None) -> None:
+        self.request, self.oldest_ms = request, oldest_ms
+        self.floor: int | None = None
+        self.result: Cut | QuorateError | None = None
+        self.signal = Signal()
+
+    def accepts(self, cut: Cut, since_ms: int) -> bool:
+        is_young = self.oldest_ms is not None and since_ms >= self.oldest_ms
+        return is_young or (self.floor is not None and cut.number > self.floor)
+
+    def end(self, result: Cut | QuorateError) -> None:
+        self.result = result
+        self.signal.set()
+
+
+class Cutter:
+    """Gets cuts for the callers of one client."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._waiters: list[_Waiter] = []
+        self._is_working = False
+        self._latest: tuple[Cut, int] | None = None  # and a time before it was made
+        self._lost = 0  # the newest cut whose view was missing
+        self._mark = 0  # the highest in any refusal
+        self._awaited: list[Send] | SessionIn = []
+        self._awaited_ms = 0
+        self._trouble = ""  # why the last attempt has failed
+
+    def cut(self, caller: Request[Any], max_age_ms: int) -> Procedure[Cut]:
+        """A cut that has all writes which were answered before this call, less ``max_age_ms``."""
+        context = self._context
+        oldest_ms = context.now_ms - max_age_ms if max_age_ms else None
+        waiter = _Waiter(caller, oldest_ms)
+        if self._latest is not None and waiter.accepts(*self._latest):
+            return self._latest[0]
+        self._waiters.append(waiter)
+        if not self._is_working:
+            self._is_working, self._trouble, self._mark = True, "", 0
+            context.spawn(self._work())
+        yield Await(waiter.signal, end_ms_of(caller))
+        if isinstance(waiter.result, Cut):
+            return waiter.result
+        if waiter.result is not None:
+            raise waiter.result
+        if context.is_closing:
+            raise ClientClosed(f"{NAME}: the client was closed")
+        if end_ms_of(caller) == caller.due_ms:
+            raise TimedOutBefore(f"{NAME}: no cut within timeout_ms; {self._reason()}")
+        raise Unreachable(f"{NAME}: no cut within request_timeout_ms; {self._reason()}")
+
+    def forget(self, number: int) -> None:
+        """Give no further caller this cut, whose view is gone."""
+        self._lost = max(self._lost, number)
+        if self._latest is not None and self._latest[0].number == number:
+            self._latest = None
+
+    def _reason(self) -> str:
+        awaited = self._awaited
+        if isinstance(awaited, SessionIn):
+            silent = [awaited.group]
+        else:
+            silent = [send.group for send in awaited if not send.request.is_settled]
+        if silent and (self._context.now_ms - self._awaited_ms > WAIT_MS_MAX or not self._trouble):
+            return f"group {', '.join(map(str, silent))} has not answered, and all groups must"
+        return self._trouble or "the groups rest between cuts, and other clients had the turn"
+
+    # ---- the work for all callers --------------------------------------------------------------
+
+    def _work(self) -> Procedure[None]:
+        while self._has_waiters():
+            try:
+                yield from self._attempt()
+            except (Refused, UsageError, AuthFailed, ClientClosed) as error:
+                for waiter in self._waiters:
+                    waiter.end(error)
+            except QuorateError as error:
+                self._trouble = str(error).removeprefix(f"{NAME}: ")
+                yield Pause(_RETRY_MS)
+        self._is_working = False
+
+    def _has_waiters(self) -> bool:
+        waiters = [] if self._context.is_closing else self._waiters
+        self._waiters = [each for each in waiters if not (each.result or each.request.is_settled)]
+        return bool(self._waiters)
+
+    def _attempt(self) -> Procedure[None]:
+        context = self._context
+        groups = context.shards.groups
+        for group in groups:  # a handshake must delay neither a cut nor another client's turn
+            self._awaited = SessionIn(group, context.now_ms + _STEP_MS)
+            self._awaited_ms = context.now_ms
+            if isinstance(error := (yield self._awaited), QuorateError):
+                raise error
+        asked_ms = context.now_ms
+        turn = yield from self._ask_for_turn()
+        if turn.shared:
+            shards = yield from self._map_at(turn.shared)
+            self._share(Cut(turn.shared, shards), asked_ms - turn.age_ms)
+        elif turn.pause_ms:
+            yield Pause(turn.pause_ms + context.rng.randrange(1 + turn.pause_ms // 8))
+        else:
+            wait_ms = (turn.wait_ms or FIRST_WAIT_MS) if len(groups) > 1 else 0
+            yield from self._take_turn(groups, max(turn.mark, self._mark) + 1, wait_ms)
+
+    def _ask_for_turn(self) -> Procedure[Turn]:
+        waiters, now_ms = list(self._waiters), self._context.now_ms
+        floors = [each.floor for each in waiters if each.floor is not None]
+        ages_ms = [now_ms - each.oldest_ms for each in waiters if each.oldest_ms is not None]
+        if self._lost:  # the root does not know that
+            floors, ages_ms = [max(floor, self._lost) for floor in floors], []
+        request = cuts.turn(min(floors, default=NO_FLOOR), max(ages_ms, default=0))
+        turn = yield from self._ask_root(Role.COMMIT, request)
+        if turn.mark < self._lost:  # the groups were restored from a backup
+            self._lost = 0
+        for waiter in waiters:
+            if waiter.floor is None:
+                waiter.floor = turn.mark
+        return turn
+
+    def _take_turn(self, groups: list[int], number: int, wait_ms: int) -> Procedure[None]:
+        context = self._context
+        begun_ms, counted, advice_ms, rest_ms = context.now_ms, 0, wait_ms, 0
+        waiters = list(self._waiters)
+        try:
+            answers, took_ms = yield from self._cut_all(groups, number, wait_ms)
+            self._mark = max(answer.mark for answer in answers)
+            rest_ms = max(answer.retry_ms for answer in answers)
+            slowest = max(groups, key=took_ms.__getitem__)
+            advice_ms = next_wait_ms(took_ms[slowest], wait_ms)
+            if not all(answer.is_accepted for answer in answers):
+                self._trouble = "the cuts of other clients were in the way"
+            elif wait_ms and not is_in_window(took_ms[slowest], wait_ms):
+                self._trouble = (
+                    f"group {slowest} is slow: it took {took_ms[slowest]} ms to accept a cut, and "
+                    f"all must do so within {WAIT_MS_MAX * 10 // 11 - 1} ms at most"
+                )
+            else:
+                shards = yield from self._map_at(number)
+                if set(shards.groups) <= set(groups):
+                    counted = number
+                    for waiter in waiters:  # they all began before this cut
+                        waiter.floor = 0
+                    self._share(Cut(number, shards), begun_ms)
+        except QuorateError:
+            yield from self._end_turn(counted, advice_ms, wait_ms, rest_ms)
+            raise
+        yield from self._end_turn(counted, advice_ms, wait_ms, rest_ms)
+
+    def _cut_all(
+        self, groups: list[int], number: int, wait_ms: int
+    ) -> Procedure[tuple[list[CutAnswer], dict[int, int]]]:
+        """The answer of each group, and how long it took."""
+        context, took_ms = self._context, dict[int, int]()
+        begun_ms = context.now_ms
+
+        def timed(group: int, decode: Callable[[bytes, int], T], frame: bytes, at: int) -> T:
+            took_ms[group] = context.now_ms - begun_ms
+            return decode(frame, at)
+
+        sends = [Send(group, Role.COMMIT, cuts.cut(number, wait_ms)) for group in groups]
+        for group, _, request in sends:
+            request.decode = partial(timed, group, request.decode)
+        return (yield from self._send(sends)), took_ms
+
+    def _end_turn(
+        self, counted: int, advice_ms: int, wait_ms: int, rest_ms: int
+    ) -> Procedure[None]:
+        rest_ms = max(rest_ms, GAP_FACTOR * wait_ms, GAP_MS_MIN) * 11 // 10  # for a slow clock
+        yield from self._ask_root(Role.COMMIT, cuts.end_turn(counted, advice_ms, rest_ms))
+
+    def _map_at(self, number: int) -> Procedure[ShardMap]:
+        try:
+            return (yield from self._ask_root(Role.MAIN, cuts.map_at(number)))
+        except SnapshotLost:
+            self.forget(number)
+            raise
+
+    def _share(self, cut: Cut, since_ms: int) -> None:
+        self._latest, self._lost, self._trouble = (cut, since_ms), 0, ""
+        for waiter in self._waiters:
+            if waiter.accepts(cut, since_ms):
+                waiter.end(cut)
+
+    def _ask_root(self, role: Role, request: Request[T]) -> Procedure[T]:
+        answers: list[T] = yield from self._send([Send(ROOT_GROUP, role, request)])
+        return answers[0]
+
+    def _send(self, sends: list[Send]) -> Procedure[list[Any]]:
+        self._awaited, self._awaited_ms = sends, self._context.now_ms
+        for send in sends:
+            send.request.due_ms = self._awaited_ms + _STEP_MS
+        answers: list[Any] = yield sends
+        for answer in answers:
+            if isinstance(answer, QuorateError):
+                raise answer
+        return answers

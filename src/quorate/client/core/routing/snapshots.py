@@ -1,0 +1,69 @@
+"""Snapshots in a router: their cuts, and their reads, which go by the map of the cut."""
+
+from __future__ import annotations
+
+from typing import Any, cast
+
+from quorate.client.core import cuts
+from quorate.client.core.cuts import Cut, InView
+from quorate.client.core.requests import Request
+from quorate.client.core.routing.cutter import Cutter
+from quorate.client.core.routing.listing import await_map
+from quorate.client.core.routing.messages import owner_of
+from quorate.client.core.routing.procedure import Context, Procedure, Role, Send
+from quorate.client.core.routing.procedures import Procedures
+from quorate.client.errors import Moved, SnapshotLost
+from quorate.errors import QuorateError
+from quorate.protocol.cut_turns import ASK
+
+
+class _Then:
+    """A router's context, but with the map of a cut."""
+
+    def __init__(self, context: Context, cut: Cut) -> None:
+        self._context, self.shards = context, cut.shards
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._context, name)
+
+
+class Snapshots:
+    """Gives a router the procedure for each request of a snapshot."""
+
+    def __init__(self, context: Context) -> None:
+        self._context, self._cutter = context, Cutter(context)
+
+    def of(self, request: Request[Any]) -> Procedure[Any]:
+        """For ``cuts.in_view`` or ``cuts.of_all_groups``."""
+        if isinstance(request.decode, InView):
+            return self._read(request, request.decode.cut, request.decode.read)
+        return self._cutter.cut(request, ASK.unpack(request.body)[1])
+
+    def _read(self, caller: Request[Any], cut: Cut, read: Request[Any]) -> Procedure[Any]:
+        """Do what the read would have done then, with each of its requests in the view."""
+        read.deadline_ms = caller.deadline_ms
+        then = cast("Context", _Then(self._context, cut))
+        procedure = Procedures(then).of(read) or _at_owner(then, read)
+        answers = None
+        while not caller.is_settled:
+            try:
+                step = procedure.send(answers)
+            except StopIteration as stop:
+                return stop.value
+            except SnapshotLost:
+                self._cutter.forget(cut.number)
+                raise
+            if isinstance(step, list):
+                step = [each._replace(request=cuts.in_view(cut, each.request)) for each in step]
+            answers = yield step
+        return None
+
+
+def _at_owner(then: Context, read: Request[Any]) -> Procedure[Any]:
+    while True:
+        (answer,) = yield [Send(owner_of(then.shards, read), Role.MAIN, read)]
+        if not isinstance(answer, QuorateError):
+            return answer
+        if not isinstance(answer, Moved):
+            raise answer
+        yield from await_map(then, read, reason=str(answer))
