@@ -253,7 +253,16 @@ def test_a_local_cluster_serves_with_tls(quorate: Installation) -> None:
     assert up.wait(PATIENCE) == 0
 
 
-@runs("up", "groups spread", "groups place", "groups show")
+@runs(
+    "up",
+    "groups spread",
+    "groups place",
+    "groups show",
+    "groups move",
+    "groups add",
+    "groups remove",
+    "groups address",
+)
 def test_local_groups_commit_a_transaction(quorate: Installation) -> None:
     """The supervisors change the map, and a client of the installation commits across groups."""
     port = free_base_port(2)
@@ -269,6 +278,12 @@ def test_local_groups_commit_a_transaction(quorate: Installation) -> None:
     )
     assert quorate.python(program).strip() == "b'0'"
     assert quorate.json("groups", "show", *servers)["map_version"] == 2
+    quorate("groups", "move", "/far", "--to", 1, *servers)
+    secret = ("--groups-secret-file", "local/groups-secret", *servers)
+    second = quorate.json("groups", "remove", 2, *secret)
+    assert list(second["servers"]) == ["1"]
+    quorate("groups", "address", 1, f"{HOST}:{port}", *secret)
+    assert "is added" in quorate("groups", "add", f"{HOST}:{port}", *secret)
     up.send_signal(signal.SIGINT)
     assert up.wait(PATIENCE) == 0
 

@@ -1,15 +1,18 @@
 """Real nodes: a cluster becomes a group while it is used, and groups join, move and leave."""
 
 import json
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
+from kazoo.client import KazooClient
 
 import quorate
 from support.groups import Groups
-from support.harness import PATIENCE, SteadyCluster, run_quorate, wait_until
+from support.harness import PATIENCE, SteadyCluster, run_quorate, started, wait_until
 
 pytestmark = pytest.mark.process
 
@@ -28,6 +31,19 @@ def newcomer(exits, groups, directory, number, first):
     cluster = exits.enter_context(SteadyCluster(directory, 1, flags))
     cluster.start()
     return cluster
+
+
+def release_in(directory):
+    """The sources of the last release without groups, from the repository's history."""
+    command = ["git", "archive", "7f81bcd", "src"]
+    archive = subprocess.run(
+        command, cwd=Path(__file__).parents[2], capture_output=True, check=False
+    )
+    if archive.returncode:
+        pytest.skip("this checkout has no history")
+    directory.mkdir()
+    subprocess.run(["tar", "-x"], cwd=directory, input=archive.stdout, check=True)
+    return directory / "src"
 
 
 def test_a_group_joins_takes_data_and_leaves(tmp_path):
@@ -80,14 +96,23 @@ def test_a_running_client_follows_a_group_to_new_addresses(tmp_path):
 
 
 def test_a_cluster_in_use_becomes_the_first_of_two_groups(tmp_path):
-    """Its nodes restart one by one; no write fails, a lock stays held, and the client routes."""
+    """Nodes of 7f81bcd are upgraded one by one; no write fails, a lock stays held, and the client routes."""
     with Groups(tmp_path, count=1, size=3) as groups, ExitStack() as exits:
         cluster, first = groups[1], f"{groups.servers};"
+        released = release_in(tmp_path / "released")
         for node in cluster.nodes.values():
-            node.options = ["--feature-level-max", "1"]
+            node.options, node.environ = [], {"PYTHONPATH": str(released)}
         cluster.start()
         client = exits.enter_context(quorate.connect_sync(groups.servers))
         client.create("/count", b"")
+        kazoo, states = (
+            exits.enter_context(
+                started(KazooClient(groups.servers, command_retry={"max_tries": 20}))
+            ),
+            [],
+        )
+        kazoo.add_listener(states.append)
+        assert kazoo.Lock("/kazoo").acquire()
         hold, stop = exits.enter_context(client.lock("/lock")), threading.Event()
 
         def write():
@@ -95,12 +120,14 @@ def test_a_cluster_in_use_becomes_the_first_of_two_groups(tmp_path):
             while not stop.wait(0.01):
                 count += 1
                 assert client.set("/count", b"").version == count
+                kazoo.retry(kazoo.set, "/kazoo", b"%d" % count)
             return count
 
         writes = exits.enter_context(ThreadPoolExecutor()).submit(write)
         exits.callback(stop.set)
         for node in cluster.nodes.values():
             node.terminate()
+            node.environ = {}
             node.options = [*groups.flags(1)[:4], "--groups", first]
             cluster.start()
         wait_until(lambda: client.groups().entry, PATIENCE, "the client routes")
@@ -111,3 +138,5 @@ def test_a_cluster_in_use_becomes_the_first_of_two_groups(tmp_path):
         stop.set()
         assert writes.result() == client.get("/count").stat.version
         client.transact(lambda change: change.set("/count", b"last"), under=hold)
+        assert "LOST" not in states
+        assert len(kazoo.get_children("/kazoo")) == 1

@@ -1,0 +1,142 @@
+"""The trees' side of the directory, and of groups that join and leave."""
+
+import pytest
+
+from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.directory import Servers, encode_directory
+from quorate.protocol.groups import SPREAD
+from quorate.protocol.jute import INT, encode_buffer
+from quorate.protocol.shards import RANGES, evened, roster_path
+from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.tree.group import roster
+from quorate.tree.tree import Tree
+from support.group_trees import SUPERVISOR, Caller, Namespace, decide, finish, forget, prepare
+
+ONLY_READ = [(1, b"world", b"anyone")]
+
+
+def with_outsider(count=2):
+    """Two groups, and a tree founded as group 3 of ``count``."""
+    space, tree = Namespace(Tree(), Tree()), Tree()
+    tree.begin_batch(1_000, 2)
+    assert tree.found_group(3, count, b"name")
+    return space, Caller(tree, SUPERVISOR)
+
+
+def with_spread_path():
+    space, third = with_outsider()
+    space.create(b"/s")
+    space.reshard(b"/s", SPREAD)
+    return space, third
+
+
+def change(space, number):
+    exported = space.supervisors[1].ask(wire.Part(OpCode.ROSTER, b"")).body
+    body = encode_buffer(roster_path(number)) + INT.pack(number) + exported
+    return space.new_id(1, space.supervisors[1]), wire.Part(OpCode.REGROUP, body)
+
+
+def set_acl(space):
+    part, txn = wire.set_acl(b"/s", ONLY_READ), space.new_id(1)
+    space.clients[2].do(prepare(txn, part))
+    space.clients[1].do(decide(txn, [2], part))
+    space.clients[2].do(finish(txn))
+    space.clients[1].do(forget(txn))
+
+
+def test_a_group_joins_with_the_map_its_shells_and_their_acls():
+    """It owns nothing, and can leave again; its number then stays used."""
+    space, third = with_spread_path()
+    set_acl(space)
+    for groups in ([1, 2, 3], [1, 2]):
+        txn, part = change(space, 3)
+        for each in (space.supervisors[2], third):
+            each.do(prepare(txn, part))
+        assert space.supervisors[1].send(decide(txn, [2], part)).error == ErrorCode.BAD_ARGUMENTS
+        space.supervisors[1].do(decide(txn, [2, 3], part))
+        for each in (space.supervisors[2], third):
+            each.do(finish(txn))
+        space.supervisors[1].do(forget(txn))
+        assert third.tree.state.group.shards.groups == groups
+        assert third.tree.znodes[b"/s"].acl.wire == space.trees[1].znodes[b"/s"].acl.wire
+    assert space.supervisors[2].send(prepare(*change(space, 3))).error == ErrorCode.BAD_ARGUMENTS
+
+
+def a_founder_joins():
+    space, third = with_outsider(count=3)
+    return third.send(prepare(*change(space, 3)))
+
+
+def an_owner_leaves():
+    space, _ = with_spread_path()
+    return space.supervisors[2].send(prepare(*change(space, 2)))
+
+
+def a_group_joins_with_an_old_acl():
+    space, _ = with_spread_path()
+    txn, part = change(space, 3)
+    set_acl(space)
+    return space.supervisors[2].send(prepare(txn, part))
+
+
+def an_acl_changes_while_a_group_joins():
+    space, _ = with_spread_path()
+    space.supervisors[2].do(prepare(*change(space, 3)))
+    return space.clients[2].send(decide(space.new_id(2), [1], wire.set_acl(b"/s", ONLY_READ)))
+
+
+def the_home_of_a_prepared_transaction_leaves():
+    space, _ = with_outsider()
+    space.clients[1].do(prepare(space.new_id(2), wire.create(b"/a")))
+    txn, part = change(space, 2)
+    return space.supervisors[1].send(decide(txn, [2], part))
+
+
+def a_leaving_group_becomes_a_home():
+    space, _ = with_outsider()
+    space.supervisors[2].do(prepare(*change(space, 2)))
+    return space.clients[2].send(decide(space.new_id(2), [1]))
+
+
+@pytest.mark.parametrize(
+    ("story", "rule", "answer"),
+    [
+        (a_founder_joins, "is_new", True),
+        (an_owner_leaves, "is_possible", True),
+        (a_group_joins_with_an_old_acl, "agrees", True),
+        (an_acl_changes_while_a_group_joins, "admit_acls", None),
+        (the_home_of_a_prepared_transaction_leaves, "is_needed", False),
+        (a_leaving_group_becomes_a_home, "admit_groups", None),
+    ],
+)
+def test_an_unsafe_change_is_refused(story, rule, answer, monkeypatch):
+    """And it is this rule that refuses it: without the rule, the change is accepted."""
+    assert story().error in (ErrorCode.CONFLICT, ErrorCode.BAD_ARGUMENTS)
+    if roster.__file__.endswith(".py"):  # compiled calls cannot be replaced
+        monkeypatch.setattr(roster, rule, lambda *_: answer)
+        assert not story().error
+
+
+def test_the_directory_keeps_the_newest_addresses_in_snapshots_and_the_digest():
+    """Only a supervisor writes it, and only with addresses that ``envi`` can show."""
+    space, _ = with_outsider()
+    tree, before = space.trees[1], space.trees[1].digest()
+
+    def publish(version, hosts):
+        return wire.Part(OpCode.PUBLISH, encode_directory({2: Servers(version, hosts)}))
+
+    assert space.clients[1].send(publish(1, "a:1")).error == ErrorCode.NO_AUTH
+    assert space.supervisors[1].send(publish(1, "a:1\nb")).error == ErrorCode.BAD_ARGUMENTS
+    space.supervisors[1].do(publish(2, "new:1"), publish(1, "old:1"))
+    copy = Tree()
+    copy.restore(tree.snapshot())
+    assert copy.state.group.directory == {2: Servers(2, "new:1")}
+    assert copy.digest() == tree.digest() != before
+
+
+def test_evening_out_moves_only_what_a_new_group_gets():
+    """The shares then differ by one range at most."""
+    before = evened(b"\1" * RANGES, [1, 2])
+    after = evened(before, [1, 2, 5])
+    assert sorted(after.count(group) for group in (1, 2, 5)) == [85, 85, 86]
+    assert {new for old, new in zip(before, after, strict=True) if old != new} == {5}
