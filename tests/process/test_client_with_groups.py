@@ -98,8 +98,8 @@ async def test_the_layout_is_shown_within_the_chroot(ann, bob):
     with pytest.raises(quorate.UsageError, match="no group 4; the groups are 1, 2, 3"):
         await ann.place("/other", group=4)
     await ann.create("/full/child", make_parents=True)
-    with pytest.raises(quorate.NotEmpty):
-        await ann.spread("/full")
+    await ann.spread("/full")
+    assert await bob.children("/full") == ["child"]
     await ann.place("/deep/down", group=3)
     assert await bob.group_of("/deep/down") == 3
     await ann.place("/deep/down", group=1)

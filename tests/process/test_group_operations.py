@@ -114,7 +114,7 @@ def test_recover_finds_the_group_in_a_log_without_a_snapshot(groups, tmp_path):
     assert "THIS IS GROUP 2 OF SEVERAL" in done.stderr
 
 
-@pytest.mark.parametrize("told", ["name no group", "make it group 1 of 2"])
+@pytest.mark.parametrize("told", ["name no group", "make it group 1"])
 def test_a_directory_with_other_settings_serves_nobody_and_says_why(groups, told):
     """The log, the readiness check and both commands have the reason."""
     node = groups[2].nodes[1]
@@ -122,7 +122,7 @@ def test_a_directory_with_other_settings_serves_nobody_and_says_why(groups, told
     swapped = ("--groups", f"{groups[2].servers};{groups[1].servers}")
     node.options = [] if told == "name no group" else [*groups.flags(1), *swapped]
     node.start()
-    reason = f"this cluster is group 2 of 2, but the settings {told}"
+    reason = f"this cluster is group 2, but the settings {told}"
     node.wait_logged(reason)
     assert reason in node.page("/ready")[1]
     for shown in (ask(groups[2], "status"), ask(groups[1], "groups", "show")):

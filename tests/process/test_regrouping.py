@@ -96,7 +96,7 @@ def test_a_running_client_follows_a_group_to_new_addresses(tmp_path):
 
 
 def test_a_cluster_in_use_becomes_the_first_of_two_groups(tmp_path):
-    """Nodes of 7f81bcd are upgraded one by one; no write fails, a lock stays held, and the client routes."""
+    """Nodes of 7f81bcd are upgraded in turn; writes go on, locks stay, and the client routes."""
     with Groups(tmp_path, count=1, size=3) as groups, ExitStack() as exits:
         cluster, first = groups[1], f"{groups.servers};"
         released = release_in(tmp_path / "released")

@@ -12,7 +12,7 @@ from quorate.tree.group import roster
 from quorate.tree.tree import Tree
 from support.group_trees import SUPERVISOR, Caller, Namespace, decide, finish, forget, prepare
 
-ONLY_READ = [(1, b"world", b"anyone")]
+ONLY_READ = wire.encode_acl((1, "world", "anyone"))
 
 
 def with_outsider(count=2):
