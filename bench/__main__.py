@@ -25,7 +25,7 @@ COMMANDS = {
     "tenfold": "4 min     CPU and memory per item with ten times the items; idle sessions",
     "cores": "1 min     what learners and threads gain on more cores",
     "groups": "4 min     what several groups cost: start, idling, writes, commits, dead clients",
-    "rebuild": "5 min     five machines lose one, then the coordinator: downtime, and time until whole",
+    "rebuild": "5 min     five machines lose one, then the coordinator: downtime, time until whole",
     "everything": "40 min    all of these, into bench/results and docs/performance.md",
     "page": "1 s       regenerate that page and the README's figures from bench/results",
     "against": "2 min     this checkout against another: is a change faster?",

@@ -148,6 +148,11 @@ LAYOUTS = {
             Column("runs", "value", "d", len),
         ),
     ),
+    "rebuild": Layout(
+        "Machines that lose one, and then the coordinator",
+        {"title": ""},
+        (Column("median", "value", ",.2f"), Column("max", "value", ",.2f", max)),
+    ),
     "failover": Layout(
         "The longest time in which no client's write was acknowledged",
         {"way": "the leader gets", "system": ""},

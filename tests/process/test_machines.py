@@ -87,6 +87,19 @@ def test_a_wiped_founder_is_a_new_machine_and_a_minority_is_left_alone(tmp_path:
         assert machines.running["m1"].wait(PATIENCE) == 0
 
 
+def test_a_group_is_added_and_removed(tmp_path: Path) -> None:
+    """The coordinator founds it, and deletes its replicas once it is out; the root is refused."""
+    with Machines(tmp_path, 1, 2, "--replicas", "1") as machines:
+        machines.start()
+        machines.wait_whole()
+        options = ("--servers", machines.servers, "--secret-file", str(machines.secret))
+        assert "group 3 is added" in run_quorate("groups", "add", *options).stdout
+        assert run_quorate("groups", "remove", "1", *options).returncode == 1
+        assert "group 3 is removed" in run_quorate("groups", "remove", "3", *options).stdout
+        wait_until(lambda: len(machines.replicas_on_disk("m1")) == 2, PATIENCE, "deletion")
+        assert b'quorate_group_replicas_up{group="2"} 1' in machines.page("m1", "/metrics")
+
+
 @pytest.mark.alone
 def test_groups_become_whole_although_the_coordinator_dies_in_a_rebuild(tmp_path: Path) -> None:
     """Five machines, six groups: a successor goes on from the plan, and no write is lost."""

@@ -100,6 +100,41 @@ def request(
         return asyncio.run(work())
 
 
+def change_groups(
+    remove: int, servers: str, secret: str, tls: TlsFiles, *, as_json: bool, addresses: str = ""
+) -> bool:
+    """Have the coordinator remove a group, or add one if that is 0; False without machines."""
+
+    async def has_machines() -> bool:
+        context = tls.context() or read_hosts(servers).tls()
+        async with root_client(servers, GroupsSecret(secret).secret, context) as client:
+            is_group = client.router is not None
+            return is_group and await client.perform(overview(client.context)) is not None
+
+    def is_done(seen: dict[str, Any]) -> bool:
+        stages = {each["group"]: each["stage"] for each in seen["groups"]}
+        if remove:
+            return remove not in stages
+        return not seen["groups_to_add"] and not {"founding", "adding"} & {*stages.values()}
+
+    if not asyncio.run(has_machines()):
+        if not (remove or addresses):
+            raise UsageError("give the new group's client addresses; only machines found a group")
+        return False
+    if addresses:
+        raise UsageError("machines run these groups, and found a new one: give no addresses")
+    wish = Wish(Verb.REMOVE, group=remove) if remove else Wish(Verb.ADD)
+    seen = request(wish, is_done, servers, Path(secret), tls, as_json=as_json)
+    if as_json:
+        print_json({"done": True, **seen})
+    elif remove:
+        click.echo(f"group {remove} is removed")
+    else:
+        number = seen["groups"][-1]["group"]
+        click.echo(f"group {number} is added; give it data with `spread` or `move`")
+    return True
+
+
 @click.command("drain", short_help="Move all replicas off a machine.")
 @click.argument("machine")
 @click.option("--undo", is_flag=True, help="Let the machine hold replicas again.")

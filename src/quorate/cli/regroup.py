@@ -11,6 +11,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
+from quorate.cli import drain
 from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.options import EXIT_UNKNOWN, exit_if_unknown, json_option, print_json
 from quorate.cli.status import ask_all, status_context
@@ -180,9 +181,10 @@ def move(path: str, group: int, ranges: bytes, as_json: bool, **options: Any) ->
 def _secret_options(command: _F) -> _F:
     secret = click.option(
         "--groups-secret-file",
+        "--secret-file",
         "secret",
         required=True,
-        envvar="QUORATE_GROUPS_SECRET_FILE",
+        envvar=["QUORATE_GROUPS_SECRET_FILE", "QUORATE_SECRET_FILE"],
         metavar="FILE",
         help="The secret that the groups' nodes have.",
     )
@@ -236,14 +238,18 @@ def _group_at(addresses: str, servers: str, tls: TlsFiles) -> int:
 
 
 @click.command("add", short_help="Take in a new, empty group.")
-@click.argument("addresses", metavar="HOST:PORT,...")
+@click.argument("addresses", metavar="[HOST:PORT,...]", default="")
 @_secret_options
 def add(addresses: str, as_json: bool, servers: str, secret: str, tls: TlsFiles) -> None:
     """Take in the empty group that has these client addresses.
 
     Start its nodes with a --group that no group has had, and the --groups and the secret of the
     others. It owns nothing until you spread or move paths. All groups must serve.
+
+    With machines give no addresses: their coordinator founds the group.
     """
+    if drain.change_groups(0, servers, secret, tls, as_json=as_json, addresses=addresses):
+        return
     number = _group_at(addresses, servers, tls)
     work = partial(roster.add_group, number=number, hosts=addresses)
     _, groups = _supervise(_Meter(), work, servers, secret, tls)
@@ -261,6 +267,8 @@ def remove(
 
     Its number is never used again. Group 1 cannot be removed. All groups must serve.
     """
+    if drain.change_groups(group, servers, secret, tls, as_json=as_json):
+        return
     meter = _Meter()
     work = partial(roster.remove_group, number=group, report=meter.show, force=force)
     _, groups = _supervise(meter, work, servers, secret, tls)
