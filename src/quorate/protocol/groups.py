@@ -8,14 +8,12 @@ Writes; ``once`` may wrap each. *Parts* and *results* are those of a multi, with
     outcome    id                                -> boolean committed | mark
     publish    directory                         -> nothing
     forget     long session | longs numbers      -> nothing
-    reshard    string path | int group           -> nothing
     claim      long map version | strings passwords | strings paths  -> a ``Presence`` byte each
 
 Reads:
 
     list       string path | buffer cursor       -> page
     count      string path                       -> long map version | long owned descendants
-    export     string path                       -> long map version | buffer top
     roster     nothing                           -> buffer roster
     pending    nothing                           -> pending
 
@@ -24,7 +22,7 @@ Further parts:
     unchanged  string path | long mzxid | long pzxid          in any multi
     setACL     as the request                                 in prepare and decide
     regroup    string path | int group | buffer roster        the same
-    hand over  string path | int group | long map version | buffer top        the same
+    hand over  see ``moves.py``                               the same
 
     id         int home | long session | long number
     mark       a long (``cuts.py``); left out if it is 0, or the parts were refused
@@ -61,9 +59,6 @@ ABSENT_ZXID: Final = -2
 
 SPREAD: Final = 0
 """In ``reshard`` and a hand-over, in place of a group: spread the path's children."""
-
-WITHDRAW: Final = -1
-"""In a supervisor's ``reshard``, in place of a group: drop the request for this path."""
 
 STAT_CURSOR: Final = b"stat"
 """In ``list``: asks for a last page without names, for the sake of its Stat and map version."""
@@ -182,10 +177,12 @@ class Pending(NamedTuple):
         transactions: prepared here, or committed here and not forgotten. At most 1,000 with the
             same home or the same other groups.
         reshards: the group, or ``SPREAD``, that clients have asked for, by path.
+        has_strays: moves have left znodes to sweep.
     """
 
     transactions: list[OpenTransaction]
     reshards: dict[bytes, int]
+    has_strays: bool = False
 
 
 def encode_pending(pending: Pending) -> bytes:
@@ -196,7 +193,7 @@ def encode_pending(pending: Pending) -> bytes:
         rows.append(LONG.pack(mark))
     rows.append(INT.pack(len(pending.reshards)))
     rows += [encode_buffer(path) + INT.pack(group) for path, group in pending.reshards.items()]
-    return b"".join(rows)
+    return b"".join(rows) + bytes([pending.has_strays])
 
 
 def read_pending(reader: Reader) -> Pending:
@@ -208,4 +205,4 @@ def read_pending(reader: Reader) -> Pending:
     for _ in range(reader.count(8)):
         path = reader.string()
         pending.reshards[path] = reader.int32()
-    return pending
+    return pending._replace(has_strays=reader.boolean())

@@ -7,10 +7,10 @@ A client's, to the *source*, which owns the path or the ranges:
 
 A supervisor's. ``export`` and ``strays`` are reads, and only one node can continue each walk:
 
-    begin      string path                                  -> move
+    begin      string path                                  -> move, if there is one
     note       long number | progress                       -> nothing
     export     move | long position | int bytes | id seal   -> slice
-    stage      move | int piece | buffer bytes              -> string refusal
+    stage      move | int piece | buffer bytes              -> string refusal | boolean open
     strays     long position | int bytes                    -> sweep
     sweep      sweep                                        -> nothing
     hand over  move | long map version | buffer top            a part of prepare and decide

@@ -15,6 +15,7 @@ from quorate.objects.wire import FORGET, REQUEST_HEAD, WITHDRAW
 from quorate.protocol import job_record
 from quorate.protocol.extensions import RECIPE_MODE
 from quorate.protocol.jute import Reader
+from quorate.protocol.moves import read_move
 from quorate.protocol.zookeeper import OpCode
 from quorate.tree.acl import Acl, Entry, read_acl
 from quorate.tree.footprint import (
@@ -42,6 +43,9 @@ from quorate.tree.znode import ObjectZnode, Znode, data_size_of
 LOCK_DATA_BYTES_MAX: Final = 1 << 10
 """A transient znode with more data is not taken for a part of a lock."""
 SHORT_CALL_BYTES_MAX: Final = 128
+
+STAGED_FACTOR: Final = 2
+"""What a byte of a move's slice adds, at most about."""
 
 NO_RESERVE: Final = 0
 HALF_RESERVE: Final = 50
@@ -104,6 +108,10 @@ def growth_of(state: State, session: Session | None, frame: bytes) -> Growth:
                 return growth
         if opcode == OpCode.CALL:
             _count_call(growth, state, reader.string(), frame, reader.at)
+        elif opcode == OpCode.STAGE:
+            read_move(reader)
+            reader.int32()
+            growth.count(STAGED_FACTOR * len(reader.string()))
         else:
             _count_parts(growth, state, session, _read_parts(reader, opcode))
     except (struct_error, RemoteProtocolError):

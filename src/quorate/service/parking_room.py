@@ -30,6 +30,7 @@ _ONCE_BYTES: Final = 20  # from its opcode to that of the write inside
 _STEPS: Final = frozenset(
     {OpCode.PREPARE, OpCode.DECIDE, OpCode.FINISH, OpCode.OUTCOME, OpCode.FORGET, OpCode.RESHARD}
     | {OpCode.CLAIM, OpCode.PUBLISH, OpCode.CUT, OpCode.TURN, OpCode.END_TURN}
+    | {OpCode.BEGIN_MOVE, OpCode.NOTE_MOVE, OpCode.STAGE, OpCode.SWEEP}
 )
 
 
@@ -110,7 +111,6 @@ def _meets_lock(group: Group, frame: bytes) -> bool:
     except (struct_error, RemoteProtocolError):
         return False  # apply reports the error
     return any(
-        group.is_handed_over(path)
-        or (group.is_pinned(path) if needs_parent else group.is_locked(path))
+        group.is_pinned(path) if needs_parent else group.is_locked(path)
         for path, needs_parent in paths
     )

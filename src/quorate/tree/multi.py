@@ -16,6 +16,7 @@ from typing import Final, NamedTuple, TypeAlias
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.groups import read_id, read_longs
 from quorate.protocol.jute import INT, Reader, encode_buffer
+from quorate.protocol.moves import Move, read_move
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode
 from quorate.tree import writes
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
@@ -72,7 +73,7 @@ class HandOver(NamedTuple):
     """Applied by ``group/hand_over.py``."""
 
     path: bytes
-    group: int
+    move: Move
     map_version: int
     top: bytes
 
@@ -152,7 +153,8 @@ def _read_part(reader: Reader, opcode: int, further: frozenset[int]) -> Part:
         return Regroup(reader.string(), reader.int32(), reader.string())
     if opcode == OpCode.SET_ACL:
         return SetAcl(reader.string(), read_acl(reader), reader.int32())
-    return HandOver(reader.string(), reader.int32(), reader.int64(), reader.string())
+    move = read_move(reader)
+    return HandOver(move.path, move, reader.int64(), reader.string())
 
 
 # ---- undoing -------------------------------------------------------------------------------------

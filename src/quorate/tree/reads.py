@@ -393,6 +393,8 @@ HANDLERS: Final[dict[int, _Handler]] = {
     OpCode.LIST: _only_in_groups,
     OpCode.COUNT: _only_in_groups,
     OpCode.EXPORT: _only_in_groups,
+    OpCode.STRAYS: _only_in_groups,
+    OpCode.MOVES: _only_in_groups,
     OpCode.ROSTER: _only_in_groups,
     OpCode.PENDING: _only_in_groups,
 }

@@ -66,7 +66,7 @@ _SIZES_AT: Final = Struct(">iiiqqq36xq").unpack_from
 _PLAIN: Final = bytes(range(0x20, 0x7F))
 
 
-class _Damaged(Exception):
+class _Damaged(RemoteProtocolError):
     """A block's content is invalid; becomes a ``CorruptData`` with its offset."""
 
 
@@ -112,7 +112,7 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
                 expected = END.unpack_from(payload, 1)
             else:
                 raise _Damaged(f"a block of kind {kind} is unknown")
-        except (_Damaged, struct_error, UnicodeDecodeError, RemoteProtocolError) as damage:
+        except (struct_error, UnicodeDecodeError, RemoteProtocolError) as damage:
             raise CorruptData(_NAME, offset, f"{damage}; use another snapshot") from damage
     state.znodes.end_loading(total)
     found = (len(state.znodes), len(state.sessions))

@@ -16,7 +16,7 @@ Invariants (``check_state`` verifies them in tests):
     6. there are quotas while something is below ``QUOTA``, and their counts are correct;
     7. ``needs_accounting`` while there are quotas, containers or objects;
     8. ``size_bytes`` is the sum of the znodes' footprints and the ``guesses``;
-    9. a group has only znodes that it owns, and its shells; its locks are those of its ledger.
+    9. a group has only znodes that it owns, shells and strays; its locks are those of its ledger.
 """
 
 from __future__ import annotations
@@ -161,11 +161,15 @@ class State:
 
     def is_locked(self, path: bytes) -> bool:
         """Whether a prepared transaction keeps this znode from being changed."""
-        return self.group is not None and self.group.is_locked(path)
+        return self.group is not None and (self.group.is_locked(path) or self.is_stray(path))
 
     def is_pinned(self, path: bytes) -> bool:
         """Whether a prepared transaction keeps this znode from being made or removed."""
-        return self.group is not None and self.group.is_pinned(path)
+        return self.group is not None and (self.group.is_pinned(path) or self.is_stray(path))
+
+    def is_stray(self, path: bytes) -> bool:
+        """Whether a znode is only staged for a move, or left from one (``group/moves.py``)."""
+        return self.group is not None and self.group.is_moving and not self.group.owns(path)
 
     def renew_freeze(self, path: bytes, zxid: int) -> None:
         """Keep a repair from bringing back a call that this transaction takes off an object."""
@@ -271,6 +275,13 @@ class State:
             if self.quotas.is_idle and not self.children_of(QUOTA):
                 self.quotas = None
                 self.update_accounting()
+
+    def drop_znode(self, path: bytes) -> None:
+        """Remove a childless znode that no client sees; its parent's counters stay."""
+        parent = self.find(parent_of(path))
+        assert parent is not None
+        self.touch(parent_of(path), parent)
+        self.remove_znode(path, self.znodes[path], parent)
 
     def drop_guess(self, path: bytes) -> None:
         """Stop counting what an object was guessed to have grown by."""

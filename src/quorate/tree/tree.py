@@ -411,6 +411,8 @@ class Tree:
         znode = self._state.znodes.get(path)
         if not isinstance(znode, Znode) or path not in self._state.containers or znode.children:
             return False
+        if self._state.is_stray(path):
+            return False
         if znode.ephemeral_owner == RECIPE_OWNER:  # its maker may have left before it had a child
             return with_containers
         if znode.ephemeral_owner == CONTAINER_OWNER:

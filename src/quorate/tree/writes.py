@@ -30,7 +30,7 @@ from quorate.tree.group.group import across_shards
 from quorate.tree.pages import HASH_BYTES
 from quorate.tree.paths import is_valid_name, is_valid_path
 from quorate.tree.quotas import BELOW_QUOTA, Quotas, subtree_of
-from quorate.tree.refused import Refused
+from quorate.tree.refused import Blocked, Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, UNDELETABLE, State, Transaction, count_child_change
 from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created, fire_deleted
@@ -74,8 +74,9 @@ def set_data(
     Raises:
         Refused: BAD_ARGUMENTS, NO_NODE, NO_AUTH, BAD_VERSION or QUOTA_EXCEEDED; nothing happened.
     """
-    if state.group is not None and (path in state.group.shells or path in state.group.locks):
-        state.group.admit_change(txn.session, path)
+    group = state.group
+    if group is not None and (path in group.shells or path in group.locks or group.is_moving):
+        group.admit_change(txn.session, path)
     znode = state.znodes.loose.get(path)
     if not isinstance(znode, Znode):
         if data is not None and (record := _set_packed(state, txn, path, data, version)):
@@ -226,8 +227,11 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
 def _admit_quota(
     state: State, quotas: Quotas, session: Session, path: bytes, data: bytes | None
 ) -> None:
-    if state.group is not None and (top := subtree_of(path)) and not state.group.owns_subtree(top):
-        raise across_shards(session)
+    if state.group is not None and (top := subtree_of(path)):
+        if not state.group.owns_subtree(top):
+            raise across_shards(session)
+        if state.group.is_sealed_near(top):
+            raise Blocked(state.group.ledger.handing)
     quotas.admit(path, data)
 
 
@@ -379,11 +383,7 @@ def end_session(state: State, watches: EventSink, zxid: int, session: Session) -
         if state.group is None or state.group.owns(path):
             remove(state, watches, zxid, path, state.znodes[path])
         else:  # a copy that a move has left behind, which no client sees
-            parent_path = path[: path.rfind(b"/")] or ROOT
-            parent = state.znodes.loose[parent_path]
-            assert isinstance(parent, Znode), "it has a child"
-            state.touch(parent_path, parent)
-            state.remove_znode(path, state.znodes[path], parent)
+            state.drop_znode(path)
     assert not session.ephemerals
     if state.capture is not None:
         state.capture.keep_session(session)

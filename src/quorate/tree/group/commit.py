@@ -21,11 +21,10 @@ from quorate.protocol.cut_turns import TURN
 from quorate.protocol.directory import read_directory
 from quorate.protocol.groups import TransactionId, encode_mark, read_id, read_longs, read_mark
 from quorate.protocol.jute import Reader
-from quorate.protocol.moves import read_reshard
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
 from quorate.tree import cuts
-from quorate.tree.group import adoption, hand_over, roster
+from quorate.tree.group import adoption, hand_over, roster, strays, transfer_in
 from quorate.tree.group.group import Group, across_shards, require_supervisor
 from quorate.tree.group.ledger import COMMITTED_MAX, Committed, Prepared
 from quorate.tree.multi import (
@@ -75,9 +74,11 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
             return False, results
         exclusive = written_paths(parts, created) | changed_parents(parts)
     else:
-        results, exclusive = _HANDED_OVER, {moving.path: None}
+        results, exclusive = _HANDED_OVER, {hand_over.SEAL: None}
     shared = [path for path in checked_paths(parts) if path not in exclusive]
     yield_to_parked(group, [*exclusive, *shared])
+    if moving is not None:
+        hand_over.set_seal(group, moving.move)
     locks = (list(exclusive), shared)
     ledger.add(txn_id, Prepared(*asker, encoded, *locks, moving is not None, state.mark))
     return False, results + encode_mark(state.mark)
@@ -197,6 +198,8 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         require_supervisor(txn.session)
     group.ledger.release(txn_id)
     group.is_freed = True
+    if prepared.is_hand_over:
+        hand_over.set_seal(group, None)
     if not is_commit:
         group.aborts += 1
         return False, b""
@@ -225,7 +228,9 @@ def _apply_committed(state: State, group: Group, txn: Transaction, prepared: Pre
 def _apply_prepared(state: State, txn: Transaction, prepared: Prepared, parts: list[Part]) -> bytes:
     sender, quotas = txn.session, state.quotas
     session = Session(prepared.session_id, sender.password, 0, sender.owner, prepared.identities)
-    state.is_finishing = True
+    assert state.group is not None
+    moves, sealed = state.group.moves, state.group.moves.sealed
+    state.is_finishing, moves.sealed = True, None  # a seal waits for it, not the reverse
     if quotas is not None:
         quotas.is_enforced = False
     try:
@@ -234,7 +239,7 @@ def _apply_prepared(state: State, txn: Transaction, prepared: Prepared, parts: l
     except (Refused, Blocked) as error:
         raise InvariantBroken(f"a prepared transaction was refused: {error!r}") from None
     finally:
-        state.is_finishing = False
+        state.is_finishing, moves.sealed = False, sealed
         if quotas is not None:
             quotas.is_enforced = True
     if not happened:
@@ -265,12 +270,6 @@ def _forget(_state: State, group: Group, txn: Transaction, reader: Reader) -> tu
 def _drop_outcomes(group: Group, session_id: int, numbers: list[int]) -> None:
     for number in numbers:
         group.ledger.committed.pop(TransactionId(group.number, session_id, number), None)
-
-
-def _reshard(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
-    path, request = read_reshard(reader)
-    hand_over.reshard(state, group, txn.session, path, request.group)
-    return True, b""
 
 
 def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
@@ -324,7 +323,11 @@ HANDLERS: Final[dict[int, Handler]] = {
     OpCode.PUBLISH: _handler(_publish),
     OpCode.OUTCOME: _handler(_outcome),
     OpCode.FORGET: _handler(_forget),
-    OpCode.RESHARD: _handler(_reshard),
+    OpCode.RESHARD: _handler(hand_over.reshard),
+    OpCode.BEGIN_MOVE: _handler(hand_over.begin),
+    OpCode.NOTE_MOVE: _handler(hand_over.note),
+    OpCode.STAGE: _handler(transfer_in.stage),
+    OpCode.SWEEP: _handler(strays.sweep),
     OpCode.CLAIM: _handler(adoption.claim),
 }
 

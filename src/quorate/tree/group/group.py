@@ -5,7 +5,8 @@ groups. They are the stubs of the tops that it lists, its copies of spread paths
 of those and of its own tops. Only hand-overs make and remove them, without events or counters.
 
 So a znode that exists and is no shell is owned. So is any child of it, unless it is spread or the
-child is a shell. The map is consulted only in the other cases, which keeps a write cheap.
+child is a shell. The map is consulted only in the other cases, which keeps a write cheap; and
+always while a move has *strays* in the tree (``moves.py``), or has sealed a shard.
 
 The ``admit`` methods come before all other checks of a write. They raise ``Misplaced`` or
 ``Blocked``, and change nothing.
@@ -20,11 +21,12 @@ from quorate.protocol.directory import Directory, encode_directory, read_directo
 from quorate.protocol.extensions import is_own_session
 from quorate.protocol.groups import SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX, Pending
 from quorate.protocol.jute import INT, Reader, encode_buffer
-from quorate.protocol.shards import OWN_GROUP, ShardMap, encode_map, is_within, range_of, read_map
+from quorate.protocol.shards import OWN_GROUP, ShardMap, encode_map, range_of, read_map
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.group.cut_turns import CutTurns
 from quorate.tree.group.ledger import EXCLUSIVE, Ledger
 from quorate.tree.group.listings import Listings
+from quorate.tree.group.moves import Moves, overlap
 from quorate.tree.group.parking import Parking
 from quorate.tree.paths import parent_of
 from quorate.tree.refused import Blocked, Misplaced, Refused
@@ -61,7 +63,8 @@ class Group:
         shards: replaced by each hand-over.
         directory: the addresses that were published; replaced when they change.
         locks: those of the ledger.
-        reshards: the group, or ``SPREAD``, that clients have asked for, by path.
+        moves: from and to this group; ``reshards`` are its requests.
+        is_moving: there is a seal, or there may be strays; it follows from ``moves``.
         parking: the writes that wait for a lock.
         shells: sorted; they follow from the map, as do the next two.
         borders: shells, spread paths and tops.
@@ -80,7 +83,9 @@ class Group:
         self.directory: Directory = {}
         self.ledger = Ledger()
         self.locks = self.ledger.locks
-        self.reshards: dict[bytes, int] = {}
+        self.moves = Moves()
+        self.reshards = self.moves.requests
+        self.is_moving = False
         self.parking = Parking()
         self.is_freed = False
         self.commits = self.aborts = self.conflicts = 0
@@ -95,6 +100,7 @@ class Group:
     def adopt(self, shards: ShardMap) -> None:
         """Follow this map from now on; the caller makes and removes the shells."""
         self.shards = shards
+        self.moves.listed.clear()
         tops = [*shards.placed, *shards.spread]
         kept = {b"/": None}
         for top in tops:
@@ -109,6 +115,13 @@ class Group:
         for path in kept:
             if parent_of(path) in shards.spread and shards.lister_of(path) != self.number:
                 self.unlisted.setdefault(parent_of(path), []).append(path)
+
+    def note_moves(self) -> None:
+        """Call after a seal, an import or a sweep has begun or ended."""
+        moves = self.moves
+        self.is_moving = not (moves.sealed is None and moves.incoming is None and not moves.sweeps)
+        if not self.is_moving:
+            moves.listed.clear()
 
     def owns(self, path: bytes) -> bool:
         """Whether requests for this path belong here, whether or not it exists."""
@@ -136,11 +149,15 @@ class Group:
 
     def is_locked(self, path: bytes) -> bool:
         """Whether a prepared transaction has read or will change this znode."""
-        return path in self.locks
+        return path in self.locks or self.is_handed_over(path)
 
     def is_handed_over(self, path: bytes) -> bool:
-        """Whether this path is at or below the top of the prepared hand-over."""
-        return bool(self.ledger.handing) and is_within(path, self.ledger.handing)
+        """Whether the prepared hand-over has sealed this path."""
+        return self.moves.sealed is not None and self.moves.sealed.seals(path)
+
+    def is_sealed_near(self, top: bytes) -> bool:
+        """Whether it has sealed a path above, at or below this one."""
+        return self.moves.sealed is not None and overlap(self.moves.sealed.top, top)
 
     def is_changing(self, path: bytes) -> bool:
         """Whether a read of this path must wait."""
@@ -152,8 +169,10 @@ class Group:
 
     def wait_for(self, path: bytes) -> None:
         """Keep a write away from a locked znode."""
-        if self.is_locked(path):
+        if path in self.locks:
             raise Blocked(path)
+        if self.is_handed_over(path):
+            raise Blocked(self.ledger.handing)
 
     def admit_end(self, session: Session) -> None:
         """Admit the end of a session, which deletes its ephemerals."""
@@ -165,7 +184,7 @@ class Group:
 
     def admit_change(self, session: Session, path: bytes) -> None:
         """Admit a change of one znode."""
-        if path in self.shells or path not in self._loose:
+        if path in self.shells or path not in self._loose or self.is_moving:
             self.require_owned(session, path)
         if self.locks:
             self.wait_for(path)
@@ -174,8 +193,8 @@ class Group:
         """Admit a condition; that of a listing also on a copy of a spread path."""
         if not (is_listing and path in self.shards.spread):
             self.require_owned(session, path)
-        if self.locks.get(path, 0) == EXCLUSIVE:
-            raise Blocked(path)
+        if self.locks.get(path, 0) == EXCLUSIVE or self.is_handed_over(path):
+            self.wait_for(path)
 
     def admit_create(self, session: Session, parent: bytes, path: bytes, is_numbered: bool) -> None:
         """Admit a create. The caller waits for a sequential name once it is known."""
@@ -188,7 +207,7 @@ class Group:
             is_owned = ranges[range_of(path[len(parent) + 1 :])] == self.number
         if is_numbered:
             path += _ANY_NUMBER
-        if not is_owned or path in self.shells:
+        if not is_owned or path in self.shells or self.is_moving:
             self.require_owned(session, path)
         if self.locks:
             self.wait_for(path)
@@ -214,15 +233,20 @@ class Group:
 
     def pending(self, time_ms: int) -> Pending:
         """The work for supervisors, at this time of the log."""
-        return Pending(self.ledger.open_transactions(time_ms), dict(self.reshards))
+        reshards = {path: request.group for path, request in self.reshards.items()}
+        return Pending(self.ledger.open_transactions(time_ms), reshards, self._has_strays(time_ms))
+
+    def _has_strays(self, time_ms: int) -> bool:
+        return bool(self.moves.sweeps) or self.moves.is_abandoned(time_ms)
 
     def has_work(self, time_ms: int) -> bool:
-        """Whether a reshard is asked for or a transaction is overdue; it looks at the oldest."""
+        """Whether there is a request, a stray or an overdue transaction; it looks at the oldest."""
         due_ms = time_ms - TRANSACTION_AGE_MS_MAX
         prepared = next(iter(self.ledger.prepared.values()), None)
         committed = next(iter(self.ledger.committed.values()), None)
         return (
             bool(self.reshards)
+            or self._has_strays(time_ms)
             or (prepared is not None and prepared.time_ms <= due_ms)
             or (committed is not None and committed.time_ms <= due_ms)
         )
@@ -232,19 +256,26 @@ class Group:
         rows = [INT.pack(self.number), encode_buffer(self.namespace)]
         rows += (encode_map(self.shards), encode_directory(self.directory))
         rows += self.ledger.rows(for_digest=for_digest)
-        rows.append(INT.pack(len(self.reshards)))
-        rows += [encode_buffer(path) + INT.pack(group) for path, group in self.reshards.items()]
+        rows += self.moves.rows(for_digest=for_digest)
         return rows + self.parking.rows(for_digest=for_digest)
 
     def check(self, znodes: Table) -> bool:
-        """Whether the tree has the shells, empty, and else only what it owns. Slow: for tests."""
-        shells = [path for path in znodes if not self.owns(path)]
+        """Whether the tree has the shells, empty, strays, and what it owns. Slow: for tests."""
+        incoming = self.moves.incoming
+        unswept = [*self.moves.sweeps.values(), *([] if incoming is None else [incoming.top])]
+        shells = [
+            path
+            for path in znodes
+            if not self.owns(path)
+            and (path in self.shells or not any(overlap(path, top) for top in unswept))
+        ]
+        empty = [path for path in shells if incoming is None or not incoming.has(path)]
         tops = [path for path in self.borders if self.owns(path)]
         ledger = Ledger()
         ledger.read(Reader(b"".join(self.ledger.rows())))
         return (
             sorted(shells) == list(self.shells)
-            and not any(data_size_of(znodes[path]) for path in shells)
+            and not any(data_size_of(znodes[path]) for path in empty)
             and all(path in znodes for path in tops)
             and (ledger.locks, ledger.handing) == (self.locks, self.ledger.handing)
         )
@@ -257,8 +288,7 @@ def read_group(znodes: Table, reader: Reader) -> Group:
         raise RemoteProtocolError(f"there is no group {group.number}")
     group.directory = read_directory(reader)
     group.ledger.read(reader)
-    for _ in range(reader.count(8)):
-        path = reader.string()
-        group.reshards[path] = reader.int32()
+    group.moves.read(reader, group.shards)
+    group.note_moves()
     group.parking.read(reader)
     return group

@@ -1,26 +1,46 @@
-"""Changes of the shard map: a client's request, the export of the top, and the hand-over.
+"""Changes of the shard map: a client's request, the moves that it takes, and their hand-over.
 
-A hand-over is a transaction over all groups whose home owns the top, which has no children. In the
-other groups it touches only shells, and nothing else changes those; so it cannot fail there.
+A hand-over is a transaction over all groups. Its home is the target, which has staged the shard by
+then; for ``SPREAD``, which copies nothing, it is the source. Its prepare *seals* the shard. In the
+other groups it touches only shells and strays, so it cannot fail there.
 
-    top   buffer data | ACL | czxid, mzxid, pzxid, ctime, mtime | version, cversion, aversion
-          | long sequence
+    top   long pzxid | int aversion | ACL           for the copies of a path that becomes spread
 """
 
 from __future__ import annotations
 
-from struct import Struct
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.groups import SPREAD, WITHDRAW
-from quorate.protocol.jute import LONG, Reader, encode_buffer
-from quorate.protocol.shards import SHARDS_MAX, TOP_BYTES_MAX, TOP_LEVELS_MAX, ShardMap, is_within
+from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME
+from quorate.protocol.jute import INT, LONG, Reader
+from quorate.protocol.moves import (
+    WITHDRAWN,
+    Move,
+    Progress,
+    Reshard,
+    encode_move,
+    encode_progress,
+    map_after,
+    read_progress,
+    read_reshard,
+)
+from quorate.protocol.shards import (
+    RANGES,
+    SHARDS_MAX,
+    TOP_BYTES_MAX,
+    TOP_LEVELS_MAX,
+    ShardMap,
+    evened,
+    is_within,
+)
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.tree.acl import ADMIN, OPEN_ACL, read_acl
-from quorate.tree.group.group import Group, across_shards, require_supervisor
+from quorate.tree.acl import ADMIN, read_acl
+from quorate.tree.group import strays
+from quorate.tree.group.group import Group, across_shards, moved, require_supervisor
+from quorate.tree.group.moves import Shard, overlap
 from quorate.tree.multi import HandOver
-from quorate.tree.paths import SYSTEM, is_valid_path, parent_of
+from quorate.tree.paths import SYSTEM, is_valid_path
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, State, Transaction
@@ -28,98 +48,140 @@ from quorate.tree.writes import require
 from quorate.tree.znode import RECIPE_OWNER, Znode
 
 RESHARDS_MAX: Final = 1_000
+WITHDRAWN_MAX: Final = 16
+
+SEAL: Final = b"seal"
+"""What a prepared hand-over locks in the ledger, and what writes to its shard wait for."""
 
 _ZXID_END: Final = 1 << 52
 """No zxid gets so far (``replication/zxid_floor.py``)."""
-_FIELDS: Final = Struct(">qqqqqiiiq")
+_TOO_MANY: Final = f"at most {SHARDS_MAX:,} paths can be spread or placed; spread a common parent"
+
+# ---- requests ------------------------------------------------------------------------------------
 
 
-def reshard(state: State, group: Group, session: Session, path: bytes, target: int) -> None:
-    """Record a request for this group's supervisor, unless the map is as asked already."""
-    if target == WITHDRAW:
-        require_supervisor(session)
-        group.reshards.pop(path, None)
-        return
-    _require_valid(group, path, target)
+def reshard(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    """Record a request for this group's supervisor. One for this group itself cancels another."""
+    (path, request), session, moves = read_reshard(reader), txn.session, group.moves
+    _require_valid(group, path, request.group, request.ranges)
     if group.is_changing(path):
         raise Blocked(path)
-    group.require_owned(session, path)
+    owners = group.shards.spread.get(path)
+    if owners is None or not (request.ranges or request.group == SPREAD):
+        group.require_owned(session, path)
+    elif any(owners[number] != group.number for number in request.ranges):
+        raise moved(session)
     znode = existing(state, path)
-    require(znode.acl, ADMIN, session)
-    if path in group.shards.spread if target == SPREAD else target == group.number:
-        group.reshards.pop(path, None)
-        return
-    _require_movable(state, group, session, path, znode, target)
-    if path not in group.reshards and len(group.reshards) >= RESHARDS_MAX:
-        raise Refused(ErrorCode.CONFLICT)
-    state.keep(path)
-    group.reshards[path] = target
-
-
-def export(state: State, group: Group, session: Session, path: bytes) -> bytes:
-    """The map's version and the top; after any error but BAD_VERSION, withdraw the request."""
-    require_supervisor(session)
-    if path not in group.reshards:  # done, withdrawn, or not yet applied on this node
-        raise Refused(ErrorCode.BAD_VERSION)
-    znode = existing(state, path)
-    _require_movable(state, group, session, path, znode, group.reshards[path])
-    return LONG.pack(group.shards.version) + encode_buffer(_encode_top(znode))
-
-
-def admit(state: State, group: Group, session: Session, part: HandOver, home: int) -> None:
-    """Check a hand-over for ``prepare`` or ``decide``. After CONFLICT, export the top again."""
-    require_supervisor(session)
-    path, shards = part.path, group.shards
-    _require_valid(group, path, part.group)
-    _read_top(state, part.top)
-    if group.ledger.handing or part.map_version != shards.version:
-        raise Refused(ErrorCode.CONFLICT)
-    has_shards = any(is_within(top, path) for top in group.borders if top != path)
-    if has_shards or path in shards.spread or shards.owner_of(path) != home or part.group == home:
-        raise Refused(ErrorCode.BAD_ARGUMENTS)
-    if home == group.number:
-        znode = existing(state, path)
-        _require_movable(state, group, session, path, znode, part.group)
-        is_locked = any(is_within(each, path) for each in group.locks)
-        if is_locked or group.reshards.get(path) != part.group or _encode_top(znode) != part.top:
+    if not any(scheme == SUPERVISOR_SCHEME for scheme, _ in session.identities):
+        require(znode.acl, ADMIN, session)
+    if request.group == group.number:
+        _drop(group, path)
+    elif path in moves.requests:
+        if moves.requests[path] != request:
             raise Refused(ErrorCode.CONFLICT)
+    elif (move := _next_move(state, group, path, request)) is None:
+        _drop(group, path)
+    elif reason := why_not(state, group, move, RECIPE_OWNER):
+        raise Refused(ErrorCode.QUOTA_EXCEEDED) if reason == _TOO_MANY else across_shards(session)
+    elif len(moves.requests) >= RESHARDS_MAX:
+        raise Refused(ErrorCode.CONFLICT)
+    else:
+        state.keep(path)
+        moves.requests[path], moves.progress[path] = request, Progress(path, request.group)
+    return True, b""
 
 
-def hand_over(state: State, group: Group, txn: Transaction, part: HandOver) -> None:
-    """Apply a hand-over that was admitted: follow the next map, and make the tree fit it."""
-    path, top = part.path, _read_top(state, part.top)
-    was_owner, old_shells = group.owns(path), group.shells
-    raise_zxid(txn, top)
-    top.pzxid = txn.zxid  # so that no listing from before the hand-over is validated after it
-    group.reshards.pop(path, None)
-    group.adopt(_next_map(group, path, part.group))
-    if path in state.znodes:
-        _remove(state, path)
-    for shell in group.shells:
-        if shell != path and shell not in state.znodes:
-            _add(state, shell, Znode(b"", OPEN_ACL, txn.zxid, txn.time_ms, 0))
-    if group.owns(path):
-        _add(state, path, top)
-    elif path in group.shells:
-        copy = Znode(b"", OPEN_ACL, txn.zxid, txn.time_ms, 0)
-        if part.group == SPREAD:
-            copy.acl, copy.aversion = top.acl, top.aversion
-        _add(state, path, copy)
-    for shell in reversed(list(old_shells)):
-        if shell != path and shell not in group.shells:
-            _remove(state, shell)
-    if was_owner:
-        txn.watches.fire_moved(path, txn.zxid, top.acl, group.owns)
+def begin(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    """Number the next move for a request, which ends any earlier one. Empty: there is none."""
+    require_supervisor(txn.session)
+    moves, path = group.moves, reader.string()
+    if moves.sealed is not None:
+        raise Refused(ErrorCode.CONFLICT)
+    request = moves.requests.get(path)
+    if request is None:
+        return False, b""
+    move = _next_move(state, group, path, request)
+    if move is None:
+        _drop(group, path)
+        return True, b""
+    moves.number, moves.outgoing = move.number, Shard(move, group.shards)
+    moves.clock_lag_ms = txn.time_ms - state.time_ms
+    moves.progress[path] = Progress(path, request.group)
+    return True, encode_move(move)
 
 
-def raise_zxid(txn: Transaction, top: Znode) -> None:
-    """Go above the zxids of the top and of all its former children, so that fences rise."""
-    txn.zxid = max(txn.zxid, top.czxid + 1, top.mzxid + 1, top.pzxid + 1)
+def note(_state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    """Keep the present move's progress for clients, or withdraw its request."""
+    require_supervisor(txn.session)
+    moves, number, progress = group.moves, reader.int64(), read_progress(reader)
+    path = progress.path
+    if moves.outgoing is None or (moves.number, moves.outgoing.top) != (number, path):
+        raise Refused(ErrorCode.BAD_VERSION)
+    progress = progress._replace(group=moves.requests[path].group)
+    if progress.phase == WITHDRAWN:
+        if group.is_handed_over(path):
+            raise Refused(ErrorCode.CONFLICT)
+        _drop(group, path)
+        withdrawn = [each for each in moves.progress if each not in moves.requests]
+        for old in withdrawn[: 1 - WITHDRAWN_MAX]:
+            del moves.progress[old]
+    moves.progress[path] = progress
+    return True, b""
 
 
-def _require_valid(group: Group, path: bytes, target: int) -> None:
+def encode_moves(group: Group) -> bytes:
+    """Answer ``moves``."""
+    rows = [encode_progress(each) for each in group.moves.progress.values()]
+    return INT.pack(len(rows)) + b"".join(rows)
+
+
+def _drop(group: Group, path: bytes) -> None:
+    moves = group.moves
+    moves.requests.pop(path, None)
+    moves.progress.pop(path, None)
+    if moves.outgoing is not None and moves.outgoing.top == path:
+        moves.outgoing = None
+
+
+def _next_move(state: State, group: Group, path: bytes, request: Reshard) -> Move | None:
+    """What this group has to do next for a request, if anything."""
+    shards, own, target = group.shards, group.number, request.group
+    owners, ranges = shards.owners_of_ranges(path), request.ranges
+    is_new = target == SPREAD and path not in shards.spread
+    if (is_new and _is_bare(state, group, path)) or not (ranges or target == SPREAD):
+        return Move(path, own, group.moves.number + 1, target, b"") if group.owns(path) else None
+    if target == SPREAD:
+        wanted = evened(owners, shards.groups)
+        given = [n for n in range(RANGES) if owners[n] == own and wanted[n] != own]
+        target = wanted[given[0]] if given else own
+        ranges = bytes([n for n in given if wanted[n] == target])
+    ranges = bytes([n for n in ranges if owners[n] == own])
+    return Move(path, own, group.moves.number + 1, target, ranges) if ranges else None
+
+
+def _is_bare(state: State, group: Group, path: bytes) -> bool:
+    """Whether the path can be spread without copying anything."""
+    return not state.children_of(path) or len(group.shards.groups) == 1
+
+
+def why_not(state: State, group: Group, move: Move, allowed_owner: int = 0) -> str:
+    """What the top or the map has against a move from this group; empty if nothing."""
+    top, shards = state.znodes.shown(move.path), map_after(group.shards, move)
+    if top is None:
+        return "it has been deleted"
+    if top.ephemeral_owner not in (0, allowed_owner):
+        return "it must be a persistent znode that is no object; move its parent"
+    if state.quotas is not None and state.quotas.overlaps(move.path):
+        return "there is a quota above, at or below it; delete the quota, and set it again later"
+    if move.target != SPREAD and move.target not in shards.groups:
+        return f"group {move.target} has been removed"
+    return _TOO_MANY if len(shards.placed) + len(shards.spread) > SHARDS_MAX else ""
+
+
+def _require_valid(group: Group, path: bytes, target: int, ranges: bytes) -> None:
     if (
-        (target != SPREAD and target not in group.shards.groups)
+        not (target in group.shards.groups or (target == SPREAD and not ranges))
+        or len(ranges) > RANGES
         or len(path) > TOP_BYTES_MAX
         or path.count(b"/") > TOP_LEVELS_MAX
         or not is_valid_path(path)
@@ -129,22 +191,122 @@ def _require_valid(group: Group, path: bytes, target: int) -> None:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
 
 
-def _require_movable(
-    state: State, group: Group, session: Session, path: bytes, znode: Znode, target: int
-) -> None:
-    has_quota = state.quotas is not None and state.quotas.overlaps(path)
-    if has_quota or znode.ephemeral_owner not in (0, RECIPE_OWNER) or path in group.shards.spread:
-        raise across_shards(session)
-    if znode.children:
-        raise Refused(ErrorCode.NOT_EMPTY)
-    shards = _next_map(group, path, target)
-    if len(shards.placed) + len(shards.spread) > SHARDS_MAX:
-        raise Refused(ErrorCode.QUOTA_EXCEEDED)
+def require_valid_move(group: Group, move: Move) -> None:
+    """Refuse a move that does not fit this group's map."""
+    path, source, shards = move.path, move.source, group.shards
+    _require_valid(group, path, move.target, move.ranges)
+    owners = shards.owners_of_ranges(path)
+    givers = [owners[number] for number in move.ranges] or [shards.owner_of(path)]
+    is_spread_again = move.target == SPREAD and path in shards.spread
+    if is_spread_again or move.target == source or any(each != source for each in givers):
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
 
 
-def _next_map(group: Group, path: bytes, target: int) -> ShardMap:
-    shards = group.shards
-    return shards.spreading(path) if target == SPREAD else shards.placing(path, target)
+def is_same(move: Move, other: Move) -> bool:
+    """Whether both are the same attempt, number and all."""
+    return move == other
+
+
+# ---- the hand-over -------------------------------------------------------------------------------
+
+
+def admit(state: State, group: Group, session: Session, part: HandOver, home: int) -> None:
+    """Check a hand-over for ``prepare`` or ``decide``. After CONFLICT it may be tried again."""
+    require_supervisor(session)
+    move, moves = part.move, group.moves
+    _read_top(state, part.top)
+    if group.ledger.handing or part.map_version != group.shards.version:
+        raise Refused(ErrorCode.CONFLICT)
+    require_valid_move(group, move)
+    if home != (move.target or move.source):
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    if group.number in (move.source, move.target):
+        shard = moves.outgoing if group.number == move.source else moves.incoming
+        if shard is None or not is_same(shard.move, move):
+            raise Refused(ErrorCode.BAD_VERSION)
+    if move.target != SPREAD:
+        return
+    if moves.is_sweeping(move.path) or _is_overlapped(moves.incoming, move.path):
+        raise Refused(ErrorCode.CONFLICT)  # strays would become owned
+    if group.number == move.source:
+        if why_not(state, group, move) or not _is_bare(state, group, move.path):
+            raise Refused(ErrorCode.BAD_VERSION)
+        is_locked = any(is_within(each, move.path) for each in group.locks)
+        if is_locked or encode_top(existing(state, move.path)) != part.top:
+            raise Refused(ErrorCode.CONFLICT)
+
+
+def set_seal(group: Group, move: Move | None) -> None:
+    """Seal the shard of a hand-over that is being prepared, or lift the seal."""
+    group.moves.sealed = None if move is None else Shard(move, group.shards)
+    group.note_moves()
+
+
+def hand_over(state: State, group: Group, txn: Transaction, part: HandOver) -> None:
+    """Apply a hand-over that was admitted: follow the next map, and make the tree fit it."""
+    move, moves, path = part.move, group.moves, part.path
+    shard, was_spread = Shard(move, group.shards), path in group.shards.spread
+    top = _read_top(state, part.top)
+    old_top = state.znodes.shown(path)
+    if move.target == SPREAD:
+        raise_zxid(txn, top.pzxid)
+    if group.number == move.target:
+        strays.end_import(state, group)
+        for each, znode in state.objects.items():
+            if znode.children and shard.has(each):
+                state.host.timers.set(each, 0)  # its parked calls are tried again
+    if _is_overlapped(moves.incoming, path):
+        strays.give_up_import(state, group, txn)
+    if _is_overlapped(moves.outgoing, path):
+        moves.outgoing = None
+    follow_map(state, group, txn, map_after(group.shards, move))
+    if move.ranges or move.target == SPREAD:
+        copy = state.find(path)
+        assert copy is not None
+        state.touch(path, copy)
+        copy.pzxid = txn.zxid  # so that no listing from before the hand-over is validated after it
+        if not was_spread and group.number != move.source:
+            state.give_acl(copy, top.acl)
+            copy.aversion = top.aversion
+    if group.number == move.source:
+        assert old_top is not None
+        _disown(state, group, move)
+        txn.watches.fire_moved(path, txn.zxid, old_top.acl, group.owns)
+    strays.publish(state)
+    group.note_moves()
+
+
+def _disown(state: State, group: Group, move: Move) -> None:
+    path, moves = move.path, group.moves
+    if state.children_of(path):
+        moves.add_sweep(path)
+    else:
+        strays.prune(state, group, path)
+    request = moves.requests.get(path)
+    if request is None or _next_move(state, group, path, request) is None:
+        _drop(group, path)
+
+
+def follow_map(state: State, group: Group, txn: Transaction, shards: ShardMap) -> None:
+    """Adopt a map, and make and remove shells to fit it."""
+    old_shells = group.shells
+    group.adopt(shards)
+    for shell in group.shells:
+        if shell not in old_shells:
+            strays.blank(state, group, txn, shell)
+    for shell in reversed(list(old_shells)):
+        strays.prune(state, group, shell)
+
+
+def _is_overlapped(shard: Shard | None, path: bytes) -> bool:
+    return shard is not None and overlap(shard.top, path)
+
+
+def raise_zxid(txn: Transaction, zxid: int) -> None:
+    """Go above a zxid of the source, so that fences rise."""
+    if not 0 <= zxid < _ZXID_END:
+        raise RemoteProtocolError("the zxid of a move is impossible")
+    txn.zxid = max(txn.zxid, zxid + 1)
 
 
 def existing(state: State, path: bytes) -> Znode:
@@ -155,36 +317,16 @@ def existing(state: State, path: bytes) -> Znode:
     return znode
 
 
-def _encode_top(top: Znode) -> bytes:
-    times = (top.czxid, top.mzxid, top.pzxid, top.ctime, top.mtime)
-    fields = _FIELDS.pack(*times, top.version, top.cversion, top.aversion, top.sequence)
-    return encode_buffer(top.data) + top.acl.wire + fields
+def encode_top(top: Znode) -> bytes:
+    """What a hand-over carries of its top."""
+    return LONG.pack(top.pzxid) + INT.pack(top.aversion) + top.acl.wire
 
 
 def _read_top(state: State, encoded: bytes) -> Znode:
     reader = Reader(encoded)
-    data, entries = reader.buffer(), read_acl(reader)
-    if not entries or len(encoded) - reader.at != _FIELDS.size:
+    pzxid, aversion, entries = reader.int64(), reader.int32(), read_acl(reader)
+    if not entries or reader.at != len(encoded) or not 0 <= pzxid < _ZXID_END:
         raise RemoteProtocolError("the top of a hand-over is malformed")
-    top = Znode(data, state.acls.find(entries), 0, 0, 0)
-    fields = _FIELDS.unpack_from(encoded, reader.at)
-    top.czxid, top.mzxid, top.pzxid, top.ctime, top.mtime = fields[:5]
-    top.version, top.cversion, top.aversion, top.sequence = fields[5:]
-    if not all(0 <= zxid < _ZXID_END for zxid in fields[:3]) or top.sequence < 0:
-        raise RemoteProtocolError("the top of a hand-over has impossible counters")
+    top = Znode(b"", state.acls.find(entries), pzxid, 0, 0)
+    top.aversion = aversion
     return top
-
-
-def _add(state: State, path: bytes, znode: Znode) -> None:
-    state.add_znode(path, znode, _parent(state, path))
-
-
-def _remove(state: State, path: bytes) -> None:
-    state.remove_znode(path, state.znodes[path], _parent(state, path))
-
-
-def _parent(state: State, path: bytes) -> Znode:
-    parent = state.find(parent_of(path))
-    assert parent is not None
-    state.touch(parent_of(path), parent)
-    return parent

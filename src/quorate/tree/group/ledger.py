@@ -44,7 +44,7 @@ class Prepared(NamedTuple):
         session_id, identities: of the session that prepared it, which may have ended since.
         time_ms: of the log.
         parts: as the client sent them.
-        exclusive, shared: the paths that it locks. A hand-over locks its top.
+        exclusive, shared: the paths that it locks. A hand-over locks one name.
         mark: the group's at that time; the transaction's own is at least as high.
     """
 
@@ -71,7 +71,7 @@ class Ledger:
 
     Attributes:
         locks: by path, ``EXCLUSIVE`` or how many transactions share it; always the same object.
-        handing: the top of the prepared hand-over, which locks all below it too; else empty.
+        handing: what the prepared hand-over locks; else empty.
         aborted: by commit session, numbers in ascending order.
     """
 

@@ -36,7 +36,7 @@ class Listings:
         self, znodes: Table, owner: Owner, path: bytes, znode: Znode, cursor: bytes
     ) -> tuple[list[bytes], bytes]:
         """Some names of the children of ``znode``, and the cursor for the rest, if any."""
-        rest = self._open.pop((path, cursor), None) or _all_names(znodes, znode)
+        rest = self._open.pop((path, cursor), None) or all_names(znodes, znode)
         names, size = [], 0
         for name in rest:
             names.append(name)
@@ -51,7 +51,8 @@ class Listings:
         return names, b""
 
 
-def _all_names(znodes: Table, znode: Znode) -> Iterator[bytes]:
+def all_names(znodes: Table, znode: Znode) -> Iterator[bytes]:
+    """Of the children that a znode has now, in order; the tree may change meanwhile."""
     children = znode.children
     if children is None or isinstance(children, dict):
         return _walk(znodes, [], list(children or ()))

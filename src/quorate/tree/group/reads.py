@@ -8,13 +8,14 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.groups import STAT_CURSOR, Page, encode_page, encode_pending
 from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
-from quorate.protocol.shards import RANGES, ROOT_GROUP, is_within
+from quorate.protocol.shards import RANGES, ROOT_GROUP, is_within, range_of
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode, encode_reply
 from quorate.tree import reads
 from quorate.tree.acl import READ
-from quorate.tree.group import roster
+from quorate.tree.group import roster, strays
 from quorate.tree.group.group import Group, moved
-from quorate.tree.group.hand_over import existing, export
+from quorate.tree.group.hand_over import encode_moves, existing
+from quorate.tree.group.transfer_out import export
 from quorate.tree.paths import SYSTEM
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
@@ -29,9 +30,9 @@ _GET_DATA: Final = INT.pack(OpCode.GET_DATA)
 _CHILDREN_FIELD: Final = 9  # of a Stat
 _OF_CHILDREN: Final = frozenset({OpCode.GET_CHILDREN, OpCode.GET_CHILDREN2})
 _OF_SUBTREE: Final = frozenset({OpCode.GET_ALL_CHILDREN_NUMBER, OpCode.COUNT})
-_OF_GROUPS: Final = frozenset(
-    {OpCode.ROSTER, OpCode.LIST, OpCode.COUNT, OpCode.EXPORT, OpCode.PENDING}
-)
+_OF_MOVES: Final = frozenset({OpCode.EXPORT, OpCode.STRAYS, OpCode.MOVES})
+_WITH_STAT: Final = frozenset({OpCode.GET_DATA, OpCode.EXISTS})
+_OF_GROUPS: Final = _OF_MOVES | {OpCode.ROSTER, OpCode.LIST, OpCode.COUNT, OpCode.PENDING}
 _WITHOUT_ZNODE: Final = frozenset(
     {OpCode.GET_EPHEMERALS, OpCode.WHO_AM_I, OpCode.ROSTER, OpCode.PENDING}
 )
@@ -39,7 +40,7 @@ _WITHOUT_ZNODE: Final = frozenset(
 
 def asked_in(frame: bytes, opcode: int) -> list[tuple[int, bytes]]:
     """Opcode and path of a read, or of each of its parts; nothing if it is malformed."""
-    if opcode in _WITHOUT_ZNODE or opcode == OpCode.IN_VIEW:
+    if opcode in _WITHOUT_ZNODE or opcode in _OF_MOVES or opcode == OpCode.IN_VIEW:
         return []
     reader = Reader(frame, _BODY_AT)
     asked: list[tuple[int, bytes]] = []
@@ -62,12 +63,14 @@ def must_wait(group: Group, session: Session, frame: bytes) -> bool:
         return False
     opcode = header_at(frame, 0)[2]
     if opcode == OpCode.GET_EPHEMERALS:
-        return any(group.is_changing(path) for path in group.locks if path in session.ephemerals)
-    for _, path in asked_in(frame, opcode) if opcode != OpCode.EXPORT else []:
+        return any(group.is_changing(path) for path in session.ephemerals)
+    for _, path in asked_in(frame, opcode):
         if group.is_changing(path):
             return True
         if opcode in _OF_SUBTREE:
-            return any(is_within(each, path) and group.is_changing(each) for each in group.locks)
+            return group.is_sealed_near(path) or any(
+                is_within(each, path) and group.is_changing(each) for each in group.locks
+            )
     return False
 
 
@@ -75,7 +78,7 @@ def read(state: State, watches: Watches, session: Session, frame: bytes, watcher
     """Answer a read as ``reads.read`` does. The caller has waited for locks."""
     group = state.group
     assert group is not None
-    if len(frame) > _PATH_AT and frame[8:_BODY_AT] == _GET_DATA:  # the hottest read
+    if len(frame) > _PATH_AT and frame[8:_BODY_AT] == _GET_DATA and not group.is_moving:  # hottest
         path = frame[_PATH_AT : _PATH_AT + int32_at(frame, _BODY_AT)]
         if path not in group.shells and (path in state.znodes.loose or group.owns(path)):
             return reads.read(state, watches, session, frame, watcher)
@@ -87,9 +90,20 @@ def read(state: State, watches: Watches, session: Session, frame: bytes, watcher
             for kind, path in asked_in(frame, opcode):
                 if not _is_whole(state, group, kind, path):
                     raise moved(session)
+                if group.is_moving and opcode in _WITH_STAT and path in group.shards.spread:
+                    reply = reads.read(state, watches, session, frame, watcher)
+                    return _without_strays(state, group, path, reply)
         except Refused as refused:
             return encode_reply(xid, state.zxid, refused.code)
     return reads.read(state, watches, session, frame, watcher)
+
+
+def _without_strays(state: State, group: Group, path: bytes, reply: bytes) -> bytes:
+    """Correct the number of children in a reply that ends with the Stat of a spread path."""
+    if len(reply) < STAT.size:
+        return reply
+    count = strays.count_listed(state, group, path, existing(state, path))
+    return reply[:-12] + INT.pack(count + len(group.unlisted.get(path, []))) + reply[-8:]
 
 
 def _is_whole(state: State, group: Group, opcode: int, path: bytes) -> bool:
@@ -98,7 +112,7 @@ def _is_whole(state: State, group: Group, opcode: int, path: bytes) -> bool:
         return group.owns_subtree(path)
     if path in group.borders:
         return group.owns(path) and not (opcode in _OF_CHILDREN and path in group.shards.spread)
-    return path in state.znodes.loose or group.owns(path)
+    return (path in state.znodes.loose and not group.is_moving) or group.owns(path)
 
 
 def _answer(state: State, group: Group, session: Session, frame: bytes) -> bytes:
@@ -112,7 +126,11 @@ def _answer(state: State, group: Group, session: Session, frame: bytes) -> bytes
             count = _count(state, group, session, reader.string())
             return LONG.pack(group.shards.version) + LONG.pack(count)
         if opcode == OpCode.EXPORT:
-            return export(state, group, session, reader.string())
+            return export(state, group, session, reader)
+        if opcode == OpCode.STRAYS:
+            return strays.find(state, group, session, reader)
+        if opcode == OpCode.MOVES:
+            return encode_moves(group)
     except RemoteProtocolError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
     return encode_pending(group.pending(state.time_ms))
@@ -126,15 +144,15 @@ def _list(state: State, group: Group, session: Session, path: bytes, cursor: byt
     znode = existing(state, path)
     if not is_stat or (state.exists_needs_read and path != SYSTEM):
         require(znode.acl, READ, session)
-    unlisted = {child[len(path) + 1 :]: None for child in group.unlisted.get(path, [])}
     names: list[bytes] = []
     if not is_stat:
         names, cursor = group.listings.next_page(state.znodes, session.owner, path, znode, cursor)
-    if unlisted:
-        names = [name for name in names if name not in unlisted]
+    if owners is not None and (group.is_moving or path in group.unlisted):
+        names = [name for name in names if owners[range_of(name)] == group.number]
     ranges = bytes([n for n in range(RANGES) if owners is None or owners[n] == group.number])
     stat = list(STAT.unpack(encode_stat(znode)))
-    stat[_CHILDREN_FIELD] -= len(unlisted)
+    if owners is not None:
+        stat[_CHILDREN_FIELD] = strays.count_listed(state, group, path, znode)
     page = Page(group.shards.version, ranges, names, b"" if is_stat else cursor)
     return encode_page(page) + STAT.pack(*stat)
 
@@ -149,7 +167,11 @@ def _count(state: State, group: Group, session: Session, path: bytes) -> int:
         for top in group.borders:
             if is_within(top, path) and top in state.znodes:
                 require(existing(state, top).acl, READ, session)
-    count = reads.count_below(state, znode)
+    if group.is_moving:
+        count = strays.count_owned(state, group, path)
+    else:
+        count = reads.count_below(state, znode)
+        count -= len([each for each in group.shells if each != path and is_within(each, path)])
     if path == ROOT and group.number != ROOT_GROUP:
         count -= 1 + reads.count_below(state, state.znodes[SYSTEM])
-    return count - len([each for each in group.shells if each != path and is_within(each, path)])
+    return count

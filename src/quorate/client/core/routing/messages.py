@@ -185,21 +185,6 @@ def moves(due_ms: int | None = None) -> Request[list[Progress]]:
     return _request("moves", "", (OpCode.MOVES, b""), _progress, Kind.READ, due_ms)
 
 
-def export(wire_path: bytes, path: str, due_ms: int | None) -> Request[tuple[int, bytes]]:
-    """The version of the owner's map, and all that a hand-over carries of a childless znode."""
-    part = (OpCode.EXPORT, encode_buffer(wire_path))
-    return _request("export", path, part, _exported, Kind.READ, due_ms)
-
-
-def hand_over(
-    wire_path: bytes, path: str, group: int, exported: tuple[int, bytes]
-) -> Request[None]:
-    """The part that changes a group's map."""
-    tail = LONG.pack(exported[0]) + encode_buffer(exported[1])
-    body = encode_buffer(wire_path) + INT.pack(group) + tail
-    return Request("hand over", path, (OpCode.HAND_OVER, body), _nothing)
-
-
 def page(caller: Request[Any], wire_path: bytes, cursor: bytes) -> Request[tuple[Page, Stat]]:
     """A page of the children that one group lists, and the path's Stat there."""
     part = (OpCode.LIST, encode_buffer(wire_path) + encode_buffer(cursor))
@@ -237,11 +222,6 @@ def _nothing(_frame: bytes, _at: int) -> None:
 def _outcome(frame: bytes, at: int) -> tuple[bool, int]:
     reader = Reader(frame, at)
     return reader.boolean(), read_mark(reader)
-
-
-def _exported(frame: bytes, at: int) -> tuple[int, bytes]:
-    reader = Reader(frame, at)
-    return reader.int64(), reader.string()
 
 
 def _page(frame: bytes, at: int) -> tuple[Page, Stat]:

@@ -1,4 +1,4 @@
-"""The supervisor of one group: it settles what dead clients have left, and changes the shard map.
+"""The supervisor of one group: it settles what dead clients have left, and runs the mover.
 
 It keeps nothing that matters: all its requests are idempotent, and the groups check them against
 their logs. So it may be killed at any time, and a deposed leader's may run beside the new one's.
@@ -12,19 +12,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from functools import partial
 from typing import Any, Final
 
 from quorate.client.core.requests import Request
 from quorate.client.core.routing import commit, messages
-from quorate.client.core.routing.commit import Committer, Part
+from quorate.client.core.routing.mover import SLICE_BYTES, Mover, raise_if_failed
 from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send
-from quorate.client.errors import BadVersion, NoAuth
-from quorate.errors import QuorateError, Refused, UsageError
+from quorate.errors import QuorateError
 from quorate.protocol.groups import (
-    SPREAD,
     TRANSACTION_AGE_MS_MAX,
-    WITHDRAW,
     Pending,
     TransactionId,
     name_of,
@@ -41,6 +37,7 @@ Report = Callable[[str, str, QuorateError | None], None]
 """Takes the subject of some work, and what became of it or the error that stopped it."""
 
 _RESHARDS: Final = b""
+_SWEEPS: Final = b"\0"
 
 
 class Supervisor:
@@ -50,11 +47,18 @@ class Supervisor:
         context: a router whose sessions have the identity ``supervisor``.
         group: the one that it works for.
         report: called when some work ends.
+        slice_bytes: how much a move copies at a time.
     """
 
-    def __init__(self, context: Context, group: int, report: Report | None = None) -> None:
+    def __init__(
+        self,
+        context: Context,
+        group: int,
+        report: Report | None = None,
+        slice_bytes: int = SLICE_BYTES,
+    ) -> None:
         self._context, self._group, self._report = context, group, report
-        self._committer = Committer(context)
+        self._mover = Mover(context, group, slice_bytes)
         self._begun: set[str] = set()
         self._lanes: Counter[bytes] = Counter()
         self._turn = 0
@@ -67,15 +71,18 @@ class Supervisor:
     def attend(self, pending: Pending) -> None:
         """Begin the work that is overdue and not yet begun, as far as the bounds allow."""
         for txn, age_ms, others, _, mark in pending.transactions:
+            if txn == self._mover.txn:  # it has timeouts of its own, and its tail may be long
+                continue
             lane = others or bytes([txn.home])
             if age_ms >= TRANSACTION_AGE_MS_MAX and self._lanes[lane] < LANE_TASKS_MAX:
                 work = self._complete(txn, others, mark) if others else self._resolve(txn)
                 self._begin(f"transaction {name_of(txn)}", lane, work)
         if pending.reshards and not self._lanes[_RESHARDS]:  # hand-overs conflict with each other
             self._turn += 1  # so that one that keeps failing does not starve the rest
-            wire_path, group = list(pending.reshards.items())[self._turn % len(pending.reshards)]
-            path = wire_path.decode(errors="replace")
-            self._begin(path, _RESHARDS, self._reshard(wire_path, path, group))
+            path = list(pending.reshards)[self._turn % len(pending.reshards)]
+            self._begin(path.decode(errors="replace"), _RESHARDS, self._mover.move(path))
+        if pending.has_strays:
+            self._begin("sweeping", _SWEEPS, self._mover.sweep())
 
     def _begin(self, subject: str, lane: bytes, work: Procedure[str]) -> None:
         if subject not in self._begun and not self._context.is_closing:
@@ -120,42 +127,12 @@ class Supervisor:
         ]
         if not commit.are_all_finished(answers):
             for group, answer in zip(others, answers, strict=True):
-                _raise_if_failed(group, answer)
+                raise_if_failed(group, answer)
         yield from _ask(self._group, messages.forget(txn.session, [txn.number], self._due_ms))
         return "completed"
-
-    def _reshard(self, wire_path: bytes, path: str, group: int) -> Procedure[str]:
-        request = messages.reshard(wire_path, path, WITHDRAW)
-        request.due_ms = request.deadline_ms = self._due_ms
-        split = partial(self._hand_over, wire_path, path, group)
-        try:
-            yield from self._committer.commit(request, split, self._group)
-        except BadVersion:  # the node has no such request: not yet, or not any more
-            return ""
-        except NoAuth:  # a matter of settings, not of this request
-            raise
-        except (Refused, UsageError) as error:
-            request.due_ms = self._due_ms
-            yield from _ask(self._group, request, Role.MAIN)
-            return f"withdrawn: {error}"
-        return "spread" if group == SPREAD else f"placed with group {group}"
-
-    def _hand_over(self, wire_path: bytes, path: str, group: int) -> Procedure[list[Part]]:
-        (exported,) = yield [
-            Send(self._group, Role.MAIN, messages.export(wire_path, path, self._due_ms))
-        ]
-        if isinstance(exported, QuorateError):
-            raise exported
-        request = messages.hand_over(wire_path, path, group, exported)
-        return [Part(each, request) for each in self._context.shards.groups]
 
 
 def _ask(group: int, request: Request[Any], role: Role = Role.COMMIT) -> Procedure[Any]:
     (answer,) = yield [Send(group, role, request)]
-    _raise_if_failed(group, answer)
+    raise_if_failed(group, answer)
     return answer
-
-
-def _raise_if_failed(group: int, answer: object) -> None:
-    if isinstance(answer, QuorateError):
-        raise type(answer)(f"group {group}: {answer}")

@@ -1,0 +1,175 @@
+"""The source's side of a move: one node walks the shard, and notes what changes meanwhile.
+
+All of this is soft state of the node that the mover reads from. Another node answers BAD_VERSION,
+and the mover starts again.
+
+    data    long zxid | long time | long clock lag | boolean force | row ...
+    row     string path | buffer record | buffer owner or class          no record: it is gone
+
+Invariant: applied in order, the rows create parents before their children, remove them after their
+children, and create siblings in the order that they have here.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from struct import Struct
+from typing import Final
+
+from quorate.objects.active import ActiveClass
+from quorate.protocol.groups import SPREAD, read_id
+from quorate.protocol.jute import LONG, Reader, encode_buffer
+from quorate.protocol.moves import Slice, encode_slice, read_move
+from quorate.protocol.zookeeper import ErrorCode
+from quorate.tree.changes import ChangeListener
+from quorate.tree.group import adoption, hand_over
+from quorate.tree.group.group import Group, require_supervisor
+from quorate.tree.group.moves import Shard
+from quorate.tree.group.strays import SLICE_BYTES_MAX, VISIT_BYTES, walk
+from quorate.tree.paths import parent_of
+from quorate.tree.refused import Refused
+from quorate.tree.sessions import Session
+from quorate.tree.state import State
+from quorate.tree.znode import ObjectZnode, Stored, Znode, encode_record
+
+HEAD: Final = Struct(">qqq?")
+CHANGED_SPARE: Final = 1_000_000
+"""With so many more changed paths than znodes the mover must be gone, and the notes are dropped."""
+
+
+class Immovable(Exception):
+    """The shard cannot move; the message says why, and what to do."""
+
+
+class Export(ChangeListener):
+    """One node's copying of a shard.
+
+    Attributes:
+        changed: the paths to export again, and whether each was created since the walk began.
+        position: how many slices were answered.
+    """
+
+    def __init__(self, state: State, group: Group, shard: Shard) -> None:
+        self.shard = shard
+        self.changed: OrderedDict[bytes, bool] = OrderedDict()
+        self.position = 0
+        self.is_walked = shard.move.target == SPREAD
+        self._state, self._group = state, group
+        self._walk = walk(state.znodes, shard.top, self._is_old, children_first=False)
+
+    def before_change(self, path: bytes, znode: Stored | None) -> None:
+        """Note the path; one that is created goes behind all that happened before."""
+        if self._group.moves.outgoing is not self.shard:
+            self._state.stop_listening(self)
+        elif znode is not None:
+            if path not in self.changed and self.shard.has(path):
+                self.changed[path] = False
+        elif len(self.changed) > len(self._state.znodes) + CHANGED_SPARE:
+            self._state.stop_listening(self)
+        elif self.shard.has(path):
+            self.changed[path] = True
+            self.changed.move_to_end(path)
+
+    def before_removal(self, path: bytes, znode: Stored) -> None:  # noqa: ARG002
+        """A removal takes its turn as a create does."""
+        self.before_change(path, None)
+
+    def _is_old(self, path: bytes) -> bool:
+        return self.shard.has(path) and not self.changed.get(path, False)
+
+    def next_rows(self, room: int, is_forced: bool) -> list[bytes]:
+        """Rows of about so many bytes: of the walk, and after it of the changed paths."""
+        rows: list[bytes] = []
+        while room > 0 and (self.changed or not self.is_walked):
+            path = self.changed.popitem(last=False)[0] if self.is_walked else next(self._walk, None)
+            room -= VISIT_BYTES
+            if path is None:
+                self.is_walked = True
+            elif path and (path != self.shard.top or self.shard.has(path)):
+                self._require_no_queue(path)
+                rows.append(_row(self._state, path, is_forced))
+                room -= len(rows[-1])
+        return rows
+
+    def _require_no_queue(self, path: bytes) -> None:
+        """The contenders of a lock, split by their names' ranges, would be those of two locks."""
+        top = self.shard.top
+        if self.shard.move.ranges and path[-10:].isdigit() and parent_of(path) == top:
+            znode = self._state.znodes.get(path)
+            if isinstance(znode, Znode) and znode.ephemeral_owner > 0:
+                raise Immovable("it is the path of a lock or an election; move it as a whole")
+
+
+def export(state: State, group: Group, session: Session, reader: Reader) -> bytes:
+    """Answer ``export`` with the next slice."""
+    require_supervisor(session)
+    move, position = read_move(reader), reader.int64()
+    room, seal = min(reader.int32(), SLICE_BYTES_MAX), read_id(reader)
+    moves, shard = group.moves, group.moves.outgoing
+    if shard is None or shard.move != move:
+        raise Refused(ErrorCode.BAD_VERSION)
+    copying = _continued(state, group, shard, position)
+    is_forced = moves.requests[move.path].is_forced
+    try:
+        if reason := hand_over.why_not(state, group, move):
+            raise Immovable(reason)
+        rows = copying.next_rows(room, is_forced)
+    except Immovable as refusal:
+        state.stop_listening(copying)
+        return encode_slice(Slice(str(refusal), False, 0, False, 0, b"", 0, b""))
+    is_drained = copying.is_walked and not copying.changed
+    is_final = is_drained and seal in group.ledger.prepared and is_quiet(group, shard)
+    head = HEAD.pack(state.zxid, state.time_ms, moves.clock_lag_ms, is_forced)
+    top = hand_over.encode_top(hand_over.existing(state, move.path))
+    status = (copying.is_walked, len(copying.changed), is_final, group.shards.version)
+    return encode_slice(Slice("", *status, top, len(rows), head + b"".join(rows)))
+
+
+def is_quiet(group: Group, shard: Shard) -> bool:
+    """Whether the transactions that were prepared in the shard before its seal are over."""
+    return not any(shard.seals(path) for path in group.locks)
+
+
+def _continued(state: State, group: Group, shard: Shard, position: int) -> Export:
+    copying: Export | None = None
+    for listener in state.listeners:
+        if isinstance(listener, Export):
+            if position and listener.shard is shard and listener.position == position:
+                copying = listener
+            else:
+                state.stop_listening(listener)
+    if copying is None:
+        if position:
+            raise Refused(ErrorCode.BAD_VERSION)
+        copying = Export(state, group, shard)
+        state.listen(copying)
+    copying.position += 1
+    return copying
+
+
+def describe_class(active: ActiveClass) -> bytes:
+    """What must be equal in both groups for an object to behave alike."""
+    return encode_buffer(active.name) + LONG.pack(active.version) + LONG.pack(active.fingerprint)
+
+
+def _row(state: State, path: bytes, is_forced: bool) -> bytes:
+    znode, record, more = state.znodes.get(path), b"", b""
+    if isinstance(znode, ObjectZnode):
+        instance = znode.instance
+        if path in state.frozen or path in state.host.doubts or instance.is_lost:
+            raise Immovable(f"the object {path.decode()} is being repaired; try again afterwards")
+        if not instance.is_audited or instance.is_outdated:
+            raise Immovable(f"the object {path.decode()} is being converted; try again afterwards")
+        more = describe_class(instance.active)
+    elif isinstance(znode, Znode) and znode.ephemeral_owner > 0:
+        owner = state.sessions[znode.ephemeral_owner]
+        if not is_forced and not adoption.routes(owner):
+            raise Immovable(
+                f"{path.decode()} is an ephemeral znode of session 0x{owner.session_id:x}, whose "
+                "client cannot follow it; close that client, or force the move, after which the "
+                "znode lasts for one session timeout"
+            )
+        more = adoption.export_owner(owner)
+    if znode is not None:
+        record = encode_record(path, znode)
+    return encode_buffer(path) + encode_buffer(record) + encode_buffer(more)
