@@ -228,10 +228,11 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
         return _REPAIRING
     if rests.until_us and rests.left_ms(method_key(name, asked), time_ms):
         return _RESTING
-    if then is None:
-        call = pack_call(asked, time_ms, host.date_ms, state.zxid)
-    else:
-        call = pack_call(asked, then.time_ms, then.date_ms, state.zxid)
+    call = (
+        pack_call(asked, time_ms, host.date_ms, state.zxid)
+        if then is None
+        else pack_call(asked, then.time_ms, then.date_ms, state.zxid)
+    )
     instance = _new(active, path, call) if znode is None else znode.instance
     if znode is not None and instance.is_outdated:
         try:
