@@ -23,6 +23,9 @@ BACKOFF_MS_MAX: Final = 10_000
 STABLE_MS: Final = 10_000
 """A process that has run for so long has not failed."""
 
+LEAD_MS_MIN: Final = 3_000
+"""A new leader stays for so long: the planned one may have stepped down because it is stopping."""
+
 
 class Key(NamedTuple):
     """Names a replica, and its directory."""
@@ -107,6 +110,7 @@ class Agent:
         self.machine, self._installation = machine, installation
         self._memory = Memory() if memory is None else decode(Memory, memory)
         self._processes: dict[int, _Process] = {}
+        self._led_since: dict[int, tuple[int, int]] = {}  # epoch and time, by group
 
     @property
     def plan(self) -> Plan | None:
@@ -191,7 +195,7 @@ class Agent:
         if founders and not self._installation.has_data(key) and not self._may_found(plan, number):
             process.failure, process.due_ms = "its data is lost", now_ms + BACKOFF_MS_MAX
             return
-        others = [plan.machines[at].peer_address(number) for at in group.replicas.values()]
+        others = [plan.machines[at].peer_address(number) for at in (*group.wanted.values(), *group.leaving.values())]  # the dead last
         join = [each for each in dict.fromkeys(others) if each != self.machine.peer_address(number)]
         servers = {each: plan.servers(each) for each in plan.groups}
         self._installation.start(Launch(key, founders, join, servers, number in plan.first_groups))
@@ -207,14 +211,17 @@ class Agent:
 
     # ---- the groups that it leads --------------------------------------------------------------
 
-    def steer(self, report: Report) -> None:
+    def steer(self, report: Report, now_ms: int) -> None:
         """Ask each of its leaders for the next step towards a plan that was just read."""
         for number, replica in report.replicas.items():
             if self.plan is None or number not in self.plan.groups or replica.lead is None:
                 continue
             key, lead = Key(number, replica.node), replica.lead
             leader = self.plan.groups[number].leader
-            if leader != key.node and leader in lead.caught_up and lead.is_settled:
+            if self._led_since.get(number, (0, 0))[0] != lead.epoch:
+                self._led_since[number] = (lead.epoch, now_ms)
+            may_go = lead.is_settled and now_ms - self._led_since[number][1] >= LEAD_MS_MIN
+            if may_go and leader != key.node and leader in lead.caught_up:
                 self._installation.ask(key, {"ask": "transfer", "to": leader})
             elif change := next_change(self.plan, number, lead):
                 self._installation.ask(key, {"ask": "change", "change": change})

@@ -18,6 +18,7 @@ from typing import Final
 
 from quorate.machines.placement import better_place, choose, place_group, spread_leaders
 from quorate.machines.records import GROUP_PORTS, GroupPlan, Lead, Plan, Report, Stage, Verb, Wish
+from quorate.protocol.directory import GROUP_NUMBER_MAX
 from quorate.protocol.shards import GROUPS_MAX, ROOT_GROUP, ShardMap
 
 STEP_MS_MAX: Final = 1_000
@@ -41,7 +42,9 @@ def objection(plan: Plan, live: Collection[str], wish: Wish) -> str:
     """Why a request is refused while the machines with these ids are alive; empty if it is not."""
     if wish.verb is Verb.ADD:
         is_full = len(plan.groups) + plan.to_add >= GROUPS_MAX
-        return f"there can be at most {GROUPS_MAX} groups" if is_full else ""
+        is_full |= plan.last_group + plan.to_add >= GROUP_NUMBER_MAX
+        limits = f"{GROUPS_MAX} groups at a time, and {GROUP_NUMBER_MAX} ever"
+        return f"there can be at most {limits}" if is_full else ""
     if wish.verb is Verb.REMOVE:
         if wish.group == ROOT_GROUP:
             return f"group {ROOT_GROUP} is the root, and cannot be removed"
@@ -94,7 +97,7 @@ class Coordinator:
             self._advance(plan, number, leads.get(number), shards)
         led = {number: leads[number] for number in plan.groups if number in leads}
         for number, group in plan.groups.items():
-            if self._may_change(group, led.get(number)):
+            if self._may_change(led.get(number)):
                 self._replace_lost(plan, number, usable)
             else:
                 plan.waits.append(self._why_unled(plan, number))
@@ -155,7 +158,7 @@ class Coordinator:
         is_overdue = self._silent_ms.get((number, node), -1) >= self._rebuild_after_ms
         return is_overdue or self._is_gone(plan, plan.groups[number].replicas[node])
 
-    def _may_change(self, _group: GroupPlan, lead: Lead | None) -> bool:
+    def _may_change(self, lead: Lead | None) -> bool:
         return lead is not None
 
     def _why_unled(self, plan: Plan, number: int) -> str:
@@ -181,7 +184,7 @@ class Coordinator:
         elif self._is_stillborn(plan, number):
             del plan.groups[number]
             plan.to_add += 1
-        elif group.stage is Stage.SERVING and shards.last_group >= number not in shards.groups:
+        elif group.stage is Stage.SERVING and shards.has_removed(number):
             group.stage = Stage.REMOVING  # an operator has taken it out of the map
 
     def _is_complete(self, group: GroupPlan, lead: Lead) -> bool:

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.client.core import requests
 from quorate.client.core.requests import Multi, Request
+from quorate.client.core.routing import roster
 from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send
 from quorate.client.errors import NoAuth, NodeExists, NoNode
 from quorate.client.values import CREATOR_ACL, READ_ACL, AclEntry, Stat, Znode
@@ -29,6 +30,7 @@ from quorate.machines.records import (
     TOP,
     Plan,
     Report,
+    Stage,
     Wish,
     decode,
     encode,
@@ -157,6 +159,8 @@ class Rounds:
         self.is_registered = False
         self.coordinator: Coordinator | None = None
         self._plan_zxid = self._plan_version = 0
+        self._chores: set[str] = set()
+        self._published: dict[int, str] = {}  # to all groups
 
     def run(self) -> Procedure[None]:
         """Go on until the client closes or the root has been away for long; then use a new client.
@@ -195,7 +199,7 @@ class Rounds:
         elif own.data != data:
             yield from _ask(context, requests.set_data(path.encode(), path, data, None))
         self.is_registered = True
-        agent.steer(report)
+        agent.steer(report, context.now_ms)
         if term is None:
             with suppress(NodeExists):
                 stand = _create(COORDINATOR, self._token, ephemeral=True)
@@ -246,6 +250,43 @@ class Rounds:
             self._agent.adopt(new)
             for line in [line for line in new.waits if line not in plan.waits]:
                 self._say(line)
+        self._begin_chores(new, self.coordinator)
+
+    def _begin_chores(self, plan: Plan, coordinator: Coordinator) -> None:
+        """Make the directory and the shard map follow a stored plan. Each step may be repeated."""
+        context, servers = self._context, {}
+        for number, group in plan.groups.items():
+            if group.stage is Stage.ADDING and number not in plan.first_groups:
+                adding = roster.add_group(context, number, plan.servers(number))
+                self._begin(f"add group {number}", adding)
+            elif group.stage is Stage.REMOVING:
+                self._begin(f"remove group {number}", self._remove(number, coordinator))
+            if number in context.shards.groups:
+                servers[number] = plan.servers(number)
+        known = {number: each.hosts for number, each in context.directory.items()}
+        if servers != self._published or not servers.items() <= known.items():
+            self._begin("publish the groups' addresses", self._publish(servers))
+
+    def _remove(self, number: int, coordinator: Coordinator) -> Procedure[None]:
+        yield from roster.remove_group(self._context, number)
+        coordinator.removed.add(number)
+
+    def _publish(self, servers: dict[int, str]) -> Procedure[None]:
+        untold = yield from roster.publish(self._context, servers, STEP_TIMEOUT_MS)
+        self._published = {} if untold else servers
+
+    def _begin(self, subject: str, chore: Procedure[Any]) -> None:
+        def run() -> Procedure[None]:
+            try:
+                yield from chore
+            except QuorateError as error:
+                self._say(f"cannot {subject} yet: {error}")
+                yield Pause(STEP_TIMEOUT_MS)
+            self._chores.remove(subject)
+
+        if subject not in self._chores and not self._context.is_closing:
+            self._chores.add(subject)
+            self._context.spawn(run())
 
     def _write(self, plan: Plan, term: Stat) -> list[Request[Any]]:
         return [

@@ -215,8 +215,9 @@ def writes_around_kill(*, is_soft: bool, seed: int = 1) -> list[int]:
     Before a soft kill its leaders transfer, as on SIGTERM.
     """
     fleet = Fleet(seed, "abc", 3, rebuild_after_ms=60_000)
+    fleet.world.run(6 * SECOND)  # until the leaders are spread
     writers = Writers(fleet, 5)
-    fleet.world.run(2 * SECOND)
+    fleet.world.run(SECOND // 2)
     began_us, leader = fleet.world.now_us, fleet.leader(2)
     assert leader is not None
     victim = fleet.placed[leader][0]

@@ -1,0 +1,205 @@
+"""Machines and their coordinator, over real clusters in virtual time."""
+
+import pytest
+
+from quorate.machines.agent import Agent, Key
+from quorate.machines.coordinator import Coordinator
+from quorate.machines.records import Stage, Verb, Wish
+from quorate.machines.rounds import Rounds
+from quorate.simulation.faults.draft import SECOND
+from quorate.simulation.machines import trials
+from quorate.simulation.machines.fleet import Fleet
+from quorate.simulation.properties import Violation
+from support.mutants import catches
+
+pytestmark = pytest.mark.long
+
+
+def settled(zones="abcd", groups=2, **options):
+    fleet = Fleet(1, zones, groups, rebuild_after_ms=1_000, **options)
+    assert fleet.run_until(lambda: is_serving(fleet), 20)
+    return fleet
+
+
+def is_serving(fleet):
+    stages = {group.stage for group in fleet.plan.groups.values()}
+    return stages == {Stage.SERVING} and not fleet.flaws()
+
+
+def is_rebuilding(fleet):
+    return any(group.leaving for group in fleet.plan.groups.values())
+
+
+def holders(fleet, group):
+    names = [fleet.plan.machines[at].name for at in fleet.plan.groups[group].wanted.values()]
+    return [fleet.machines[name] for name in names]
+
+
+def founds_again(patches):
+    patches.put(Agent, "_may_found", lambda *_: True)
+
+
+def deletes_what_is_not_wanted(patches):
+    def has_left(_self, plan, key):
+        return key.node not in plan.groups[key.group].wanted
+
+    def placed(self):
+        found = original(self).items()
+        return {group: node for group, node in found if node in self.plan.groups[group].wanted}
+
+    patches.put(Agent, "_has_left", has_left)
+    original = patches.put(Agent, "placed", placed)
+
+
+def writes_without_its_term(patches):
+    original = patches.put(Rounds, "_write", lambda *arguments: original(*arguments)[1:])
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_groups_survive_faults_of_machines(seed):
+    """Whatever happens to machines and coordinators, no write is lost and all groups end whole."""
+    trials.run_seed(seed)
+
+
+def test_rc_6_a_rebuild_outlives_its_coordinator():
+    """One of 5 machines dies, then the coordinator: writes resume in 1 s, and all is rebuilt."""
+    pause_ms, seconds = trials.lose_machine_and_coordinator(1)
+    assert pause_ms < 1_000
+    assert seconds < 30
+
+
+def test_rc_4_a_rebuild_is_faster_on_more_machines():
+    """Four machines rebuild at least three times as fast as one, and keep writes and deletes."""
+    assert trials.rebuild_seconds(1) >= 3 * trials.rebuild_seconds(4)
+
+
+def test_writes_grow_with_groups():
+    """With a core for each replica, 16 groups take at least 12 times the writes of one."""
+    assert trials.writes_per_second(16) >= 12 * trials.writes_per_second(1)
+
+
+def test_sp_11_a_soft_kill_costs_less_than_a_hard_one():
+    """A hard kill stops the machine's groups for an election; after a transfer writes go on."""
+    hard, soft = (trials.writes_around_kill(is_soft=each) for each in (False, True))
+    assert min(hard) < 0.75 * hard[0]
+    assert min(soft) > 0.8 * soft[0]
+    assert hard[-1] > 0.8 * hard[0]
+
+
+def test_rc_7_a_replaced_machine_serves_nothing():
+    """A machine that was only cut off cannot serve once replaced, and deletes its replica later."""
+    fleet = settled(groups=1)
+    zombie = holders(fleet, 1)[0]
+    ((key, host),) = zombie.hosts.items()
+    fleet.isolate(zombie, 20 * SECOND)
+    assert fleet.run_until(lambda: key.node not in fleet.plan.groups[1].replicas, 18)
+    assert host.alive
+    assert not host.core.can_commit()
+    assert not host.core.service.connections.clients
+    assert fleet.run_until(lambda: key not in zombie.hosts, 40)
+
+
+@catches(deletes_what_is_not_wanted)
+def test_a_drain_keeps_three_voters_running():
+    """While a machine is drained, each group always has three voters that run."""
+    fleet = settled()
+    trials.ask(fleet, Wish(Verb.DRAIN, "m1"))
+
+    def is_drained():
+        for number in fleet.plan.groups:
+            if leader := fleet.leader(number):
+                hosts = fleet.clusters[number].hosts
+                assert sum(hosts[node].alive for node in leader.configuration().voters) == 3
+        return not fleet.machines["m1"].hosts
+
+    try:
+        assert fleet.run_until(is_drained, 20)
+    except Violation as error:
+        pytest.fail(str(error))
+
+
+@catches(founds_again)
+def test_a_group_that_lost_every_disk_is_not_founded_again():
+    """Its machines do not start it on empty directories, and the coordinator says so."""
+    fleet = settled()
+    for host in fleet.clusters[2].living():
+        host.kill()
+        host.disk.wipe()
+    try:
+        fleet.world.run(5 * SECOND)
+    except Violation as error:
+        pytest.fail(str(error))
+    assert not fleet.clusters[2].living()
+    assert fleet.plan.waits == ["group 2 has no leader"]
+
+
+@catches(writes_without_its_term)
+def test_a_deposed_coordinator_changes_nothing(monkeypatch):
+    """A plan is refused if the coordinator's znode went while that plan was made."""
+    fleet = settled()
+    rounds, written = fleet.coordinator.rounds, fleet.plan.version
+
+    def step(self, plan, *arguments):
+        new = original(self, plan, *arguments)
+        new.waits = ["deposed"]
+        return new
+
+    def coordinate(term):
+        return Rounds._coordinate(rounds, term._replace(mzxid=term.mzxid - 1))
+
+    original = Coordinator.step
+    with monkeypatch.context() as patch:
+        patch.setattr(Coordinator, "step", step)
+        patch.setattr(rounds, "_coordinate", coordinate)
+        fleet.world.run(2 * SECOND)
+    assert fleet.plan.version == written
+
+
+def test_a_restart_of_all_machines_replaces_nothing():
+    """After a long outage of all machines, each replica is where it was."""
+    fleet = settled()
+    for machine in fleet.machines.values():
+        machine.crash()
+        fleet.world.after(30 * SECOND, machine.boot)
+    fleet.world.run(40 * SECOND)
+    assert [group.last_node for group in fleet.plan.groups.values()] == [3, 3]
+    assert not fleet.flaws()
+
+
+def test_a_rebuild_goes_elsewhere_if_its_target_dies():
+    """The root group, too, ends whole on the machines that are left."""
+    fleet = settled("abcde", 1)
+    holders(fleet, 1)[0].crash()
+    assert fleet.run_until(lambda: is_rebuilding(fleet), 10)
+    holders(fleet, 1)[-1].crash()
+    assert fleet.run_until(lambda: not fleet.flaws(), 40), fleet.flaws()
+    assert fleet.plan.groups[1].last_node == 5
+
+
+def test_a_wiped_machine_gets_new_replicas_at_its_old_address():
+    """With three machines the coordinator waits and says so, until the wiped one is back."""
+    fleet = settled("abc")
+    fleet.machines["m2"].wipe()
+    assert fleet.run_until(lambda: "add a machine" in "".join(fleet.plan.waits), 15)
+    fleet.machines["m2"].boot()
+    assert fleet.run_until(lambda: not fleet.flaws(), 30), fleet.flaws()
+    assert set(fleet.machines["m2"].hosts) == {Key(1, 4), Key(2, 4)}
+
+
+def test_a_group_is_added_and_removed():
+    """The shard map and the directory follow, and the removed group's directories are deleted."""
+    fleet = settled()
+
+    def root():
+        return fleet.clusters[1].living()[0].core.service.tree.state.group
+
+    trials.ask(fleet, Wish(Verb.ADD))
+    assert fleet.run_until(lambda: 3 in fleet.plan.groups and is_serving(fleet), 20), fleet.said
+    fleet.world.run(SECOND)
+    assert root().shards.groups == [1, 2, 3]
+    assert root().directory[3].hosts == fleet.plan.servers(3)
+    trials.ask(fleet, Wish(Verb.REMOVE, group=2))
+    assert fleet.run_until(lambda: not fleet.clusters[2].living(), 20), fleet.said
+    fleet.world.run(SECOND)
+    assert root().shards.groups == [1, 3]
+    assert not [key for each in fleet.machines.values() for key in each.hosts if key.group == 2]

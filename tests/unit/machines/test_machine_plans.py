@@ -1,0 +1,121 @@
+"""Placement, the coordinator's step and the changes of members, without any node."""
+
+from collections import Counter
+
+import pytest
+
+from quorate.errors import RemoteProtocolError
+from quorate.machines import agent
+from quorate.machines.coordinator import Coordinator
+from quorate.machines.placement import first_plan, loads
+from quorate.machines.records import Lead, Machine, Plan, Replica, Report, decode, encode
+from quorate.protocol.shards import first_map
+from support.mutants import catches
+
+
+def machines(zones):
+    return [Machine(f"m{at}", f"m{at}", zone, f"h{at}", 2181) for at, zone in enumerate(zones, 1)]
+
+
+def reports(plan, alive, *, is_led=True):
+    """Each group's first living node leads, and hears the living ones."""
+    found = {each.id: Report(each, {}) for each in alive}
+    for number, group in plan.groups.items():
+        up = [node for node, at in group.wanted.items() if at in found]
+        lead = Lead(1, list(group.wanted), [], True, up, up) if is_led else None
+        for node in up:
+            replica = Replica(node, "", lead if node == up[0] else None)
+            found[group.wanted[node]].replicas[number] = replica
+    return found
+
+
+def step(coordinator, plan, alive, now_ms, **options):
+    shards = first_map(len(plan.groups))
+    return coordinator.step(plan, reports(plan, alive, **options), [], shards, now_ms)
+
+
+def touches_a_group_without_a_leader(patches):
+    patches.put(Coordinator, "_may_change", lambda *_: True)
+
+
+def counts_time_that_it_has_not_seen(patches):
+    patches.put(Coordinator, "_seen_ms", lambda _self, now_ms: now_ms)
+
+
+def forgets_a_replica_before_it_has_left(patches):
+    patches.put(Coordinator, "_is_complete", lambda *_: True)
+
+
+def test_or_11_replicas_go_to_unused_zones_first():
+    """Each group is in three zones however unequal these are, and equal machines share equally."""
+    plan = first_plan(machines("aaaabbc"), range(1, 9), 3)
+    for group in plan.groups.values():
+        assert sorted(plan.machines[at].zone for at in group.wanted.values()) == ["a", "b", "c"]
+    assert sorted(loads(plan).values()) == [2, 2, 2, 2, 4, 4, 8]
+    assert plan == first_plan(machines("aaaabbc")[::-1], range(1, 9), 3)
+
+
+def test_a_new_machine_gets_its_share_and_leaders_are_spread():
+    """It takes at most one replica of a group, and each machine leads as many groups."""
+    plan = first_plan(machines("aaa"), range(1, 13), 3)
+    led = step(Coordinator(1), plan, machines("aaa"), 0).groups.values()
+    assert set(Counter(group.wanted[group.leader] for group in led).values()) == {4}
+    plan = step(Coordinator(1), plan, machines("aaaa"), 0)
+    assert set(loads(plan).values()) == {9}
+    assert max(len(group.leaving) for group in plan.groups.values()) == 1
+
+
+@catches(counts_time_that_it_has_not_seen)
+def test_only_observed_silence_counts():
+    """An hour in which the coordinator made no step is not an hour of a machine's silence."""
+    plan, coordinator = first_plan(machines("abcd"), [1], 3), Coordinator(5_000)
+    for now_ms in (0, 3_600_000):
+        plan = step(coordinator, plan, machines("abcd")[1:], now_ms)
+    assert not plan.groups[1].leaving
+    for now_ms in range(3_601_000, 3_605_000, 1_000):
+        plan = step(coordinator, plan, machines("abcd")[1:], now_ms)
+    assert plan.groups[1].leaving == {1: "m1"}
+
+
+@catches(touches_a_group_without_a_leader)
+def test_a_group_without_a_majority_is_left_alone():
+    """Not even the replicas of forgotten machines are replaced."""
+    plan = first_plan(machines("abcde"), [1], 3)
+    plan.forgotten = ["m1", "m2"]
+    plan = step(Coordinator(1), plan, machines("abcde")[2:], 0, is_led=False)
+    assert plan.groups[1].last_node == 3
+    assert "start m1, m2" in plan.waits[0]
+
+
+@catches(forgets_a_replica_before_it_has_left)
+def test_a_leaving_replica_stays_while_it_votes():
+    """It is dropped from the plan, and so deleted, only once its group is seen without it."""
+    plan = first_plan(machines("abcd"), [1], 3)
+    plan.drained, before = ["m1"], reports(plan, machines("abcd"))
+    for now_ms in (0, 100):
+        plan = Coordinator(1_000).step(plan, before, [], first_map(1), now_ms)
+        assert plan.groups[1].leaving == {1: "m1"}
+    assert not step(Coordinator(1_000), plan, machines("abcd"), 200).groups[1].leaving
+
+
+def test_a_voter_leaves_only_for_a_learner_that_has_caught_up():
+    """And a plan that does not know every member changes nothing."""
+    plan = first_plan(machines("abcd"), [1], 3)
+    plan.drained = ["m1"]
+    plan = step(Coordinator(1), plan, machines("abcd"), 0)
+
+    def change(voters, learners, caught_up):
+        return agent.next_change(plan, 1, Lead(1, voters, learners, True, [1, 2, 3, 4], caught_up))
+
+    assert not change([1, 2, 3], [4], [1, 2, 3])
+    assert change([1, 2, 3], [4], [1, 2, 3, 4]) == {"promote": [4], "remove": [1]}
+    assert not change([2, 3, 5], [4], [2, 3, 4, 5])
+
+
+@pytest.mark.parametrize("data", [b"", b"[]", b"{}", b'{"origin": 1}'])
+def test_records_are_read_back_or_refused(data):
+    """A plan equals its copy, and anything malformed is a protocol error."""
+    plan = first_plan(machines("abc"), [1, 3], 3)
+    assert decode(Plan, encode(plan)) == plan
+    with pytest.raises(RemoteProtocolError):
+        decode(Plan, data)
