@@ -37,6 +37,7 @@ COMMANDS = {
     "server-cpu": "10 s      CPU of a write on three nodes, and in which functions",
     "load-cost": "3 s       CPU of the load generator itself, against its limit",
     "election-downtime": "5 min     elections beside the Raft paper's, in virtual time",
+    "machines": "2 min     rebuilds, killed leaders and writes of 16 groups, in virtual time",
     "theory-figures": "2 min     the figures of docs/theory-measurements.md",
 }
 NOTES = """\

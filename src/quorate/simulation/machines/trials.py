@@ -175,7 +175,7 @@ def lose_machine_and_coordinator(seed: int) -> tuple[int, float]:
     return pause_ms, seconds
 
 
-def rebuild_seconds(targets: int, group_bytes: int = 1_000_000, seed: int = 1) -> float:
+def rebuild_seconds(targets: int, group_bytes: int = 3_000_000, seed: int = 1) -> float:
     """A machine with replicas of 4 groups dies; from the new plan until they are on the targets.
 
     Each machine has 300 kB/s each way. The leaders are on different machines, and only the targets
