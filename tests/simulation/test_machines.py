@@ -173,7 +173,7 @@ def test_a_rebuild_goes_elsewhere_if_its_target_dies():
     assert fleet.run_until(lambda: is_rebuilding(fleet), 10)
     holders(fleet, 1)[-1].crash()
     assert fleet.run_until(lambda: not fleet.flaws(), 40), fleet.flaws()
-    assert fleet.plan.groups[1].last_node == 5
+    assert [each.machine.name for each in holders(fleet, 1)] == ["m2", "m3", "m5"]
 
 
 def test_a_wiped_machine_gets_new_replicas_at_its_old_address():

@@ -195,7 +195,10 @@ class Agent:
         if founders and not self._installation.has_data(key) and not self._may_found(plan, number):
             process.failure, process.due_ms = "its data is lost", now_ms + BACKOFF_MS_MAX
             return
-        others = [plan.machines[at].peer_address(number) for at in (*group.wanted.values(), *group.leaving.values())]  # the dead last
+        others = [
+            plan.machines[at].peer_address(number)
+            for at in (*group.wanted.values(), *group.leaving.values())
+        ]  # the dead last
         join = [each for each in dict.fromkeys(others) if each != self.machine.peer_address(number)]
         servers = {each: plan.servers(each) for each in plan.groups}
         self._installation.start(Launch(key, founders, join, servers, number in plan.first_groups))
