@@ -75,7 +75,7 @@ def request(
         context = tls.context() or read_hosts(servers).tls()
         async with root_client(servers, secret, context) as client:
             try:
-                submitting = client.perform(submit(client.context, secret, wish))
+                submitting = client.perform(submit(client.context, wish))
                 await asyncio.wait_for(submitting, _ACCEPT_SECONDS)
             except UsageError as error:
                 raise DidNotHappen(str(error)) from None

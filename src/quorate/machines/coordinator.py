@@ -96,7 +96,7 @@ class Coordinator:
             self._count_silence(number, group, leads.get(number))
             self._advance(plan, number, leads.get(number), shards)
         led = {number: leads[number] for number in plan.groups if number in leads}
-        for number, group in plan.groups.items():
+        for number in plan.groups:
             if self._may_change(led.get(number)):
                 self._replace_lost(plan, number, usable)
             else:

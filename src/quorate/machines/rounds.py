@@ -118,7 +118,7 @@ def overview(context: Context) -> Procedure[Overview | None]:
     return Overview(decode(Plan, plan.data), (yield from _reports(context)), coordinator)
 
 
-def submit(context: Context, _secret: bytes, wish: Wish) -> Procedure[None]:
+def submit(context: Context, wish: Wish) -> Procedure[None]:
     """Leave a request for the coordinator, and wait until the plan has it.
 
     Raises:

@@ -18,7 +18,6 @@ from quorate.machines.rounds import submit
 from quorate.protocol.groups import SPREAD
 from quorate.simulation.faults.draft import SECOND
 from quorate.simulation.machines.fleet import Fleet, Hardware
-from quorate.simulation.workloads.groups.namespace import SECRET
 
 
 def _write(router: Router, request: requests.Request[Any]) -> Procedure[bool]:
@@ -107,7 +106,7 @@ def ask(fleet: Fleet, wish: Wish) -> None:
     def program(router: Router) -> Procedure[None]:
         for _ in range(20):
             try:
-                return (yield from submit(router, SECRET, wish))
+                return (yield from submit(router, wish))
             except QuorateError:
                 yield Pause(500)
         return None
