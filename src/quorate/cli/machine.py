@@ -6,7 +6,7 @@ import os
 import socket
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 
@@ -25,6 +25,7 @@ from quorate.node.settings.node_settings import BY_KEY
 from quorate.node.settings.units import parse_duration_ms
 from quorate.protocol.shards import GROUPS_MAX
 
+_F = TypeVar("_F", bound=Callable[..., Any])
 _REBUILD_AFTER_MS_MIN = 1_000
 _HELP = """Run the replicas that are placed on this machine, a process each, until SIGTERM.
 
@@ -53,7 +54,9 @@ namespace; after these, restarting will not help.
 """
 
 
-def _option(flag: str, parse: Callable[[str], Any] | None = None, **more: Any) -> Any:
+def _option(
+    flag: str, parse: Callable[[str], Any] | None = None, **more: Any
+) -> Callable[[_F], _F]:
     def read(_: click.Context, __: click.Parameter, text: Any) -> Any:
         with naming(flag):
             return text if text is None or parse is None else parse(text)

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from quorate.errors import CorruptData, RemoteProtocolError, WrongDirectory
+from quorate.errors import RemoteProtocolError, StorageError, WrongDirectory
 from quorate.machines.agent import Key, Memory
 from quorate.machines.records import Machine, decode, encode
 from quorate.node.machine.settings import MachineSettings
@@ -66,7 +66,7 @@ class MachineDirectory:
             known = decode(_Identity, stored)
             decode(Memory, self.memory or b"{}")
         except RemoteProtocolError as error:
-            raise CorruptData(
+            raise StorageError(
                 f"{_IDENTITY} or {_MEMORY} in {path} is damaged ({error}); if the groups have "
                 "majorities without this machine, empty the directory"
             ) from None
