@@ -97,7 +97,7 @@ class Client:
         point = ALL_POINTS[step.options["when"]]
 
         def send(socket: Socket, data: bytes) -> None:
-            if (_BEFORE | _AFTER)[point] not in _opcodes(data):
+            if (_BEFORE | _AFTER)[point] not in opcodes_in(data):
                 socket.send(data)
                 return
             process.write = Socket.send
@@ -173,7 +173,7 @@ def _reset(process: ClientProcess) -> None:
         socket.reset()
 
 
-def _opcodes(data: bytes) -> Iterator[int]:
+def opcodes_in(data: bytes) -> Iterator[int]:
     """Those of the requests in these frames, inside any ``once``."""
     at = 0
     while at < len(data):
