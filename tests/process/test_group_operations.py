@@ -75,16 +75,12 @@ def test_a_single_cluster_says_that_it_has_no_groups(tmp_path):
 
 def test_backups_of_groups_are_restored_only_together(groups, tmp_path):
     """Shards and data are back, and transactions across the groups work."""
-    for group, cluster in groups.clusters.items():
-        node, file = cluster.nodes[1], str(tmp_path / f"{group}.backup")
-        saved = run_quorate("snapshot", "save", file, "--admin", f"{HOST}:{node.admin_port}")
-        assert f"only group {group} of 2" in saved.stdout
+    file = str(tmp_path / "backup")
+    admin = ",".join(f"{HOST}:{node.admin_port}" for node in groups.nodes)
+    assert "all 2 groups" in run_quorate("snapshot", "save", file, "--admin", admin).stdout
     groups.kill_all()
     for group, cluster in groups.clusters.items():
-        node, file = cluster.nodes[1], str(tmp_path / f"{group}.backup")
-        assert (
-            json.loads(run_quorate("snapshot", "status", file, "--json").stdout)["group"] == group
-        )
+        node = cluster.nodes[1]
         member = ("--id", "1", "--cluster", cluster.members)
         recover = ("cluster", "recover", str(node.data), "--force", "--yes", *member)
         recovered = run_quorate(*recover, "--to", str(tmp_path / f"recovered-{group}"))
@@ -93,8 +89,8 @@ def test_backups_of_groups_are_restored_only_together(groups, tmp_path):
         restore = ("snapshot", "restore", file, "--data", str(node.data), *member)
         refused = run_quorate(*restore)
         assert (refused.returncode, node.data.exists()) == (2, False)
-        assert f"holds group {group} of several" in refused.stderr
-        assert run_quorate(*restore, "--all-groups").returncode == 0
+        assert "holds the groups 1, 2" in refused.stderr
+        assert run_quorate(*restore, "--group", str(group)).returncode == 0
     groups.start()
     with quorate.connect_sync(groups.servers) as client:
         assert (client.group_of("/b"), client.get("/b").data) == (2, b"old")

@@ -3,6 +3,16 @@
 # Pods, each a voter: 3 tolerate one failure, 5 tolerate two. You can change it at any time.
 replicas: 3
 
+machines:
+  # Each pod is a machine that runs replicas of several groups. Fixed at the installation.
+  enabled: false
+  # How many groups there are at first.
+  groups: 4
+  # How long a pod may be gone before its replicas are rebuilt on the others.
+  rebuildAfter: 300s
+  # A Secret of your own, with the key `secret`.
+  existingSecret: ""
+
 image:
   # Built from deploy/container/Dockerfile.
   repository: quorate

@@ -12,9 +12,11 @@ import click
 
 from quorate.cli import serve
 from quorate.cli.options import DIRECTORY, FILE, naming
+from quorate.cli.snapshot import bundle
 from quorate.cluster.addresses import Address
 from quorate.errors import UsageError
 from quorate.node.machine.settings import (
+    Backup,
     MachineSettings,
     parse_founders,
     parse_machine_address,
@@ -130,6 +132,12 @@ def _parse_host(text: str) -> str:
     help="Listen here for admin pages, probes and metrics (default: loopback).",
 )
 @_option("--config", type=FILE, metavar="FILE.toml", help="Settings file of all its nodes.")
+@_option(
+    "--restore",
+    type=FILE,
+    metavar="FILE",
+    help="The founders begin with the groups of this backup, in place of --groups.",
+)
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)
 @click.argument("node_options", nargs=-1, metavar="[-- OPTIONS OF serve]")
 def command(stop_with_stdin: bool, node_options: tuple[str, ...], **given: Any) -> None:
@@ -164,7 +172,9 @@ def _settings(given: dict[str, Any], node_options: tuple[str, ...]) -> MachineSe
         raise UsageError(f"after -- give only settings of nodes, not {other[0]}")
     own = {parameter.envvar for parameter in command.params}
     data: Path = given["data"]
+    backup = _backup(given["restore"]) if given["restore"] and name in founders else None
     return MachineSettings(
+        backup=backup,
         name=name,
         zone=given["zone"] or "",
         data=data,
@@ -172,7 +182,7 @@ def _settings(given: dict[str, Any], node_options: tuple[str, ...]) -> MachineSe
         address=address,
         founders=founders,
         join=given["join"] or (),
-        groups=given["groups"],
+        groups=max(backup.groups) if backup else given["groups"],
         replicas=given["replicas"],
         rebuild_after_ms=given["rebuild_after"],
         bind=given["bind"] or address.host,
@@ -181,3 +191,11 @@ def _settings(given: dict[str, Any], node_options: tuple[str, ...]) -> MachineSe
         flags={key: text for key, text in parsed.items() if key in BY_KEY and text is not None},
         environ={key: text for key, text in os.environ.items() if key not in own},
     )
+
+
+def _backup(file: Path) -> Backup:
+    try:
+        manifest = bundle.manifest_of(file)
+    except OSError as error:
+        raise UsageError(f"--restore: cannot read {file}: {error.strerror}") from None
+    return Backup(file, manifest["key"][:8], tuple(manifest["groups"]))

@@ -16,6 +16,7 @@ connection as the client sent them; they are not re-encoded for the leader, the 
     SWITCH_2  as SWITCH, with the shape for the conversion | length u32 | lineage
     AUDIT     kind u8 | step u8 | zxid i64 | two lengths u32 | paths, with zero bytes between | data
     FOUND     kind u8 | group u8 | groups u8 | length u8 | namespace
+    BACKUP    kind u8 | cut i64
 
     identities    count u8 | count * (scheme: length u16, UTF-8 | id: length u16, UTF-8)
 
@@ -54,6 +55,7 @@ WAKE: Final = 8
 SWITCH_2: Final = 9
 AUDIT: Final = 10
 FOUND: Final = 11
+BACKUP: Final = 128
 
 DISCONNECT_ONLY: Final = -(1 << 60)
 
@@ -72,6 +74,7 @@ _SWITCH_HEAD: Final = Struct(">BQIIqqI")
 _WAKE_HEAD: Final = Struct(">BI")
 _AUDIT_HEAD: Final = Struct(">BBqII")
 _FOUND_HEAD: Final = Struct(">BBBB")
+_BACKUP: Final = Struct(">Bq")
 _PATH_LENGTH: Final = Struct(">I")
 _COUNT: Final = Struct(">B")
 _LENGTH: Final = Struct(">H")
@@ -151,8 +154,24 @@ class Found(NamedTuple):
     namespace: bytes
 
 
+class BackupCut(NamedTuple):
+    """The cut of a backup of all groups."""
+
+    number: int
+
+
 Run: TypeAlias = (
-    Frames | Open | Attach | AddIdentities | Expire | Reap | Switch | Wake | Audit | Found
+    Frames
+    | Open
+    | Attach
+    | AddIdentities
+    | Expire
+    | Reap
+    | Switch
+    | Wake
+    | Audit
+    | Found
+    | BackupCut
 )
 
 
@@ -191,6 +210,8 @@ def encode_run(run: Run) -> bytes:
             return _WAKE_HEAD.pack(WAKE, len(path)) + path
         case Found(number, groups, namespace):
             return _FOUND_HEAD.pack(FOUND, number, groups, len(namespace)) + namespace
+        case BackupCut(number):
+            return _BACKUP.pack(BACKUP, number)
         case Reap(paths):
             parts = [_REAP_HEAD.pack(REAP, len(paths))]
             for path in paths:
@@ -339,7 +360,12 @@ def _read_found(payload: bytes, position: int) -> tuple[Run, int]:
     return Found(number, groups, payload[start : start + length]), start + length
 
 
+def _read_backup(payload: bytes, position: int) -> tuple[Run, int]:
+    return BackupCut(_BACKUP.unpack_from(payload, position)[1]), position + _BACKUP.size
+
+
 _READERS: Final = {
+    BACKUP: _read_backup,
     FRAMES: _read_frames,
     OPEN: _read_open,
     ATTACH: _read_attach,

@@ -73,8 +73,16 @@ class CommitWaitOver(NamedTuple):
     """The time of one ``ServerTurn.commit_wait_ms`` has passed."""
 
 
+class BackupStep(NamedTuple):
+    """Arm this node for the backup of all groups with this cut, or submit that cut."""
+
+    number: int
+    is_cut: bool
+
+
 Control: TypeAlias = (
     ClientRefused
+    | BackupStep
     | ClientCertified
     | ClientCongested
     | CommitWaitOver

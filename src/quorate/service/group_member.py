@@ -12,6 +12,7 @@ from __future__ import annotations
 from hashlib import sha256
 from typing import Final
 
+from quorate.protocol.cuts import WAIT_MS_MAX
 from quorate.protocol.directory import Directory, from_settings
 from quorate.protocol.shards import LAYOUT_EVENT, ROOT_GROUP, Layout, encode_layout
 from quorate.protocol.zookeeper import encode_event
@@ -21,6 +22,8 @@ from quorate.service.client import Client
 from quorate.service.connections import Connections
 from quorate.service.group_client import GroupClient
 from quorate.service.settings import ServiceSettings
+from quorate.tree.cuts import cut
+from quorate.tree.group.backup import awaits_others
 from quorate.tree.sessions import Owner
 from quorate.tree.tree import Tree
 
@@ -60,6 +63,11 @@ class GroupMember:
         """Why this node must give no client a session; empty if it may."""
         group, number = self._tree.state.group, self._wanted.number
         if group is not None:
+            if not group.namespace:
+                return (
+                    f"group {group.number} was restored alone, and the others have gone on since "
+                    "that backup; restore all groups together (docs/backups.md)"
+                )
             if group.number == number:
                 return ""
             told = f"make it group {number}" if number else "name no group"
@@ -77,7 +85,7 @@ class GroupMember:
     def awaits_adding(self) -> bool:
         """Whether only supervisors get sessions, since the other groups have not taken it in."""
         group = self._tree.state.group
-        return group is not None and group.shards.is_blank
+        return group is not None and (group.shards.is_blank or awaits_others(group.ledger))
 
     def directory(self) -> Directory:
         """The published addresses, and for the other groups those of the settings."""
@@ -101,6 +109,15 @@ class GroupMember:
                 self._connections.close(client, "this node is not in its group", why_not)
         elif is_new:
             self.tell_layout(None, 0)
+
+    def cut_for_backup(self, number: int, date_ms: int) -> None:
+        """Apply the cut of a backup, however recent the last one is."""
+        state = self._tree.state
+        is_accepted = cut(state, number, WAIT_MS_MAX, date_ms)
+        armed = state.group.armed if state.group is not None else None
+        if armed is not None and armed.number == number and not armed.is_cut:
+            armed.is_cut = is_accepted
+            armed.is_void |= not is_accepted
 
     def client_of(self, owner: Owner) -> GroupClient | None:
         """The connection of this attachment, if it is open and on this node."""

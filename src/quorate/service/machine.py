@@ -21,6 +21,7 @@ from quorate.service.batch import (
     FRAMES_HEAD,
     AddIdentities,
     Attach,
+    BackupCut,
     Expire,
     Found,
     Open,
@@ -185,6 +186,8 @@ class TreeMachine:
                 self._tree.wake(run.path, context.date_ms)
             case Found():
                 self._member.found(run)
+            case BackupCut():
+                self._member.cut_for_backup(run.number, context.date_ms)
             case Reap(paths):
                 for path in paths:
                     self._tree.reap(path, context.time_ms)

@@ -34,8 +34,10 @@ from quorate.replication.replica import Replica
 from quorate.replication.timekeeper import is_for_timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, Turn
 from quorate.service.audit_trail import AuditRecord, take_records
+from quorate.service.batch import BackupCut
 from quorate.service.config_znode import Member, members_znode
 from quorate.service.controls import (
+    BackupStep,
     ClientCertified,
     ClientCongested,
     ClientRefused,
@@ -64,6 +66,7 @@ from quorate.service.status import (
     membership_fields,
     object_fields,
 )
+from quorate.tree.group.backup import Armed
 from quorate.tree.quotas import Excess
 
 _NOTICE: Final = int(Channel.NOTICE)
@@ -197,7 +200,7 @@ class CoordinationServer:
             settings=settings.replica,
             new_turn=ServerTurn,
             may_compare=self._may_compare_digests,
-            may_snapshot=self._objects.may_snapshot if self._objects is not None else None,
+            may_snapshot=self._begins_snapshot,
             raise_zxid=self.service.tree.raise_zxid,
         )
         self.service.handshakes.is_skipped = self._is_skipped
@@ -208,6 +211,15 @@ class CoordinationServer:
 
     def _may_compare_digests(self) -> bool:
         return not self.service.tree.is_digest_behind
+
+    def _begins_snapshot(self) -> bool:
+        """Whether the snapshot that is due may begin, as it then does."""
+        if self._objects is not None and not self._objects.may_snapshot():
+            return False
+        group = self.service.tree.state.group
+        if group is not None and group.armed is not None:
+            group.armed.note_snapshot(self.replica.applied_index)
+        return True
 
     def _is_skipped(self, zxid: int) -> bool:
         return self.replica.log_state.is_skipped(zxid)
@@ -333,6 +345,11 @@ class CoordinationServer:
             case NodeAddresses():
                 if service.members.introduce(event.node_id, event.address, event.client_address):
                     self._are_members_due = True
+            case BackupStep():
+                if event.is_cut:
+                    service.submissions.add_run(BackupCut(event.number))
+                elif self._state.group is not None:
+                    self._state.group.armed = Armed(event.number)
             case ReconfigLines():
                 service.members.note(event.lines)
             case ReconfigDone():

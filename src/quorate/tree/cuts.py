@@ -72,6 +72,8 @@ def cut(
 def carry_mark(state: State, mark: int) -> None:
     """Take on a transaction's mark, so that no view has what follows it here, and lacks it."""
     _raise_mark(state, mark)
+    if state.group is not None and state.group.armed is not None:
+        state.group.armed.note_mark(mark)
 
 
 def _raise_mark(state: State, mark: int) -> int:

@@ -41,7 +41,8 @@ spec:
               args: [snapshot, save, /backups, --keep, "{{ int .Values.backup.keep }}"]
               env:
                 - name: QUORATE_ADMIN
-                  value: "{{ include "quorate.hosts" (list . .Values.replicas) | fromJsonArray | join ":2381," }}:2381"
+                  {{- $port := ternary ":2480" ":2381" .Values.machines.enabled }}
+                  value: "{{ include "quorate.hosts" (list . .Values.replicas) | fromJsonArray | join (print $port ",") }}{{ $port }}"
                 {{- include "quorate.callerEnv" . | nindent 16 }}
               resources: {{- toYaml .Values.backup.resources | nindent 16 }}
               volumeMounts:

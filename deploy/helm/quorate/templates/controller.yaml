@@ -1,3 +1,4 @@
+{{- if not .Values.machines.enabled -}}
 {{- $name := include "quorate.name" . -}}
 {{- $makesToken := and (eq .Values.admin.tokenFrom "controller") (not .Values.admin.existingSecret) -}}
 {{- $pods := list -}}
@@ -77,3 +78,4 @@ spec:
             optional: true
         {{- end }}
         {{- if .Values.tls.enabled }}{{ include "quorate.caVolume" . | nindent 8 }}{{ end }}
+{{- end }}

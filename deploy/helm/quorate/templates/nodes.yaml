@@ -14,6 +14,20 @@
   "admin_token_file" "/secrets/admin/token"
   "log_format" "json"
 -}}
+{{- $machines := .Values.machines.enabled -}}
+{{- $adminPort := ternary 2480 2381 $machines -}}
+{{- /* Clients learn the machines' addresses, so these must resolve in other namespaces too. */ -}}
+{{- $domain := printf "%s-peers.%s.svc" $name .Release.Namespace -}}
+{{- if $machines -}}
+{{- $settings = merge (omit $settings "cluster" "other_members" "listen" "peer_listen" "admin_listen") (dict
+  "cluster" (printf "%[1]s-0=%[1]s-0.%[2]s,%[1]s-1=%[1]s-1.%[2]s,%[1]s-2=%[1]s-2.%[2]s" $name $domain)
+  "groups" .Values.machines.groups
+  "rebuild_after" .Values.machines.rebuildAfter
+  "secret_file" "/secrets/groups/secret"
+  "bind" "0.0.0.0"
+  "admin_bind" "0.0.0.0"
+) -}}
+{{- end -}}
 {{- $clientCa := .Values.tls.clientCaSecret -}}
 {{- if include "quorate.makesCertificates" . -}}
 {{- $clientCa = $clientCa | default (printf "%s-client-ca" $name) -}}
@@ -28,13 +42,19 @@
 ) -}}
 {{- if $clientCa }}{{ $_ := set $settings "client_tls_ca" "/secrets/client-ca/ca.crt" }}{{ end -}}
 {{- end -}}
+{{- if $machines }}{{ $_ := unset $settings "client_tls_listen" }}{{ end -}}
 {{- range $key, $value := .Values.settings -}}
 {{- if not (kindIs "invalid" $value) }}{{ $_ := set $settings (lower $key | replace "-" "_") $value }}{{ end -}}
 {{- end -}}
 
 {{- /* Helm leaves the number of running pods as it is: members must leave before their pods. */ -}}
 {{- $replicas := int .Values.replicas -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}{{ $replicas = int .spec.replicas }}{{ end -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- if ne $machines (has "machine" (first .spec.template.spec.containers).args) -}}
+{{- fail "machines.enabled cannot change after the installation: install a new release" -}}
+{{- end -}}
+{{- if not $machines }}{{ $replicas = int .spec.replicas }}{{ end -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -48,15 +68,19 @@ spec:
   replicas: {{ $replicas }}
   # A cold cluster needs a majority before any node is ready: start all at once.
   podManagementPolicy: Parallel
+  {{- if $machines }}
+  updateStrategy: {type: RollingUpdate}
+  {{- else }}
   # RollingUpdate would stop a pod while another is down. {{ $name }}-controller replaces the pods.
   updateStrategy: {type: OnDelete}
+  {{- end }}
   minReadySeconds: {{ .Values.minReadySeconds }}
   selector:
     matchLabels: {app.kubernetes.io/name: {{ $name }}}
   template:
     metadata:
       labels: {{- merge (dict "app.kubernetes.io/name" $name) .Values.podLabels | toYaml | nindent 8 }}
-      {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "2381" "prometheus.io/path" "/metrics" "prometheus.io/scheme" (lower $scheme) }}
+      {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" (toString $adminPort) "prometheus.io/path" "/metrics" "prometheus.io/scheme" (lower $scheme) }}
       annotations: {{- mergeOverwrite $scrape .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
       # More than drain_timeout: leadership is handed over before the process ends.
@@ -88,19 +112,29 @@ spec:
       containers:
         - name: quorate
           {{- include "quorate.container" . | nindent 10 }}
-          args: [serve, --id, auto]
+          args: {{ ternary "[machine]" "[serve, --id, auto]" $machines }}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- if $machines }}
+            - {name: QUORATE_NAME, value: "$(POD_NAME)"}
+            - {name: QUORATE_ADDRESS, value: "$(POD_NAME).{{ $domain }}"}
+            - name: QUORATE_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            {{- else }}
             - {name: QUORATE_PEER_ADDRESS, value: "$(POD_NAME).{{ $name }}-peers:2281"}
             # A removed node joins again only in a new pod.
             - name: QUORATE_REJOIN_TICKET
               valueFrom: {fieldRef: {fieldPath: metadata.uid}}
+            {{- end }}
             {{- range $key, $value := $settings }}
             - {name: QUORATE_{{ upper $key }}, value: {{ include "quorate.settingText" (list $key $value) | quote }}}
             {{- end }}
             # For commands under kubectl exec.
-            {{- if .Values.tls.enabled }}
+            {{- if $machines }}
+            - {name: QUORATE_ADMIN, value: "$(POD_NAME).{{ $domain }}:2480"}
+            - {name: QUORATE_SERVERS, value: "{{ $name }}.{{ .Release.Namespace }}.svc:2181"}
+            {{- else if .Values.tls.enabled }}
             - {name: QUORATE_ADMIN, value: "$(POD_NAME).{{ $name }}-peers:2381"}
             - {name: QUORATE_SERVERS, value: "$(POD_NAME).{{ $name }}-peers:2182"}
             {{- else }}
@@ -109,6 +143,10 @@ spec:
             {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
+            {{- if $machines }}
+            - {name: clients, containerPort: 2181}
+            - {name: peers, containerPort: 2280}
+            {{- else }}
             {{- if include "quorate.hasPlaintextClients" . }}
             - {name: clients, containerPort: 2181}
             {{- end }}
@@ -116,7 +154,8 @@ spec:
             - {name: clients-tls, containerPort: 2182}
             {{- end }}
             - {name: peers, containerPort: 2281}
-            - {name: admin, containerPort: 2381}
+            {{- end }}
+            - {name: admin, containerPort: {{ $adminPort }}}
           startupProbe:
             httpGet: {path: /live, port: admin, scheme: {{ $scheme }}}
             periodSeconds: 2
@@ -136,12 +175,22 @@ spec:
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /data}
+            {{- if $machines }}
+            - {name: groups, mountPath: /secrets/groups, readOnly: true}
+            {{- end }}
             {{- include "quorate.secretMounts" . | nindent 12 }}
             {{- if and .Values.tls.enabled $clientCa }}
             - {name: client-ca, mountPath: /secrets/client-ca, readOnly: true}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
+        {{- if $machines }}
+        - name: groups
+          secret:
+            secretName: {{ .Values.machines.existingSecret | default (printf "%s-groups" $name) }}
+            items: [{key: secret, path: secret}]
+            defaultMode: 288  # 0440
+        {{- end }}
         {{- include "quorate.tokenVolume" . | nindent 8 }}
         {{- if .Values.tls.enabled }}
         - name: tls

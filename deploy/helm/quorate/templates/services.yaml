@@ -10,8 +10,8 @@ spec:
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: {{ $name }}}
   ports:
-    - {name: peers, port: 2281, targetPort: peers}
-    - {name: admin, port: 2381, targetPort: admin}
+    - {name: peers, port: {{ ternary 2280 2281 .Values.machines.enabled }}, targetPort: peers}
+    - {name: admin, port: {{ ternary 2480 2381 .Values.machines.enabled }}, targetPort: admin}
 ---
 apiVersion: v1
 kind: Service
@@ -19,11 +19,15 @@ metadata:
   name: {{ $name }}
   labels: {app.kubernetes.io/name: {{ $name }}}
 spec:
+  {{- if .Values.machines.enabled }}
+  # Only the machines with a replica of group 1 answer, so clients need every address.
+  clusterIP: None
+  {{- end }}
   selector: {app.kubernetes.io/name: {{ $name }}}
   ports:
-    {{- if include "quorate.hasPlaintextClients" . }}
+    {{- if or .Values.machines.enabled (include "quorate.hasPlaintextClients" .) }}
     - {name: clients, port: 2181, targetPort: clients}
     {{- end }}
-    {{- if .Values.tls.enabled }}
+    {{- if and .Values.tls.enabled (not .Values.machines.enabled) }}
     - {name: clients-tls, port: 2182, targetPort: clients-tls}
     {{- end }}

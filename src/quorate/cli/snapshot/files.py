@@ -15,11 +15,13 @@ import os
 import re
 import tempfile
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
+from typing import BinaryIO
 
+from quorate.cli.snapshot import bundle
 from quorate.errors import BadInput, UsageError
 from quorate.platforms import sync, sync_path
 from quorate.replication.snapshots import split_header, split_withheld
@@ -50,11 +52,16 @@ def create(file: Path, head: BackupHead, chunks: Iterable[bytes]) -> int:
         BadInput, CorruptData: what was written is not a whole backup.
         NameTaken: another file has taken its name.
     """
+    return create_with(file, lambda out: write_backup(out, head, chunks))
+
+
+def create_with(file: Path, write: Callable[[BinaryIO], int]) -> int:
+    """``create`` with any writer; returns what that does."""
     descriptor, name = tempfile.mkstemp(".part", f".{file.name}.", file.parent)
     part = Path(name)
     try:
         with os.fdopen(descriptor, "wb") as out:
-            size = write_backup(out, head, chunks)
+            size = write(out)
             out.flush()
             sync(descriptor)
         verify(part)
@@ -76,6 +83,9 @@ def verify(file: Path) -> int:
     Raises:
         OSError, BadInput, CorruptData: it is unreadable, or not a whole backup.
     """
+    if bundle.is_bundle(file):
+        bundle.verify(file)
+        return 0
     with file.open("rb") as stream:
         _, chunks = read_backup(stream, str(file))
         return verify_blocks(split_header(with_data(chunks, file))[2])
@@ -111,8 +121,8 @@ def prune(saved: Path, head: BackupHead, keep: int) -> Iterator[str]:
                 if time.time() - file.stat().st_mtime > _ABANDONED_SECONDS:
                     file.unlink()
         elif _DATED.fullmatch(file.name):
-            with suppress(OSError, BadInput), file.open("rb") as stream:
-                other, _ = read_backup(stream, str(file))
+            with suppress(OSError, BadInput):
+                other = _head_of(file)
                 if (other.cluster_id, other.freshness) == (head.cluster_id, head.freshness):
                     others.append((other.meta.index, file))
     kept = 1
@@ -127,8 +137,19 @@ def prune(saved: Path, head: BackupHead, keep: int) -> Iterator[str]:
             yield f"removed {file}"
 
 
+def _head_of(file: Path) -> BackupHead:
+    """Of a backup of all groups, that of the first."""
+    if bundle.is_bundle(file):
+        with bundle.read_group(file, min(bundle.manifest_of(file)["groups"])) as (head, _):
+            return head
+    with file.open("rb") as stream:
+        return read_backup(stream, str(file))[0]
+
+
 def _is_whole(file: Path) -> bool:
     try:
+        if bundle.is_bundle(file):
+            return bool(bundle.verify(file))
         with file.open("rb") as stream:
             for _ in read_backup(stream, str(file))[1]:
                 pass

@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from itertools import chain
 from pathlib import Path
 
 import click
 
 from quorate.cli.new_directory import describe_member, make_directory, member_options
 from quorate.cli.options import DIRECTORY, FILE
+from quorate.cli.snapshot import bundle
 from quorate.cli.snapshot.files import verify, with_data
 from quorate.cluster.incarnations import before_era_after
 from quorate.errors import UsageError
+from quorate.protocol.groups import TransactionId
+from quorate.replication.snapshots import encode_header, split_header
 from quorate.replication.stored_incarnations import newest_in_snapshot
 from quorate.storage.backup import STALE, BackupHead, read_backup
 from quorate.storage.transplant import Source
+from quorate.tree.group.ledger import Committed
+from quorate.tree.group.revival import revive
+from quorate.tree.tree import Tree
 
 _HELP = """Make the data directory of a member of a NEW cluster from a backup.
 
@@ -29,7 +36,8 @@ expired, because it would see the state go back in time.
 New transaction ids, and so the fences of locks, are above all of the old cluster. They are derived
 from the clock: check it on every member before you start them.
 
-The backup of one of several groups is restored only with --all-groups (docs/backups.md#groups).
+Of a backup of groups, restore every member of every group. They serve clients once all groups are
+up, and no earlier session can be resumed (docs/backups.md#groups).
 """
 
 
@@ -43,23 +51,27 @@ The backup of one of several groups is restored only with --all-groups (docs/bac
     help="The data directory to create.",
 )
 @member_options
-@click.option(
-    "--all-groups",
-    is_flag=True,
-    help="Confirm that every group is being restored, from backups that were all taken while "
-    "nothing wrote.",
-)
-def command(file: Path, data: Path, node_id: int, cluster: str, all_groups: bool) -> None:
+@click.option("--group", type=click.IntRange(1), help="The member's group, in a backup of groups.")
+def command(file: Path, data: Path, node_id: int, cluster: str, group: int | None) -> None:
     """Check the backup and write the directory."""
     new = describe_member(node_id, cluster)
     try:
-        group = verify(file)  # before anything is written
-        if group and not all_groups:
+        if bundle.is_bundle(file):
+            head = restore_member(file, group or 0, data, node_id, cluster)
+            click.echo(
+                f"{data} holds group {group} as of {head.taken_at}. It serves once all groups are "
+                f"restored and up.\nStart it: quorate serve --id {node_id} --data {data} --cluster "
+                f"{cluster} --group {group} --groups ... --groups-secret-file ..."
+            )
+            _warn(head)
+            return
+        if group:
+            raise UsageError(f"{file} is no backup of all groups; leave --group out")
+        if alone := verify(file):  # before anything is written
             raise UsageError(
-                f"{file} holds group {group} of several. Restored alone, it would forget "
-                "transactions and owners of paths that the other groups remember. If you restore "
-                "every group, from backups that were all taken while nothing wrote, pass "
-                "--all-groups"
+                f"{file} holds only group {alone} of several. Restored alone, it would forget "
+                "transactions and owners of paths that the other groups remember. Use a backup "
+                "of all groups"
             )
         with file.open("rb") as checked:
             _, chunks = read_backup(checked, str(file))
@@ -75,9 +87,31 @@ def command(file: Path, data: Path, node_id: int, cluster: str, all_groups: bool
         f"{data} holds everything up to entry {index}, as node {head.node_id} of cluster "
         f"{head.cluster_id} had it at {head.taken_at}.\n"
         f"Start it: quorate serve --id {node_id} --data {data} --cluster {cluster}"
-        + (f" --group {group} --groups ... --groups-secret-file ..." if group else "")
     )
     _warn(head)
+
+
+def restore_member(file: Path, group: int, data: Path, node_id: int, cluster: str) -> BackupHead:
+    """Make the directory of a member of one group; it takes as much memory as that node."""
+    manifest = bundle.verify(file)  # a group is of no use without the others
+    if group not in manifest["groups"]:
+        numbers = ", ".join(map(str, manifest["groups"]))
+        raise UsageError(f"{file} holds the groups {numbers}; name this member's with --group")
+    tree = Tree()
+    with bundle.read_group(file, group) as (head, chunks):
+        state, applied, rest = split_header(chunks)
+        tree.restore(rest)
+    forgotten = {
+        TransactionId(group, session, number): Committed(0, bytes(others), mark)
+        for session, number, others, mark in manifest["groups"][group]["forgotten"]
+    }
+    revive(tree, bytes.fromhex(manifest["key"]), forgotten)
+    header = encode_header(state, applied)
+    incarnation = before_era_after(newest_in_snapshot([header]))
+    revived = chain([header], tree.snapshot())
+    source = Source(bytes.fromhex(manifest["key"]), head.meta, revived, incarnation=incarnation)
+    make_directory(data, describe_member(node_id, cluster), source)
+    return head
 
 
 def _warn(head: BackupHead) -> None:

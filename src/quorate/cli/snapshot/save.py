@@ -15,6 +15,7 @@ import click
 
 from quorate.cli.cluster.api import Cluster, admin_option
 from quorate.cli.snapshot import files
+from quorate.cli.snapshot.save_groups import save_groups
 from quorate.cli.snapshot.sources import Node, Replaced, confirmed_index, find_nodes
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import BadInput, CorruptData, DidNotHappen, UsageError
@@ -52,10 +53,15 @@ def command(file: Path, admin: str, keep: int | None, stale: bool, wait_seconds:
     The backup holds every write that was acknowledged before the command began, or the command
     fails. If one node of --admin fails, the next is tried. The backup holds all data regardless of
     ACLs, so only its owner can read it.
+
+    Groups are saved together, as of one instant; --admin must name a node of each.
     """
     _check_target(file, keep)
     began = datetime.now(UTC)
     nodes = find_nodes(Cluster(admin))
+    if any("group" in node.status for node in nodes):
+        _save_groups(nodes, file, began, keep, wait_seconds, stale=stale)
+        return
     for node in nodes:
         if node.failure:
             continue
@@ -71,11 +77,6 @@ def command(file: Path, admin: str, keep: int | None, stale: bool, wait_seconds:
         click.echo(
             f"{saved}: everything up to entry {head.meta.index}, {size} bytes, from {node.address}"
         )
-        if group := (node.status or {}).get("group"):
-            click.echo(
-                f"This is only group {group['number']} of {group['count']}. It can be restored "
-                "only together with backups of all others, taken while nothing wrote."
-            )
         if stale:
             click.echo("The backup is marked as stale: it may lack acknowledged writes.")
         else:
@@ -85,6 +86,22 @@ def command(file: Path, admin: str, keep: int | None, stale: bool, wait_seconds:
         return
     failures = "; ".join(f"{node.address}: {node.failure}" for node in nodes)
     raise DidNotHappen(f"nothing is saved. {failures}")
+
+
+def _save_groups(
+    nodes: list[Node], file: Path, began: datetime, keep: int | None, wait: float, *, stale: bool
+) -> None:
+    try:
+        saved, head, sources = save_groups(nodes, file, began, wait, stale=stale)
+    except OSError as error:
+        raise DidNotHappen(f"cannot write {file}: {error.strerror}; nothing is saved") from None
+    click.echo(f"{saved}: all {len(sources)} groups at one cut, {saved.stat().st_size} bytes")
+    if stale:
+        click.echo("The backup is marked as stale: it may show a write without an earlier one.")
+    for node in () if stale else sources:
+        node.report_saved()
+    if keep is not None:
+        _prune(saved, head, keep)
 
 
 def _check_target(file: Path, keep: int | None) -> None:

@@ -16,7 +16,7 @@ from typing import Any
 
 from quorate.cli.ask import read_page
 from quorate.cli.cluster.api import Cluster
-from quorate.cluster.addresses import Address
+from quorate.cluster.addresses import Address, parse_address
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import DidNotHappen, NoQuorum, UsageError
 from quorate.storage.snapshot_file import decompress
@@ -36,12 +36,14 @@ class Node:
     Attributes:
         status: its status page, read after the command began; empty if it gave none.
         failure: why it gave no backup.
+        replicas: if it is a machine, the admin addresses of the nodes of all machines.
     """
 
     def __init__(self, address: Address, cluster: Cluster) -> None:
         self.address = address
         self.status: dict[str, Any] = {}
         self.failure = ""
+        self.replicas: list[str] = []
         self._cluster = cluster
         self._takes_reports = False
 
@@ -52,7 +54,9 @@ class Node:
         except DidNotHappen as error:
             self.failure = str(error)
             return
-        if "node_id" not in page:
+        if "replica_admins" in page:
+            self.replicas, self.failure = page["replica_admins"], "it is a machine"
+        elif "node_id" not in page:
             self.failure = "it is not an admin address of quorate (--admin)"
         elif not page.get("cluster_id"):
             self.failure = str(page.get("why_not_serving"))
@@ -66,6 +70,17 @@ class Node:
         page = read_page(self._ask("POST", "/snapshot?fresh=1" if fresh else "/snapshot"))
         self._takes_reports = page.get("fresh") is True
         return int(page.get("index", 0)), self._takes_reports
+
+    def step(self, name: str, number: int) -> dict[str, Any]:
+        """Take a step of a backup of all groups; after a failure of the node, another is used."""
+        self._takes_reports = True
+        try:
+            return read_page(self._ask("POST", f"/snapshot?{name}={number}"))
+        except Replaced:
+            raise
+        except DidNotHappen as error:
+            self.failure = str(error)
+            raise Replaced(f"{self.address}: {error}") from None
 
     def begin_at(self, wanted: int, deadline: float) -> int:
         """Trigger a snapshot as soon as the node has applied entry ``wanted``."""
@@ -127,10 +142,22 @@ def find_nodes(cluster: Cluster) -> list[Node]:
     nodes = [Node(address, cluster) for address in cluster.addresses]
     with ThreadPoolExecutor(len(nodes) or 1) as pool:
         list(pool.map(Node.look, nodes))
-    clusters = {node.status["cluster_id"]: node.address for node in nodes if node.status}
-    if len(clusters) > 1:
-        found = " and ".join(f"{address} of {name}" for name, address in clusters.items())
-        raise UsageError(f"--admin names nodes of different clusters: {found}; name only one")
+    if replicas := sorted({address for node in nodes for address in node.replicas}):
+        more = [Node(parse_address(address), cluster) for address in replicas]
+        with ThreadPoolExecutor(len(more)) as pool:
+            list(pool.map(Node.look, more))
+        nodes = [node for node in nodes if not node.replicas] + more
+    by_group: dict[int, dict[str, Address]] = {}
+    for node in nodes:
+        if node.status:
+            number = node.status.get("group", {}).get("number", 0)
+            by_group.setdefault(number, {})[node.status["cluster_id"]] = node.address
+    for number, clusters in by_group.items():
+        if not number:  # a single cluster belongs with no other
+            clusters.update({k: v for each in by_group.values() for k, v in each.items()})
+        if len(clusters) > 1:
+            found = " and ".join(f"{address} of {name}" for name, address in clusters.items())
+            raise UsageError(f"--admin names nodes of different clusters: {found}; name only one")
     return sorted(nodes, key=_rank, reverse=True)
 
 

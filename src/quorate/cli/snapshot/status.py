@@ -6,6 +6,7 @@ accepts can be restored.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -13,12 +14,13 @@ from typing import Any
 import click
 
 from quorate.cli.options import FILE, json_option, print_json
+from quorate.cli.snapshot import bundle
 from quorate.cli.snapshot.files import with_data
 from quorate.consensus.configuration import Configuration
 from quorate.errors import BadInput, CorruptData, RemoteProtocolError, UsageError
 from quorate.printable import printable
 from quorate.replication.snapshots import split_header
-from quorate.storage.backup import read_backup
+from quorate.storage.backup import BackupHead, read_backup
 from quorate.tree.tree import Tree
 
 
@@ -45,6 +47,14 @@ def command(file: Path, as_json: bool) -> None:
     if as_json:
         print_json(found)
         return
+    groups = found.pop("groups", [])
+    _show(found)
+    for group in groups:
+        click.echo()
+        _show({name: group[name] for name in ("group", "znodes", "sessions", "classes", "digest")})
+
+
+def _show(found: dict[str, Any]) -> None:
     for name, value in found.items():
         shown = ", ".join(map(str, value)) if isinstance(value, list) else str(value)
         click.echo(f"{name.replace('_', ' '):<15} {printable(shown or 'none')}")
@@ -57,11 +67,25 @@ def inspect_backup(file: Path) -> dict[str, Any]:
         OSError: the file cannot be read.
         BadInput, CorruptData, RemoteProtocolError: it is not a backup, or is damaged.
     """
+    if not bundle.is_bundle(file):
+        with file.open("rb") as stream:
+            return _inspect(file, *read_backup(stream, str(file)))
+    manifest, groups = bundle.verify(file), []
+    for number in manifest["groups"]:
+        with bundle.read_group(file, number) as (head, chunks):
+            groups.append(_inspect(file, head, chunks))
+    shared = ("file", "taken_at", "freshness", "bytes")
+    return {
+        **{name: groups[0][name] for name in shared},
+        "cut": manifest["cut"],
+        "groups": [{k: v for k, v in each.items() if k not in shared} for each in groups],
+    }
+
+
+def _inspect(file: Path, head: BackupHead, chunks: Iterator[bytes]) -> dict[str, Any]:
     tree = Tree()
-    with file.open("rb") as stream:
-        head, chunks = read_backup(stream, str(file))
-        state, _, rest = split_header(with_data(chunks, file))
-        tree.restore(rest)
+    state, _, rest = split_header(with_data(chunks, file))
+    tree.restore(rest)
     last_entry_at = datetime.fromtimestamp(state.date_ms(state.time_ms) // 1000, UTC)
     members = Configuration.decode(head.meta.configuration)
     return {

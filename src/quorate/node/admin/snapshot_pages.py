@@ -5,6 +5,7 @@
     GET /snapshot                                   the newest one, as JSON
     GET /snapshot?index=N&epoch=N&offset=N          up to 1 MiB of its payload, as it is stored
     POST /snapshot?saved=1                          a fresh backup is complete, for the metrics
+    POST /snapshot?arm=N, then ?cut=N               in a group: a snapshot at this cut, or 410
 
 ``quorate snapshot save`` asks for them in this order. A backup holds everything, whatever its ACL;
 ``access.py`` decides who may ask.
@@ -13,6 +14,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections.abc import Callable
 from urllib.parse import parse_qs
@@ -20,12 +22,15 @@ from urllib.parse import parse_qs
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import CorruptData, DiskFull
 from quorate.node.admin.request import AdminRequest, Answer, json_answer
+from quorate.service.controls import BackupStep
 from quorate.service.server import CoordinationServer
 from quorate.storage.store import Store
 
 CHUNK_BYTES = 1 << 20
 BARRIER_SECONDS = 5.0
 _POLL_SECONDS = 0.01
+_CUT_POLL_SECONDS = 0.001
+_STEP = re.compile(r"(arm|cut)=([1-9][0-9]{0,17})")
 
 
 class SnapshotPages:
@@ -85,6 +90,11 @@ class SnapshotPages:
         if query == "saved=1":
             self.saved_seconds = int(time.time())
             return json_answer(200, {})
+        if step := _STEP.fullmatch(query):
+            try:
+                return await self._step(int(step[2]), is_cut=step[1] == "cut")
+            except DiskFull as error:
+                return 507, "text/plain", f"{error}\n".encode()
         is_fresh = query == "fresh=1"
         if is_fresh and not await self._pass_barrier():
             reason = self._server.why_not_serving() or "it lags, or its leader has no majority"
@@ -97,6 +107,33 @@ class SnapshotPages:
             return json_answer(202, {"index": self._ask(), "fresh": is_fresh})
         except DiskFull as error:
             return 507, "text/plain", f"{error}\n".encode()
+
+    async def _step(self, number: int, *, is_cut: bool) -> Answer:
+        """A step of the backup of all groups. A cut is answered once its snapshot has begun."""
+        state = self._server.service.tree.state
+        group = state.group
+        if group is None or self._server.service.group.awaits_adding:
+            return 409, "text/plain", b"this node is in no group that serves clients\n"
+        self._server.control(BackupStep(number, is_cut))
+        self._wake()
+        if not is_cut:
+            return json_answer(200, {})
+        armed, deadline = group.armed, time.monotonic() + BARRIER_SECONDS
+        while armed is not None and armed.number == number and not armed.is_void:
+            if state.group is not group or time.monotonic() > deadline:
+                break
+            if armed.index:
+                forgotten = [
+                    [txn.session, txn.number, list(done.others), done.mark]
+                    for txn, done in armed.forgotten.items()
+                ]
+                page = {"index": armed.index, "groups": group.shards.groups}
+                return json_answer(200, {**page, "forgotten": forgotten})
+            if armed.is_cut:
+                self._ask()
+            await asyncio.sleep(_CUT_POLL_SECONDS)
+        message = f"group {group.number} took the cut too late, or another backup is running\n"
+        return 410, "text/plain", message.encode()
 
     async def _pass_barrier(self) -> bool:
         """Wait until this node has applied everything that was acknowledged before now."""

@@ -80,6 +80,10 @@ class MachineDirectory:
         """A replica's data directory."""
         return self._path / f"group-{key.group}-node-{key.node}"
 
+    def scratch(self) -> Path:
+        """A new name for a directory that the next start removes."""
+        return self._path / (_DELETED + secrets.token_hex(4))
+
     def save(self, memory: bytes) -> None:
         """Replace the agent's memory; durable on return."""
         replace_whole(self._disk, _MEMORY, _TEMPORARY, memory)
@@ -98,7 +102,7 @@ class MachineDirectory:
         """Take a replica's directory away at once, and free its space in the background."""
         path = self.path_of(key)
         with failing("rename", str(path)):
-            _remove(path.rename(path.with_name(_DELETED + secrets.token_hex(4))))
+            _remove(path.rename(self.scratch()))
 
 
 def _remove(path: Path) -> None:

@@ -43,6 +43,8 @@ class Meeting:
         self._founding = (
             f"--cluster {founders} --groups {settings.groups} --replicas {settings.replicas}"
         )
+        if settings.backup:
+            self._founding += f" --restore (the backup {settings.backup.name})"
         self.named = [*settings.founders.values(), *settings.join]
         self.waits_for = "it has not met other machines yet"
 
@@ -77,7 +79,9 @@ class Meeting:
             ]
             if settings.name in settings.founders and not reasons:
                 met = [card.machine for card in cards.values()]
-                groups = range(1, settings.groups + 1)
+                groups = (
+                    settings.backup.groups if settings.backup else range(1, settings.groups + 1)
+                )
                 return first_plan([self._agent.machine, *met], groups, settings.replicas)
             self.waits_for = "; ".join(reasons) or "the founders have not met yet"
             if self.waits_for != said:

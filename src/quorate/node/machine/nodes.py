@@ -8,6 +8,7 @@ machine sends no SIGTERM, because a node that has had one from a terminal would 
 from __future__ import annotations
 
 import asyncio
+import shutil
 import signal
 import sys
 from collections import Counter
@@ -25,6 +26,7 @@ from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_DISK, EXIT_REMOVED, EXI
 from quorate.node.machine.directory import MachineDirectory
 from quorate.node.machine.settings import MachineSettings
 from quorate.node.peers.requests import Request
+from quorate.platforms import sync_path
 
 Ask = Callable[[Address, Request], Awaitable[Request]]
 
@@ -100,7 +102,7 @@ class Nodes:
         else:
             flags |= {"join": ",".join(launch.join), "join_as": "learner"}
         node = self.nodes[key] = Node()
-        node.task = asyncio.create_task(self._run(key, node, settings.arguments(flags)))
+        node.task = asyncio.create_task(self._begin(launch, node, settings.arguments(flags)))
 
     def stop(self, key: Key) -> None:
         """Make a process end soon."""
@@ -138,6 +140,30 @@ class Nodes:
         for key in self.nodes:
             self.stop(key)
         await asyncio.gather(*(node.task for node in self.nodes.values()))
+
+    async def _begin(self, launch: Launch, node: Node, arguments: list[str]) -> str:
+        key, backup = launch.key, self._settings.backup
+        if backup and key.group in backup.groups and launch.founders and not self.has_data(key):
+            scratch, path = self._directory.scratch(), self._directory.path_of(key)
+            try:
+                process = await asyncio.create_subprocess_exec(
+                    *(sys.executable, "-m", "quorate", "snapshot", "restore", str(backup.file)),
+                    *("--group", str(key.group), "--id", str(key.node), "--data", str(scratch)),
+                    *("--cluster", cluster_text(launch.founders)),
+                    stdout=asyncio.subprocess.DEVNULL,
+                    stderr=asyncio.subprocess.PIPE,
+                )
+                said = (await process.communicate())[1].decode(errors="replace").strip()
+                if process.returncode:
+                    raise OSError(said)
+                shutil.rmtree(path, ignore_errors=True)  # it holds at most a lock
+                sync_path(scratch.rename(path).parent)
+            except OSError as error:
+                shutil.rmtree(scratch, ignore_errors=True)
+                reason = f"cannot be restored: {error}"
+                events.REPLICA_ENDED.log(group=key.group, node_id=key.node, reason=reason)
+                return reason
+        return await self._run(key, node, arguments)
 
     async def _run(self, key: Key, node: Node, arguments: list[str]) -> str:
         environ, pipe = self._settings.environ, asyncio.subprocess.PIPE

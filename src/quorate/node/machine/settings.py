@@ -95,6 +95,15 @@ def shifted(address: Address, offset: int) -> Address:
 
 
 @dataclass(frozen=True, slots=True)
+class Backup:
+    """What the founders restore: the file, what tells it from others, and its groups."""
+
+    file: Path
+    name: str
+    groups: tuple[int, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class MachineSettings:
     """What ``quorate machine`` was told; its options have the meanings.
 
@@ -118,6 +127,7 @@ class MachineSettings:
     config: Path | None
     flags: Mapping[str, str]
     environ: Mapping[str, str]
+    backup: Backup | None = None
 
     def load_own(self) -> NodeSettings:
         """The nodes' settings with the machine's own ports: for its TLS, admin rule and log.

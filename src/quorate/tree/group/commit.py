@@ -25,6 +25,7 @@ from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
 from quorate.tree import cuts
 from quorate.tree.group import adoption, hand_over, roster, strays, transfer_in
+from quorate.tree.group.backup import NO_SESSION
 from quorate.tree.group.group import Group, across_shards, require_supervisor
 from quorate.tree.group.ledger import COMMITTED_MAX, Committed, Prepared
 from quorate.tree.multi import (
@@ -196,6 +197,12 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         return False, b""
     if prepared.session_id != txn.session.session_id:
         require_supervisor(txn.session)
+    if prepared.session_id == NO_SESSION:  # a pledge
+        if is_commit:
+            group.ledger.release(txn_id)
+        else:
+            group.namespace = b""
+        return False, b""
     group.ledger.release(txn_id)
     group.is_freed = True
     if prepared.is_hand_over:
@@ -269,7 +276,10 @@ def _forget(_state: State, group: Group, txn: Transaction, reader: Reader) -> tu
 
 def _drop_outcomes(group: Group, session_id: int, numbers: list[int]) -> None:
     for number in numbers:
-        group.ledger.committed.pop(TransactionId(group.number, session_id, number), None)
+        txn_id = TransactionId(group.number, session_id, number)
+        done = group.ledger.committed.pop(txn_id, None)
+        if done is not None and group.armed is not None:
+            group.armed.note_forgotten(txn_id, done)
 
 
 def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:

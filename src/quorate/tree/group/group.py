@@ -23,6 +23,7 @@ from quorate.protocol.groups import SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX, P
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import OWN_GROUP, ShardMap, encode_map, range_of, read_map
 from quorate.protocol.zookeeper import ErrorCode
+from quorate.tree.group.backup import Armed, awaits_others
 from quorate.tree.group.cut_turns import CutTurns
 from quorate.tree.group.ledger import EXCLUSIVE, Ledger
 from quorate.tree.group.listings import Listings
@@ -71,7 +72,7 @@ class Group:
         unlisted: by spread path, its children here that another group lists.
         is_freed: locks were released; whoever resumes what waited resets it. Not state.
         commits, aborts, conflicts: counted since this node loaded the group; not state.
-        listings, cut_turns: this node's; not state.
+        listings, cut_turns, armed: this node's; not state.
         adopted: ids of adopted sessions by password, built on demand; not state.
         released: adopted sessions whose timeouts the service has yet to start; not state.
     """
@@ -91,6 +92,7 @@ class Group:
         self.commits = self.aborts = self.conflicts = 0
         self.listings = Listings()
         self.cut_turns = CutTurns()
+        self.armed: Armed | None = None
         self.adopted: dict[bytes, list[int]] | None = None
         self.released: list[Session] = []
         self.adopt(shards)
@@ -233,6 +235,8 @@ class Group:
 
     def pending(self, time_ms: int) -> Pending:
         """The work for supervisors, at this time of the log."""
+        if awaits_others(self.ledger):  # it may be outdated, so it must move nothing
+            return Pending(self.ledger.open_transactions(time_ms), {}, False)
         reshards = {path: request.group for path, request in self.reshards.items()}
         return Pending(self.ledger.open_transactions(time_ms), reshards, self._has_strays(time_ms))
 

@@ -1,0 +1,131 @@
+"""``quorate snapshot save`` for groups: one node of each, at one cut (``tree/group/backup.py``)."""
+
+from __future__ import annotations
+
+import json
+import secrets
+import shutil
+import tempfile
+import time
+import zipfile
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from datetime import datetime
+from pathlib import Path
+from typing import Any, BinaryIO
+
+import click
+
+from quorate.cli.snapshot import bundle, files
+from quorate.cli.snapshot.sources import Node, Replaced
+from quorate.consensus.entry import SnapshotMeta
+from quorate.errors import DidNotHappen, UsageError
+from quorate.protocol.cuts import GAP_FACTOR, WAIT_MS_MAX
+from quorate.storage.backup import FRESH, STALE, BackupHead, write_backup
+
+_TRIES = 20
+_HEADROOM = 1_000
+"""Above the marks, so that clients' cuts do not overtake this one."""
+
+_WINDOW_SECONDS = WAIT_MS_MAX / 1.1 / 1000
+
+
+def save_groups(
+    nodes: list[Node], target: Path, began: datetime, wait_seconds: float, *, stale: bool
+) -> tuple[Path, BackupHead, list[Node]]:
+    """Save all groups; return the file, the head by which ``prune`` knows it, and the sources."""
+    deadline, failure = time.monotonic() + wait_seconds, ""
+    for _ in range(_TRIES):
+        try:
+            chosen = _choose(nodes)
+            return (*_attempt(chosen, target, began, deadline, stale=stale), [*chosen.values()])
+        except Replaced as error:
+            failure = str(error)
+        if time.monotonic() > deadline:
+            break
+        click.echo(f"trying again: {failure}", err=True)
+        time.sleep(GAP_FACTOR * WAIT_MS_MAX / 1000)  # each cut has paused the clients
+        for node in nodes:
+            node.look()
+    raise DidNotHappen(f"nothing is saved: {failure}")
+
+
+def _choose(nodes: list[Node]) -> dict[int, Node]:
+    """The most promising node of each group that serves."""
+    chosen: dict[int, Node] = {}
+    wanted: set[int] = set()
+    for node in nodes:
+        group = node.status.get("group")
+        if group and group["founded"] and not node.failure:
+            wanted.update(group["numbers"])
+            if node.status["serving"] and group["number"] in group["numbers"]:
+                chosen.setdefault(group["number"], node)
+    if len({node.status["group"]["namespace"] for node in chosen.values()}) > 1:
+        raise UsageError("--admin names groups that do not belong together; name only one set")
+    if missing := sorted(wanted - chosen.keys()) or ([] if chosen else [1]):
+        failures = "".join(f"; {node.address}: {node.failure}" for node in nodes if node.failure)
+        raise DidNotHappen(
+            f"nothing is saved: a backup needs all groups, and --admin names no node of group "
+            f"{', '.join(map(str, missing))} that serves. Add its nodes, or bring it back{failures}"
+        )
+    return dict(sorted(chosen.items()))
+
+
+def _attempt(
+    chosen: dict[int, Node], target: Path, began: datetime, deadline: float, *, stale: bool
+) -> tuple[Path, BackupHead]:
+    nodes, taken_at = list(chosen.values()), began.isoformat(timespec="seconds")
+    number = max(node.status["group"]["mark"] for node in nodes) + _HEADROOM
+    freshness = STALE if stale else FRESH
+    with ThreadPoolExecutor(len(nodes)) as pool, ExitStack() as stack:
+        list(pool.map(lambda node: node.step("arm", number), nodes))
+        since = time.monotonic()
+        cuts = list(pool.map(lambda node: node.step("cut", number), nodes))
+        taken = time.monotonic() - since
+        pages = [node.wait_for(c["index"], deadline) for node, c in zip(nodes, cuts, strict=True)]
+        if taken > _WINDOW_SECONDS and not stale:
+            raise Replaced(
+                f"the cut took {taken * 1000:.0f} ms, and may take {_WINDOW_SECONDS * 1000:.0f}. "
+                "Run this nearer to the nodes, or pass --stale"
+            )
+        if any(set(cut["groups"]) - chosen.keys() for cut in cuts):
+            raise Replaced("a group was added meanwhile")
+
+        def download(node: Node, cut: dict[str, Any], page: dict[str, Any], out: BinaryIO) -> None:
+            if page["index"] != cut["index"]:
+                raise Replaced(f"{node.address} has taken a newer snapshot meanwhile")
+            meta = SnapshotMeta(page["index"], page["epoch"], bytes.fromhex(page["configuration"]))
+            origin = page["cluster_id"], page["node_id"], taken_at
+            head = BackupHead(meta, *origin, freshness=freshness)
+            write_backup(out, head, node.download(meta, page))
+            out.seek(0)
+
+        # All at once, since a busy node soon replaces its snapshot.
+        folder = target if target.is_dir() else target.parent
+        parts = [stack.enter_context(tempfile.TemporaryFile(dir=folder)) for _ in nodes]
+        list(pool.map(download, nodes, cuts, pages, parts))
+        manifest = {
+            "key": secrets.token_hex(16),
+            "cluster_id": pages[0]["cluster_id"],
+            "cut": number,
+            "taken_at": taken_at,
+            "freshness": freshness,
+            "groups": {
+                group: {**cut, "cluster_id": page["cluster_id"]}
+                for group, cut, page in zip(chosen, cuts, pages, strict=True)
+            },
+        }
+
+        def write(out: BinaryIO) -> int:
+            with zipfile.ZipFile(out, "w") as archive:
+                archive.writestr(bundle.MANIFEST, json.dumps(manifest))
+                for group, part in zip(chosen, parts, strict=True):
+                    with archive.open(f"group-{group}", "w", force_zip64=True) as member:
+                        shutil.copyfileobj(part, member)
+            return out.tell()
+
+        meta = SnapshotMeta(cuts[0]["index"], 0, b"")
+        head = BackupHead(meta, pages[0]["cluster_id"], 0, taken_at, freshness=freshness)
+        file = target / files.dated_name(head, began) if target.is_dir() else target
+        files.create_with(file, write)
+        return file, head

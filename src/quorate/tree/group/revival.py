@@ -1,0 +1,42 @@
+"""What a restore changes in the tree of a group. Equal arguments give equal trees."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+
+from quorate.protocol.extensions import OWN_SESSION_PREFIX
+from quorate.protocol.groups import TransactionId
+from quorate.protocol.handshake import PASSWORD_BYTES
+from quorate.protocol.shards import is_within
+from quorate.tree.group.adoption import release_owners
+from quorate.tree.group.backup import add_pledges
+from quorate.tree.group.ledger import Committed
+from quorate.tree.tree import Tree
+from quorate.tree.writes import remove
+
+_MACHINES = b"/zookeeper/machines"
+
+
+def revive(tree: Tree, key: bytes, forgotten: dict[TransactionId, Committed]) -> None:
+    """Cut a tree off from the old groups, and bind it to those of the backup with this ``key``."""
+    state, group = tree.state, tree.state.group
+    assert group is not None
+    group.namespace = sha256(b"namespace" + key).digest()[: len(group.namespace)]
+    group.directory = {}
+    group.ledger.committed.update(forgotten)
+    add_pledges(group.ledger, group.number, group.shards.groups)
+    for session in list(state.sessions.values()):
+        # Its client could go on with a commit whose earlier steps are not in the backup.
+        kind = session.password[: len(OWN_SESSION_PREFIX)]
+        session.password = (kind + sha256(key + session.password).digest())[:PASSWORD_BYTES]
+        group.parking.drop(session.session_id)
+    for move in sorted(
+        {each.owner.incarnation for each in state.sessions.values() if each.standing}
+    ):
+        release_owners(state, group, move)
+    if _MACHINES in state.znodes:  # these name the old machines
+        for path in sorted([p for p in state.znodes if is_within(p, _MACHINES)], reverse=True):
+            state.find(path.rpartition(b"/")[0])
+            znode = state.find(path)
+            assert znode is not None
+            remove(state, tree.watches, state.zxid, path, znode)

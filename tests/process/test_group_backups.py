@@ -1,0 +1,108 @@
+"""One backup of all groups under transfers, and its restore."""
+
+import json
+import shutil
+import threading
+
+import pytest
+
+import quorate
+from support.groups import Groups
+from support.harness import HOST, PATIENCE, run_quorate, wait_until
+from support.machines import Machines
+
+pytestmark = pytest.mark.process
+
+ACCOUNTS = [f"/bank/{number}" for number in range(8)]
+
+
+def admin_of(nodes):
+    return ",".join(f"{HOST}:{node.admin_port}" for node in nodes)
+
+
+def restore(file, groups, number):
+    (node,) = groups[number].nodes.values()
+    done = run_quorate(
+        *("snapshot", "restore", str(file), "--group", str(number), "--data", str(node.data)),
+        *("--id", "1", "--cluster", groups[number].members),
+    )
+    assert done.returncode == 0, done.stderr
+
+
+def transfer(client, stop):
+    turn = 0
+    while not stop.is_set():
+        turn += 1
+
+        def pay(change, turn=turn):
+            for path, amount in ((ACCOUNTS[turn % 8], -turn), (ACCOUNTS[(turn + 3) % 8], turn)):
+                change.set(path, b"%d" % (int(change.get(path).data) + amount))
+
+        client.transact(pay)
+
+
+def test_a_bank_under_transfers_is_restored_whole_and_never_in_part(tmp_path):
+    """The sum holds, zxids rise, and one group is neither saved nor restored alone."""
+    folder = tmp_path / "backups"
+    folder.mkdir()
+    save = ("snapshot", "save", str(folder), "--keep", "1", "--admin")
+    with Groups(tmp_path / "old") as old:
+        old.start()
+        with quorate.connect_sync(old.servers) as client:
+            client.spread("/bank")
+            for path in ACCOUNTS:
+                client.create(path, b"100")
+            alone = run_quorate(*save, admin_of(old.nodes[:1]))
+            assert (alone.returncode, "no node of group 2" in alone.stderr) == (1, True)
+            stop = threading.Event()
+            payer = threading.Thread(target=transfer, args=(client, stop))
+            payer.start()
+            try:
+                saves = [run_quorate(*save, admin_of(old.nodes)) for _ in range(2)]
+            finally:
+                stop.set()
+                payer.join()
+            assert [done.returncode for done in saves] == [0, 0], saves
+            last_zxid = client.get(ACCOUNTS[0]).stat.mzxid
+    (file,) = folder.iterdir()
+    status = json.loads(run_quorate("snapshot", "status", str(file), "--json").stdout)
+    assert (status["freshness"], [each["group"] for each in status["groups"]]) == ("fresh", [1, 2])
+
+    with Groups(tmp_path / "new") as new:
+        restore(file, new, 1)
+        restore(file, new, 2)
+        new.start()
+        with quorate.connect_sync(new.servers) as client:
+            balances = [int(client.get(path).data) for path in ACCOUNTS]
+            assert (sum(balances), len(set(balances)) > 1) == (800, True)
+            client.set(ACCOUNTS[0], b"0")
+            assert client.get(ACCOUNTS[0]).stat.mzxid > last_zxid
+        first, second = new.nodes
+        wait_until(lambda: not first.status()["group"]["transactions"], PATIENCE, "no pledge")
+        second.kill()
+        shutil.rmtree(second.data)
+        restore(file, new, 2)
+        second.start()
+        wait_until(lambda: "restored alone" in str(second.status()), PATIENCE, "the refusal")
+        assert not second.is_serving()
+
+
+def test_machines_are_saved_and_restored_onto_new_ones(tmp_path):
+    """One machine's address is enough to save, and the new machines know nothing of the old."""
+    file = tmp_path / "backup"
+    for name in ("old", "new"):
+        (tmp_path / name).mkdir()
+    with Machines(tmp_path / "old", 1, 2, "--replicas", "1") as old:
+        old.start()
+        wait_until(lambda: old.status("m1").get("why_not_ready") == "", PATIENCE, "ready")
+        with quorate.connect_sync(old.servers) as client:
+            client.place("/shop", group=2)
+            client.create("/shop/order", b"kept")
+        saved = run_quorate("snapshot", "save", str(file), "--admin", f"{HOST}:{old.port + 299}")
+        assert saved.returncode == 0, saved.stderr
+    with Machines(tmp_path / "new", 1, 2, "--replicas", "1", "--restore", str(file)) as new:
+        new.start()
+        wait_until(lambda: new.status("m1").get("why_not_ready") == "", PATIENCE, "ready")
+        assert [each["id"] for each in new.status("m1")["machines"]] == [new.status("m1")["id"]]
+        with quorate.connect_sync(new.servers) as client:
+            assert (client.group_of("/shop"), client.get("/shop/order").data) == (2, b"kept")

@@ -1,0 +1,106 @@
+"""Backups of groups hold a transaction whole, wherever in its commit each group's cut falls."""
+
+from itertools import combinations
+
+import pytest
+
+from quorate.protocol import zookeeper_client as zk
+from quorate.tree.cuts import cut
+from quorate.tree.group.backup import Armed, awaits_others
+from quorate.tree.group.revival import revive
+from quorate.tree.tree import Tree
+from support.group_trees import (
+    ROUTING,
+    SUPERVISOR,
+    Caller,
+    Namespace,
+    decide,
+    finish,
+    forget,
+    outcome,
+    prepare,
+)
+
+CUT = 1_000
+
+
+def backup(cuts_at, snapshots_at):
+    """Restored trees by group, with cuts and snapshots before these steps; None if it is void."""
+    space = Namespace(Tree(), Tree())
+    space.create(b"/a", b"/b", data=b"old")
+    space.reshard(b"/b", 2)
+    txn, (home, other), restored = space.new_id(1), space.clients.values(), {}
+    marks = {}
+    steps = [
+        lambda: (other.do(prepare(txn, zk.set_data(b"/b", b"new"))), other),
+        lambda: (home.do(decide(txn, [2], zk.set_data(b"/a", b"new"), mark=marks[0])), home),
+        lambda: (other.do(finish(txn, mark=marks[1])), other),
+        lambda: (home.do(forget(txn)), home),
+        lambda: (None, home),
+    ]
+    for tree in space.trees.values():
+        tree.state.group.armed = Armed(CUT)
+    for at, step in enumerate(steps):
+        for number, tree in space.trees.items():
+            armed = tree.state.group.armed
+            if at == cuts_at[number - 1]:
+                armed.is_cut = cut(tree.state, CUT, 0, 0)
+            if at == snapshots_at[number - 1]:
+                if armed.is_void or not armed.is_cut:
+                    return None
+                armed.note_snapshot(1)
+                restored[number] = Tree()
+                restored[number].restore(list(tree.snapshot()))
+                revive(restored[number], b"key", armed.forgotten)
+        marks[at] = step()[1].tree.state.mark
+    return restored
+
+
+def settle(trees):
+    """As the supervisors do."""
+    callers = {number: Caller(tree, SUPERVISOR) for number, tree in trees.items()}
+    for number, tree in trees.items():
+        tree.begin_batch(1_000, 2)
+        for txn in list(tree.state.group.ledger.prepared):
+            is_committed = callers[txn.home].do(outcome(txn)).body[0]
+            callers[number].do(finish(txn, commit=bool(is_committed)))
+    for number, tree in trees.items():
+        for txn in list(tree.state.group.ledger.committed):
+            callers[number].do(forget(txn))
+
+
+def all_outcomes():
+    spans = [*combinations(range(5), 2), *((at, at) for at in range(5))]
+    found = set()
+    for first in spans:
+        for second in spans:
+            if trees := backup(*zip(first, second, strict=True)):
+                settle(trees)
+                found.add((trees[1].znodes[b"/a"].data, trees[2].znodes[b"/b"].data))
+    return found
+
+
+def test_a_transaction_is_whole_however_late_a_cut_or_a_snapshot_comes():
+    """No timing is assumed."""
+    assert all_outcomes() == {(b"old", b"old"), (b"new", b"new")}
+
+
+@pytest.mark.parametrize("rule", ["note_mark", "note_forgotten"])
+def test_without_either_rule_half_a_transaction_is_restored(rule, monkeypatch):
+    """The test above can fail."""
+    monkeypatch.setattr(Armed, rule, lambda *_: None)
+    assert (b"new", b"old") in all_outcomes()
+
+
+def test_restored_groups_wait_for_each_other_and_refuse_one_that_is_restored_again():
+    """Nor do they know the old sessions' passwords, or the old namespace."""
+    trees = backup((0, 0), (0, 0))
+    groups = [tree.state.group for tree in trees.values()]
+    assert all(awaits_others(group.ledger) for group in groups)
+    assert groups[0].namespace == groups[1].namespace != b"name"
+    assert not any(session.knows(ROUTING) for session in trees[1].sessions.values())
+    settle(trees)
+    assert not any(awaits_others(group.ledger) for group in groups)
+    again = backup((0, 0), (0, 0))[2]
+    settle({1: trees[1], 2: again})
+    assert (again.state.group.namespace, awaits_others(again.state.group.ledger)) == (b"", True)
