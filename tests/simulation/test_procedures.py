@@ -9,7 +9,7 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.requests import Multi
 from quorate.client.core.routing import commit, messages
 from quorate.client.core.routing.supervisor import Supervisor
-from quorate.client.errors import BadVersion, Conflict, NoAuth, NoNode, NotEmpty
+from quorate.client.errors import BadVersion, Conflict, NoAuth, NoNode
 from quorate.client.values import OPEN_ACL, READ_ACL
 from quorate.errors import OutcomeUnknown, UsageError
 from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX
@@ -21,6 +21,7 @@ from quorate.simulation.workloads.groups.namespace import SECRET
 from quorate.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.tree.group import listings
 
+QUOTA = ("/zookeeper/quota/p", "/zookeeper/quota/p/zookeeper_limits")
 SCENARIO = "quorate scenario 1\nseed 1\nworkload groups\ngroups 3\nnodes 1\nduration 600s\n"
 
 
@@ -199,11 +200,11 @@ def test_reshards_of_several_groups_at_once_all_happen(groups):
         assert {path: shards.owner_of(path.encode()) for path in wanted} == wanted
 
 
-def test_a_reshard_is_withdrawn_when_a_child_comes_first(groups):
+def test_a_reshard_is_withdrawn_when_a_quota_comes_first(groups):
     """Its caller learns why."""
     groups.call(create("/p"))
-    refused, _ = groups.all([messages.reshard(b"/p", "/p", 2), create("/p/child")])
-    assert isinstance(refused, NotEmpty)
+    refused, _ = groups.all([messages.reshard(b"/p", "/p", 2), *map(create, QUOTA)])[:2]
+    assert "there is a quota" in str(refused)
     groups.until(lambda: not groups.group(1).reshards)
     assert groups.group(1).shards.owner_of(b"/p") == 1
     with pytest.raises(UsageError, match="below /zookeeper"):

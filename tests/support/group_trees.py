@@ -17,18 +17,20 @@ from quorate.protocol.groups import (
     encode_mark,
 )
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
-from quorate.protocol.moves import Reshard, encode_reshard
+from quorate.protocol.moves import Move, Reshard, encode_move, encode_reshard
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import Part, Reply
 from quorate.tree.sessions import Owner
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 from quorate.tree.znode import encode_record
+from support.tree_mover import TreeMover
 
 OWNER = Owner(1, 1, 1)
 ROUTING = OWN_SESSION_PREFIX.ljust(16, b"r")
 ZOOKEEPER = bytes(16)
 SUPERVISOR = (SUPERVISOR_SCHEME, "")
+OPEN_TOP = LONG.pack(0) + INT.pack(0) + wire.OPEN_ACL_WIRE
 
 
 class Waits(NamedTuple):
@@ -68,12 +70,12 @@ def forget(txn: TransactionId) -> Part:
     return Part(OpCode.FORGET, LONG.pack(txn.session) + encode_longs([txn.number]))
 
 
-def reshard(path: bytes, group: int) -> Part:
-    return Part(OpCode.RESHARD, encode_reshard(path, Reshard(group)))
+def reshard(path: bytes, group: int, ranges: bytes = b"", *, force: bool = False) -> Part:
+    return Part(OpCode.RESHARD, encode_reshard(path, Reshard(group, ranges, force)))
 
 
-def hand_over(path: bytes, group: int, exported: bytes) -> Part:
-    return Part(OpCode.HAND_OVER, encode_buffer(path) + INT.pack(group) + exported)
+def hand_over(move: Move, map_version: int, top: bytes = OPEN_TOP) -> Part:
+    return Part(OpCode.HAND_OVER, encode_move(move) + LONG.pack(map_version) + encode_buffer(top))
 
 
 def page(path: bytes, cursor: bytes = b"") -> Part:
@@ -156,22 +158,18 @@ class Namespace:
     def new_id(self, home: int, caller: Caller | None = None) -> TransactionId:
         return TransactionId(home, (caller or self.clients[home]).id, next(self._numbers))
 
-    def exported(self, path: bytes, target: int) -> Part:
-        """Ask for a hand-over, and return its part."""
-        home = self.owner_of(path)
-        self.clients[home].do(reshard(path, target))
-        return hand_over(path, target, self.supervisors[home].get(path, OpCode.EXPORT).body)
+    def mover(self, source: int) -> TreeMover:
+        return TreeMover(self.supervisors, source)
 
-    def reshard(self, path: bytes, target: int) -> None:
-        home, part = self.owner_of(path), self.exported(path, target)
-        txn = self.new_id(home, self.supervisors[home])
-        others = [number for number in self.trees if number != home]
-        for number in others:
-            self.supervisors[number].do(prepare(txn, part))
-        self.supervisors[home].do(decide(txn, others, part))
-        for number in others:
-            self.supervisors[number].do(finish(txn))
-        self.supervisors[home].do(forget(txn))
+    def reshard(self, path: bytes, target: int, ranges: bytes = b"", **options: bool) -> None:
+        """Ask for a move, carry it out, and sweep."""
+        shards = self.trees[1].state.group.shards
+        source = shards.owners_of_ranges(path)[ranges[0]] if ranges else shards.owner_of(path)
+        self.clients[source].do(reshard(path, target, ranges, **options))
+        mover = self.mover(source)
+        while path in self.trees[source].state.group.reshards:
+            assert mover.move(path).startswith(("placed", "spread")), mover.result
+            mover.sweep()
 
     def create(self, *paths: bytes, data: bytes = b"") -> None:
         for path in paths:

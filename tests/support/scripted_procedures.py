@@ -14,7 +14,7 @@ from quorate.client.core.routing.procedure import Await, Pause, Role, SessionIn
 from quorate.client.core.routing.procedures import Procedures
 from quorate.errors import QuorateError
 from quorate.protocol.groups import Page, encode_page, read_id, read_longs
-from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import RANGES, first_map
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, REPLY_HEADER, STAT, OpCode, Stat
 from quorate.tree.acl import read_acl
@@ -171,8 +171,6 @@ class Script:
             return b"".join(_result(opcode, path, zxid) for opcode, path, _ in parts) + MULTI_END
         if sent.opcode == OpCode.LIST:
             return self.page(sent.group, [])
-        if sent.opcode == OpCode.EXPORT:
-            return LONG.pack(self.shards.version) + encode_buffer(b"top")
         return b""
 
     def page(self, group, names, cursor=b"", *, ranges=None, version=None, **stat):
@@ -216,7 +214,6 @@ def _parts(reader):
         OpCode.SET_DATA: (text, number),
         OpCode.SET_ACL: (read_acl, number),
         OpCode.UNCHANGED: (long, long),
-        OpCode.HAND_OVER: (number, long, text),
     }
     while True:
         opcode, is_end, _ = reader.int32(), reader.boolean(), reader.int32()

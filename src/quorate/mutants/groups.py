@@ -1,7 +1,6 @@
 """Mutants of groups: routing, two-phase commit, and what waits for its locks.
 
-The rules are those of docs/groups-protocol.md. That a listing covers each range once has a scripted
-test instead, since no range changes its owner.
+The rules are those of docs/groups-protocol.md.
 """
 
 from __future__ import annotations

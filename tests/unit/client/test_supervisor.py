@@ -8,15 +8,12 @@ from quorate.client.core.routing import commit
 from quorate.client.core.routing.supervisor import LANE_TASKS_MAX, Supervisor
 from quorate.client.errors import Unreachable
 from quorate.protocol.groups import (
-    SPREAD,
     TRANSACTION_AGE_MS_MAX,
-    WITHDRAW,
     OpenTransaction,
     Pending,
     TransactionId,
 )
-from quorate.protocol.jute import INT
-from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.protocol.zookeeper import OpCode
 from support.mutants import catches
 from support.scripted_procedures import SILENCE, Script
 
@@ -98,49 +95,13 @@ def test_a_silent_group_fills_only_its_own_lane():
     assert (asked.count(2), asked.count(3)) == (LANE_TASKS_MAX, 2000)
 
 
-def test_a_hand_over_is_a_transaction_of_all_groups_that_the_owner_decides():
-    """After a conflict it is exported again."""
-    script = Script()
-    script.on(OpCode.DECIDE, 1, ErrorCode.CONFLICT)
-    assert supervised(script, reshards={b"/p": 3}) == [("/p", "placed with group 3")]
-    attempt = ["export 1", "prepare 2, prepare 3", "decide 1"]
-    assert script.story == [
-        *attempt,
-        "abort 2, abort 3",
-        *attempt,
-        "commit 2, commit 3",
-        "forget 1",
-    ]
-    part = (OpCode.HAND_OVER, b"/p", [3, script.shards.version, b"top"])
-    assert all(each.parts == (part,) for each in script.sent if each.parts)
-
-
-@pytest.mark.parametrize(
-    ("opcode", "group", "answer", "is_withdrawn"),
-    [
-        (OpCode.EXPORT, 1, ErrorCode.NO_NODE, True),
-        (OpCode.EXPORT, 1, ErrorCode.BAD_VERSION, False),
-        (OpCode.DECIDE, 1, ErrorCode.NOT_EMPTY, True),
-        (OpCode.PREPARE, 3, ErrorCode.NO_AUTH, False),
-        (OpCode.PREPARE, 2, Unreachable("down"), False),
-    ],
-)
-def test_a_request_is_withdrawn_only_if_it_cannot_succeed(opcode, group, answer, is_withdrawn):
-    """Otherwise it stays for the next attempt."""
-    script = Script()
-    script.on(opcode, group, answer)
-    supervised(script, reshards={b"/p": SPREAD})
-    withdrawals = [each.request.body[-4:] for each in script.of(OpCode.RESHARD)]
-    assert withdrawals == [INT.pack(WITHDRAW)] * is_withdrawn
-
-
 def test_hand_overs_take_turns():
     """They would conflict with each other, and one that keeps failing must not starve the rest."""
     script = Script()
-    script.on(OpCode.EXPORT, 1, *[Unreachable("down")] * 2)
+    script.on(OpCode.BEGIN_MOVE, 1, *[Unreachable("down")] * 2)
     supervisor = Supervisor(script, 1)
     for _ in range(2):
         for _ in range(2):
             supervisor.attend(Pending([], {b"/p": 2, b"/q": 2}))
         script.settle()
-    assert sorted(each.request.path for each in script.sent) == ["/p", "/q"]
+    assert sorted(each.request.body[4:] for each in script.sent) == [b"/p", b"/q"]

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from functools import partial
+from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,7 +15,7 @@ from quorate.mutants.mutant import Patches
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import COUNTER_MODE, RECIPE_MODE
 from quorate.protocol.groups import ABSENT_ZXID, SPREAD, TransactionId
-from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.protocol.zookeeper import OpCode
 from quorate.tree import snapshot
 from quorate.tree.group import commit
 from quorate.tree.group.group import Group
@@ -22,6 +25,7 @@ from quorate.tree.table import Packing
 from quorate.tree.tree import Tree
 from support import group_trees as ask
 from support.group_trees import OWNER, ROUTING, SUPERVISOR, Waits, code_of, records
+from support.tree_mover import TreeMover
 
 ANN = ("digest", "ann:hash")
 ACLS = [wire.OPEN_ACL_WIRE] * 5 + [wire.encode_acl((31, *ANN)), wire.encode_acl((31, "auth", ""))]
@@ -93,7 +97,7 @@ class Work:
         self.rng = random.Random(seed)
         self.groups = {number: Copies(number, self.rng) for number in (1, 2, 3)}
         self.prepared: dict[TransactionId, tuple] = {}
-        self.finishes: list[tuple[Copies, wire.Part]] = []
+        self.moving = None
         self.seen: Counter[str] = Counter()
         self.number = 0
         root = self.groups[1]
@@ -162,29 +166,59 @@ class Work:
             self.seen["commits"] += 1
 
     def hand_over(self, home: Copies) -> None:
-        """Decide one, or finish the last in one more group."""
-        if self.finishes:
-            copies, part = self.finishes.pop()
-            assert copies.send(copies.supervisor, part).error == 0
-            return
-        self.check_namespace()
-        paths = [self.path(home) for _ in range(3)]
-        path = next((path for path in paths if path in home.group.shards.placed), paths[0])
-        path = next((each for each in [path, *paths] if is_leaf(home, each)), path)
+        """Take a move or a sweep some requests further, or begin one; some movers die."""
+        if self.moving is None:
+            self.check_namespace()
+            self.moving = self.begin_move(home)
+        for _ in range(self.rng.choice([1, 3, 30])):
+            step = next(self.moving, None)
+            is_sealed = any(each.group.ledger.handing for each in self.groups.values())
+            if step is None or (not is_sealed and self.rng.random() < 0.01):
+                self.moving = None
+                return
+            if step[1].opcode == OpCode.DECIDE:
+                self.check_copy(self.groups[step[0]])
+
+    def begin_move(self, home: Copies):
+        supervisors = {
+            number: SimpleNamespace(
+                id=each.supervisor,
+                tree=each.tree,
+                send=partial(each.send, each.supervisor),
+                ask=each.read,
+            )
+            for number, each in self.groups.items()
+        }
+        for number, each in self.groups.items():
+            if each.group.moves.sweeps and self.rng.random() < 0.7:
+                mover = TreeMover(supervisors, number)
+                return mover.steps(mover.mover.sweep())
+        mover = TreeMover(supervisors, home.group.number)
+        mover.mover._numbers = count((1 << 32) + 100 * self.number)
+        path = next(iter(home.group.reshards), None) or self.path(home)
         target = self.rng.choice([SPREAD, *[1, 2, 3] * 3])
-        home.send(home.supervisor, ask.reshard(path, target))
-        exported = home.read(wire.get(OpCode.EXPORT, path))
-        if exported.error:
-            return
-        part = ask.hand_over(path, home.group.reshards[path], exported.body)
-        txn = TransactionId(home.group.number, home.supervisor, self.number)
-        others = {number: each for number, each in self.groups.items() if each is not home}
-        for copies in others.values():
-            assert code_of(copies.send(copies.supervisor, ask.prepare(txn, part))) == 0
-        code = code_of(home.send(home.supervisor, ask.decide(txn, list(others), part)))
-        assert code in (0, ErrorCode.CONFLICT)
-        self.seen["hand-overs"] += not code
-        self.finishes = [(each, ask.finish(txn, commit=not code)) for each in others.values()]
+        ranges = bytes(range(self.rng.randrange(2), 256, 2)) if self.rng.random() < 0.2 else b""
+        home.send(home.supervisor, ask.reshard(path, target, ranges, force=True))
+        return mover.steps(mover.mover.move(path))
+
+    def check_copy(self, target: Copies) -> None:
+        """At the decide the target has the source's znodes; sessions and log times differ."""
+        shard = target.group.moves.incoming
+        self.seen["hand-overs"] += 1
+        if shard is not None and target.group.moves.sealed is None:
+            here, there = (
+                {
+                    path: (
+                        *(znode.data, znode.acl.wire, znode.czxid, znode.mzxid, znode.version),
+                        min(znode.ephemeral_owner, 1),
+                        path in target.group.shards.spread or (znode.sequence, znode.pzxid),
+                    )
+                    for path, znode in each.tree.znodes.items()
+                    if shard.has(path)
+                }
+                for each in (self.groups[shard.move.source], target)
+            )
+            assert here == there
 
     def check_namespace(self) -> None:
         """The owned znodes form one tree, which the groups' counts add up to."""
@@ -232,11 +266,6 @@ class Work:
         part = wire.Part(opcode, body[:at] + self.rng.randbytes(1) + body[at + 1 :])
         reply = copies.read(part) if opcode == OpCode.LIST else copies.send(copies.supervisor, part)
         assert isinstance(reply, wire.Reply)
-
-
-def is_leaf(copies: Copies, path: bytes) -> bool:
-    znode = copies.tree.znodes.get(path)
-    return znode is not None and not znode.children and copies.group.owns(path)
 
 
 def without_zxids(result: tuple) -> tuple:

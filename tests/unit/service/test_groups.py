@@ -26,6 +26,7 @@ from quorate.service.group_member import GroupMember
 from quorate.service.handshake import SUPERVISOR_SESSIONS
 from quorate.tree.group import parking
 from quorate.tree.state import check_state
+from support import group_trees
 from support.mutants import catches
 
 from .conftest import Cluster, Frames
@@ -483,11 +484,12 @@ def test_a_cluster_with_data_can_only_become_the_root_group():
 
 
 def hand_over(group, path):
-    """The ``decide`` that places an empty znode with group 2."""
-    group.do(zk.Part(OpCode.RESHARD, encode_buffer(path) + INT.pack(2)))
-    (exported,) = group.committer.ask(zk.Part(OpCode.EXPORT, encode_buffer(path)).frame(1))
-    body = encode_buffer(path) + INT.pack(2) + exported.body
-    return decide(group.committer, zk.Part(OpCode.HAND_OVER, body))
+    """Seal a znode for group 2, and return the ``finish`` that gives it away."""
+    state = group.service().tree.state
+    group.do(group_trees.reshard(path, 2), zk.Part(OpCode.BEGIN_MOVE, encode_buffer(path)))
+    move, version = state.group.moves.outgoing.move, state.group.shards.version
+    group.do(prepare(99, group_trees.hand_over(move, version)))
+    return finish(99)
 
 
 @catches(tells_no_layout)

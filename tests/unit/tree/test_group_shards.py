@@ -9,8 +9,8 @@ import pytest
 from quorate.errors import CorruptData
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import COUNTER_MODE, RECIPE_MODE
-from quorate.protocol.groups import SPREAD, STAT_CURSOR, WITHDRAW, read_page
-from quorate.protocol.jute import LONG, Reader, encode_buffer
+from quorate.protocol.groups import SPREAD, STAT_CURSOR, read_page
+from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import ErrorCode, EventType, OpCode, decode_stat, encode_event
 from quorate.tree.group import hand_over as hand_overs
 from quorate.tree.group import listings
@@ -21,11 +21,9 @@ from support.group_trees import (
     ZOOKEEPER,
     Caller,
     Namespace,
-    Waits,
     code_of,
     decide,
     finish,
-    hand_over,
     page,
     prepare,
     records,
@@ -174,8 +172,7 @@ def test_a_top_keeps_all_it_has_and_fences_rise(space: Namespace) -> None:
     space.reshard(b"/a/b/lock", 3)
     there = space.clients[3]
     moved = there.get(b"/a/b/lock", OpCode.EXISTS).stat()
-    assert moved._replace(pzxid=stat.pzxid) == stat
-    assert moved.pzxid > fence
+    assert moved == stat
     assert Caller(there.tree).get(b"/a/b/lock").error == ErrorCode.NO_AUTH
     assert there.tree.reapable(2**40) == ann.tree.reapable(2**40) == []
     created = there.do(wire.create(b"/a/b/lock/n", flags=2))
@@ -189,15 +186,15 @@ def test_a_top_keeps_all_it_has_and_fences_rise(space: Namespace) -> None:
 
 
 def test_a_request_to_reshard_is_checked_and_bounded(space: Namespace, monkeypatch) -> None:
-    """One that is fulfilled already records nothing, and only a supervisor withdraws one."""
+    """One that is fulfilled already records nothing."""
     root, group = space.clients[1], space.trees[1].state.group
     root.do(wire.create(b"/e", flags=1), wire.create(b"/t", flags=5, ttl_ms=9))
     root.do(wire.create(b"/ann", acl=ONLY_ANN), wire.create(b"/x"), wire.create(b"/y"))
     for path, target, code in [
         *[(path, 2, ErrorCode.BAD_ARGUMENTS) for path in (b"/", b"/zookeeper", b"x", b"/x" * 17)],
-        *[(path, 2, ErrorCode.ACROSS_SHARDS) for path in (b"/e", b"/t", b"/s")],
-        *[(b"/x", 4, ErrorCode.BAD_ARGUMENTS), (b"/x", WITHDRAW, ErrorCode.NO_AUTH)],
-        *[(b"/a", 2, ErrorCode.NOT_EMPTY), (b"/ann", 2, ErrorCode.NO_AUTH)],
+        *[(path, 2, ErrorCode.ACROSS_SHARDS) for path in (b"/e", b"/t")],
+        *[(b"/x", 4, ErrorCode.BAD_ARGUMENTS), (b"/x", -1, ErrorCode.BAD_ARGUMENTS)],
+        (b"/ann", 2, ErrorCode.NO_AUTH),
         *[(b"/none", 2, ErrorCode.NO_NODE), (b"/a/top", 3, ErrorCode.MOVED)],
         *[(b"/s", SPREAD, 0), (b"/a", 1, 0)],
     ]:
@@ -207,66 +204,11 @@ def test_a_request_to_reshard_is_checked_and_bounded(space: Namespace, monkeypat
     root.do(reshard(b"/x", 2))
     assert root.send(reshard(b"/y", 2)).error == ErrorCode.CONFLICT
     assert group.pending(0).reshards == {b"/x": 2}
-    assert root.get(b"/x", OpCode.EXPORT).error == ErrorCode.NO_AUTH
+    assert root.send(reshard(b"/x", 3)).error == ErrorCode.CONFLICT
     monkeypatch.setattr(hand_overs, "SHARDS_MAX", 2)
-    assert space.supervisors[1].get(b"/x", OpCode.EXPORT).error == ErrorCode.QUOTA_EXCEEDED
-    space.supervisors[1].do(reshard(b"/x", WITHDRAW))
-    assert space.supervisors[1].get(b"/x", OpCode.EXPORT).error == ErrorCode.BAD_VERSION
-
-
-@pytest.mark.parametrize(
-    ("meanwhile", "code"),
-    [
-        (wire.set_data(b"/x", b"new"), ErrorCode.CONFLICT),
-        (wire.multi([wire.create(b"/x/c"), wire.delete(b"/x/c")]), ErrorCode.CONFLICT),
-        (wire.create(b"/x/c"), ErrorCode.NOT_EMPTY),
-        (wire.delete(b"/x"), ErrorCode.NO_NODE),
-        (reshard(b"/x", 3), ErrorCode.CONFLICT),
-        (None, ErrorCode.CONFLICT),
-    ],
-)
-def test_a_hand_over_is_decided_only_for_the_exported_top(space: Namespace, meanwhile, code):
-    """Nor while a prepared transaction relies on a child's being absent."""
-    space.create(b"/x")
-    part, supervisor = space.exported(b"/x", 2), space.supervisors[1]
-    space.clients[1].do(meanwhile or prepare(space.new_id(2), unchanged(b"/x/c", -2)))
-    assert code_of(supervisor.send(decide(space.new_id(1, supervisor), [2, 3], part))) == code
-    assert space.owner_of(b"/x") == 1
-
-
-def test_requests_wait_for_a_prepared_hand_over(space: Namespace) -> None:
-    """At and below its top; another hand-over conflicts, and the rest goes on."""
-    space.create(b"/x", b"/y")
-    part, other, txn = space.exported(b"/x", 2), space.exported(b"/y", 2), space.new_id(1)
-    client, supervisor = space.clients[2], space.supervisors[2]
-    assert client.send(prepare(txn, part)).error == ErrorCode.NO_AUTH
-    supervisor.do(prepare(txn, part))
-    for write in (wire.set_data(b"/x", b""), wire.create(b"/x/c"), wire.delete(b"/x/c/d")):
-        assert client.send(write) == Waits(b"/x")
-    assert client.must_wait(wire.get(OpCode.EXISTS, b"/x/c"))
-    assert supervisor.send(prepare(space.new_id(1), other)).error == ErrorCode.CONFLICT
-    client.do(wire.set_data(b"/a/top", b""))
-    supervisor.do(finish(txn))
-    client.do(wire.create(b"/x/c"))
-    assert supervisor.send(prepare(space.new_id(1), other)).error == ErrorCode.CONFLICT
-
-
-def test_a_made_up_hand_over_is_refused(space: Namespace) -> None:
-    """A top that is cut short or impossible, or a path or home that the map contradicts."""
-    space.create(b"/x")
-    exported = space.exported(b"/x", 2).body[10:]
-    version, top, supervisor = exported[:8], exported[12:], space.supervisors[2]
-    tops = [top[:end] for end in range(len(top))] + [top[:-8] + LONG.pack(-1)]
-    tops.append(top[:-60] + LONG.pack(2**63 - 1) + top[-52:])
-    for each in tops:
-        part = hand_over(b"/x", 2, version + encode_buffer(each))
-        assert supervisor.send(prepare(space.new_id(1), part)).error == ErrorCode.MARSHALLING_ERROR
-    for home, path, target in [
-        *[(1, b"/a", 2), (1, b"/a/top", 3), (1, b"/s", 2), (1, b"/", 2), (1, b"/x/", 2)],
-        *[(3, b"/x", 2), (1, b"/x", 1), (1, b"/x", 9), (1, b"/zookeeper/x", 2)],
-    ]:
-        request = prepare(space.new_id(home), hand_over(path, target, exported))
-        assert supervisor.send(request).error == ErrorCode.BAD_ARGUMENTS, path
+    assert root.send(reshard(b"/y", 2)).error == ErrorCode.QUOTA_EXCEEDED
+    assert "at most" in space.mover(1).move(b"/x")
+    assert not group.reshards
 
 
 def test_watches_that_would_miss_events_are_fired(space: Namespace) -> None:
@@ -362,8 +304,8 @@ def test_an_empty_ancestor_gives_no_count_of_what_may_not_be_read(space: Namespa
     assert space.clients[2].get(b"/a", OpCode.COUNT).error == ErrorCode.NO_AUTH
 
 
-def test_the_last_request_to_place_a_path_wins(space: Namespace) -> None:
-    """Also if it asks for the group that has the path."""
+def test_a_request_for_the_owner_cancels_another(space: Namespace) -> None:
+    """So a move to a group that is down can be given up."""
     space.create(b"/x")
     space.clients[1].do(reshard(b"/x", 2), reshard(b"/x", 1))
     assert not space.trees[1].state.group.reshards

@@ -177,7 +177,8 @@ def reshard(
 ) -> Request[None]:
     """Ask the owner to move a subtree, or ranges of its children, to a group; or to ``SPREAD``."""
     part = (OpCode.RESHARD, encode_reshard(wire_path, Reshard(group, ranges, force)))
-    return Request("spread" if group == SPREAD else "place", path, part, _nothing, Kind.WRITE)
+    name = "spread" if group == SPREAD else "move" if ranges else "place"
+    return Request(name, path, part, _nothing, Kind.WRITE)
 
 
 def moves(due_ms: int | None = None) -> Request[list[Progress]]:

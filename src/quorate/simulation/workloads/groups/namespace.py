@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorate.client.core.host_selector import Endpoint
+from quorate.client.core.routing.mover import SLICE_BYTES
 from quorate.protocol.shards import first_map
 from quorate.simulation.checks.group_history import Call, Ledger
 from quorate.simulation.checks.groups import GroupChecker, Watcher
@@ -35,6 +36,7 @@ class Namespace:
         first_data: of the znodes that exist before the first step, and stay.
         cells: the paths that steps may write, except accounts.
         released_at: for each lock, the position at which a sure holder last released it.
+        slice_bytes, has_moves: of the movers; whether steps move the ranges of the first paths.
         cuts: the numbers of those that snapshots have used.
     """
 
@@ -58,6 +60,7 @@ class Namespace:
         self.ledger = Ledger(followed, set(self._paths("e")), set(self.folders))
         self.checker = GroupChecker(self.ledger)
         self.watchers: list[Watcher] = []
+        self.slice_bytes, self.has_moves = SLICE_BYTES, False
         self.released_at: dict[str, int] = {}
         self.cuts: set[int] = set()
         self._first_shards = first_map(self.groups)
@@ -81,7 +84,7 @@ class Namespace:
 
     def lasting_owner_of(self, path: str) -> int | None:
         """The group that owns a path throughout the run; None if it may be handed over."""
-        is_fixed = path.startswith(SPREAD_PATHS)
+        is_fixed = path.startswith(SPREAD_PATHS) and not self.has_moves
         return self._first_shards.owner_of(path.encode()) if is_fixed else None
 
     def check_sum(self, call: Call) -> int:

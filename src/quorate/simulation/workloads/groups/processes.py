@@ -220,7 +220,9 @@ class NodeSupervisor:
         if router is not None and server.has_supervisor_work():
             self._attended_us = self._busy_us = world.now_us
             router.now_ms = world.now_ms
-            self._supervisor = self._supervisor or Supervisor(router, self._host.group, self._tell)
+            self._supervisor = self._supervisor or Supervisor(
+                router, self._host.group, self._tell, self._space.slice_bytes
+            )
             self._supervisor.attend(server.pending())
         elif router is None or not (self._supervisor is None or self._supervisor.is_idle):
             self._busy_us = world.now_us
@@ -231,5 +233,5 @@ class NodeSupervisor:
         self._space.report(self.process.name, f"settles {subject}: {error or result}")
         if subject.startswith("/"):
             self._space.counts["reshards"] += result.startswith(("spread", "placed"))
-        elif error is None:  # not within the procedure, whose router would catch a violation
+        elif result:  # not within the procedure, whose router would catch a violation
             self._space.world.after(0, partial(self._on_settled, subject, result))

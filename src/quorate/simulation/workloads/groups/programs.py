@@ -21,6 +21,7 @@ from quorate.client.errors import Conflict, NodeExists, NoNode
 from quorate.client.values import OPEN_ACL, EventKind, Znode
 from quorate.errors import DidNotHappen, OutcomeUnknown, QuorateError, UsageError
 from quorate.protocol.groups import SPREAD
+from quorate.protocol.shards import RANGES
 from quorate.protocol.zookeeper import ANY_VERSION
 from quorate.simulation.checks.group_history import ABSENT, PRESENT, Call, presence
 from quorate.simulation.checks.groups import Watcher
@@ -275,6 +276,11 @@ class Program:
 
     def _spread(self, path: str) -> Waits[object]:
         return self._place(path)
+
+    def _move(self, path: str, group: int, third: int) -> Waits[object]:
+        ranges, owner = bytes(range(third % 3, RANGES, 3)), group_among(group, self.space.groups)
+        (result,) = yield from self._ask_all(reshard(path.encode(), path, owner, ranges))
+        return _value(result)
 
     def _protect(self, path: str) -> Waits[None]:
         yield from self.ask(requests.set_acl(path.encode(), path, OPEN_ACL, None))

@@ -38,6 +38,7 @@ _KINDS: Final = {
     "EPHEMERAL": r"e[1-9]",
     "LOCK": r"l[1-9]|d2",
     "FOLDER": r"d[12]",
+    "SPREAD": r"bank|cells",
     "PARENT": r"cells|d[12]",
     "TOP": r"cells|d[12]|/",
     "NUMBER": r"[1-9][0-9]{0,5}",
@@ -65,6 +66,7 @@ _SYNTAX: Final = {
     "lock": "LOCK CELL think= plain",
     "place": "FOLDER NUMBER",
     "spread": "FOLDER",
+    "move": "SPREAD NUMBER NUMBER",
     "protect": "PARENT",
     "watch": "TOP flat",
     "zookeeper": "NUMBER CELL CELL...",
@@ -126,7 +128,7 @@ def group_among(number: int, groups: int) -> int:
 @cache
 def path_of(name: str, groups: int) -> str:
     """The path for a name in a step. It may get a suffix, so that it falls to the right group."""
-    if name in ("/", "cells", *FOLDERS):
+    if name in ("/", "bank", "cells", *FOLDERS):
         return "/" + name.strip("/")
     folder, _, child = name.rpartition("/")
     parent = "/" + folder if folder else _PARENTS.get(name[0], CELLS)

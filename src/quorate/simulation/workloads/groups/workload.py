@@ -213,7 +213,12 @@ class GroupsWorkload(ServerWorkload):
                     yield f"a node of group {cluster.group} is not founded"
                     continue
                 maps.add(encode_map(group.shards))
-                for left in (group.locks, group.ledger.aborted, group.parking.sessions):
+                for left in (
+                    group.locks,
+                    group.ledger.aborted,
+                    group.parking.sessions,
+                    group.is_moving,
+                ):
                     if left:
                         yield f"group {cluster.group} keeps {left}"
         if len(maps) > 1:
