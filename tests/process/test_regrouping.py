@@ -63,6 +63,14 @@ def test_a_group_joins_takes_data_and_leaves(tmp_path):
         client = exits.enter_context(quorate.connect_sync(third.servers))
         client.place("/far", group=3)
         client.set("/far", b"kept")
+        paths = [f"{top}/{number}" for top in ("/wide", "/far") for number in range(12)]
+        for path in paths:
+            client.create(path, path.encode())
+        client.move("/wide", group=3, ranges=range(100, 200))
+        client.spread("/wide")
+        assert client.groups().spread["/wide"][3] == 100
+        client.spread("/wide", even=True)
+        assert sorted(client.groups().spread["/wide"].values()) == [85, 85, 86]
         assert "root" in operate(groups, "remove", "1", code=2)
         for _ in range(2):
             left = json.JSONDecoder().raw_decode(operate(groups, "remove", "3", "--json"))[0]
@@ -72,6 +80,7 @@ def test_a_group_joins_takes_data_and_leaves(tmp_path):
         assert "serving" in operate(groups, "show")
         assert client.state is quorate.State.CONNECTED
         assert client.get("/far").data == b"kept"
+        assert [client.get(path).data.decode() for path in paths] == paths
         assert client.groups().entry == 1
 
 
@@ -104,7 +113,7 @@ def test_a_cluster_in_use_becomes_the_first_of_two_groups(tmp_path):
             node.options, node.environ = [], {"PYTHONPATH": str(released)}
         cluster.start()
         client = exits.enter_context(quorate.connect_sync(groups.servers))
-        client.create("/count", b"")
+        client.create("/count/child", make_parents=True)
         kazoo, states = (
             exits.enter_context(
                 started(KazooClient(groups.servers, command_retry={"max_tries": 20}))
@@ -134,7 +143,7 @@ def test_a_cluster_in_use_becomes_the_first_of_two_groups(tmp_path):
         second = newcomer(exits, groups, tmp_path / "second", 2, first)
         operate(groups, "add", second.servers)
         operate(groups, "move", "/count", "--to", "2")
-        assert client.group_of("/count") == 2
+        assert (client.group_of("/count"), client.children("/count")) == (2, ["child"])
         stop.set()
         assert writes.result() == client.get("/count").stat.version
         client.transact(lambda change: change.set("/count", b"last"), under=hold)
