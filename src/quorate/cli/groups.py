@@ -108,7 +108,8 @@ async def _read(group: _Group, auth: tuple[str, str] | None, tls: ssl.SSLContext
     client = connect(group.servers, auth=auth, tls=tls, request_timeout_ms=_SHOW_TIMEOUT_MS)
     async with asyncio.timeout(2 * _SHOW_TIMEOUT_MS / 1000), client:
         await client.sync("/zookeeper")
-        group.transactions, group.reshards = await client._call(messages.pending(), None)  # noqa: SLF001
+        pending = await client._call(messages.pending(), None)  # noqa: SLF001
+        group.transactions, group.reshards = pending.transactions, pending.reshards
         if group.reshards:
             group.moves = await client._call(messages.moves(), None)  # noqa: SLF001
         group.layout = await client.groups()
