@@ -70,6 +70,7 @@ async def root_client(
         hangup_timeout_ms=_HANGUP_TIMEOUT_MS,
         credentials=credentials(secret),
         exactly_once=True,
+        is_supervisor=True,  # a new group gives no other session
     )
     client = RootClient(settings, tls)
     try:
