@@ -25,8 +25,8 @@ def _write(router: Router, request: requests.Request[Any]) -> Procedure[bool]:
     return not isinstance(answer, QuorateError)
 
 
-def _create(path: str, size_bytes: int = 0) -> requests.Request[Any]:
-    part = requests.create_part(path.encode(), bytes(size_bytes), OPEN_ACL)
+def _create(path: str, data: bytes = b"") -> requests.Request[Any]:
+    part = requests.create_part(path.encode(), data, OPEN_ACL)
     return requests.create(part, path.encode(), path)
 
 
@@ -67,7 +67,8 @@ class Writers:
             path = f"/t/{(number := next(self._numbers))}"
             if router.shards.owner_of(path.encode()) != group:
                 continue
-            if is_done := (yield from _write(router, _create(path, self._size_bytes))):
+            data = self._fleet.world.bytes(self._size_bytes)  # so that snapshots do not shrink
+            if is_done := (yield from _write(router, _create(path, data))):
                 self.times_us[group].append(self._fleet.world.now_us)
                 if number % 3:
                     self._exists[path] = (group, True)
@@ -174,7 +175,7 @@ def lose_machine_and_coordinator(seed: int) -> tuple[int, float]:
     return pause_ms, seconds
 
 
-def rebuild_seconds(targets: int, group_bytes: int = 3_000_000, seed: int = 1) -> float:
+def rebuild_seconds(targets: int, group_bytes: int = 1_000_000, seed: int = 1) -> float:
     """A machine with replicas of 4 groups dies; from the new plan until they are on the targets.
 
     Each machine has 300 kB/s each way. The leaders are on different machines, and only the targets
