@@ -241,6 +241,7 @@ class Fleet:
         self.sockets.fleet = self
         self.said: list[str] = []
         self.counts: Counter[str] = Counter()
+        self.slice_bytes = 10_000  # of a move; the supervisors ask for it
         self.clusters: dict[int, VirtualCluster] = {}
         self.placed: dict[Host, tuple[VirtualMachine, Launch]] = {}
         self.machines = {
