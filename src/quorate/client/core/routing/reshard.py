@@ -66,7 +66,7 @@ def errand(
 def ranges_in(numbers: Iterable[int]) -> bytes:
     """A caller's ranges, as a request has them."""
     listed = list(numbers)
-    if not listed or not all(isinstance(each, int) and 0 <= each < RANGES for each in listed):
+    if {*map(type, listed)} != {int} or not {*listed} <= {*range(RANGES)}:
         raise UsageError(f"ranges must be some of the numbers 0 to {RANGES - 1}, such as range(64)")
     return bytes(sorted(set(listed)))
 
