@@ -8,7 +8,8 @@ Writes; ``once`` may wrap each. *Parts* and *results* are those of a multi, with
     outcome    id                                -> boolean committed | mark
     publish    directory                         -> nothing
     forget     long session | longs numbers      -> nothing
-    claim      long map version | strings passwords | strings paths  -> a ``Presence`` byte each
+    claim      long map version | strings passwords | strings paths
+               -> a ``Presence`` byte for each path | with passwords: long zxid of the last lapse
 
 Reads:
 

@@ -28,10 +28,10 @@ from quorate.replication.log_state import LEVEL_WITH_COUNTERS, LEVEL_WITH_RECIPE
 from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
 from quorate.tree.group.group import across_shards
 from quorate.tree.pages import HASH_BYTES
-from quorate.tree.paths import is_valid_name, is_valid_path
+from quorate.tree.paths import is_valid_name, is_valid_path, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.refused import Blocked, Refused
-from quorate.tree.sessions import Session
+from quorate.tree.sessions import ADOPTED, Session
 from quorate.tree.state import ROOT, UNDELETABLE, State, Transaction, count_child_change
 from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created, fire_deleted
 from quorate.tree.znode import (
@@ -381,6 +381,10 @@ def end_session(state: State, watches: EventSink, zxid: int, session: Session) -
         state.group.ledger.aborted.pop(session.session_id, None)
     for path in sorted(session.ephemerals):
         if state.group is None or state.group.owns(path):
+            # Not for a parked call: the copies of an object may differ.
+            is_lapse = session.standing == ADOPTED and parent_of(path) not in state.objects
+            if is_lapse and state.group is not None:
+                state.group.note_lapse(session, zxid)
             remove(state, watches, zxid, path, state.znodes[path])
         else:  # a copy that a move has left behind, which no client sees
             state.drop_znode(path)

@@ -20,7 +20,7 @@ from hashlib import sha256
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.groups import Presence
 from quorate.protocol.handshake import PASSWORD_BYTES
-from quorate.protocol.jute import INT, Reader, encode_buffer, encode_strings
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
 from quorate.protocol.shards import GROUPS_MAX
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.group.group import Group
@@ -118,10 +118,11 @@ def claim(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if passwords and map_version < group.shards.version:
         raise Refused(ErrorCode.CONFLICT)
+    keys = [_hash_of(password) for password in dict.fromkeys(passwords)]
     formers = [
         former
-        for password in dict.fromkeys(passwords)
-        for former in _adopted(state, group, _hash_of(password))
+        for key in keys
+        for former in _adopted(state, group, key)
         if former.standing == ADOPTED and not group.parking.is_ending(former.session_id)
     ]
     for former in formers:
@@ -134,7 +135,10 @@ def claim(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
         session.standing = ROUTING
     for former in formers:
         _take_over(state, group, txn, former)
-    return bool(passwords), bytes([_presence(state, group, session, path) for path in paths])
+    found = bytes([_presence(state, group, session, path) for path in paths])
+    if not passwords:
+        return False, found
+    return True, found + LONG.pack(max([group.lapsed.get(key, 0) for key in keys]))
 
 
 def _take_over(state: State, group: Group, txn: Transaction, former: Session) -> None:

@@ -20,7 +20,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.directory import Directory, encode_directory, read_directory
 from quorate.protocol.extensions import is_own_session
 from quorate.protocol.groups import SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX, Pending
-from quorate.protocol.jute import INT, Reader, encode_buffer
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.shards import OWN_GROUP, ShardMap, encode_map, range_of, read_map
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.group.backup import Armed, awaits_others
@@ -34,6 +34,8 @@ from quorate.tree.refused import Blocked, Misplaced, Refused
 from quorate.tree.sessions import Session
 from quorate.tree.table import Table
 from quorate.tree.znode import data_size_of
+
+LAPSED_MAX: Final = 10_000
 
 _ANY_NUMBER: Final = b"\0"
 """Completes a sequential name so that it cannot be that of a top."""
@@ -73,6 +75,7 @@ class Group:
         is_freed: locks were released; whoever resumes what waited resets it. Not state.
         commits, aborts, conflicts: counted since this node loaded the group; not state.
         listings, cut_turns, armed: this node's; not state.
+        lapsed: the zxids at which unclaimed ephemerals have expired, by adopted password.
         adopted: ids of adopted sessions by password, built on demand; not state.
         released: adopted sessions whose timeouts the service has yet to start; not state.
     """
@@ -94,6 +97,7 @@ class Group:
         self.cut_turns = CutTurns()
         self.armed: Armed | None = None
         self.adopted: dict[bytes, list[int]] | None = None
+        self.lapsed: dict[bytes, int] = {}
         self.released: list[Session] = []
         self.adopt(shards)
 
@@ -182,6 +186,13 @@ class Group:
             self.wait_for(path)
             self.wait_for(parent_of(path))
 
+    def note_lapse(self, session: Session, zxid: int) -> None:
+        """Remember that an adopted session has lost its znodes; its client's own may live on."""
+        self.lapsed.pop(session.password, None)
+        self.lapsed[session.password] = zxid
+        if len(self.lapsed) > LAPSED_MAX:
+            del self.lapsed[next(iter(self.lapsed))]
+
     # ---- admitting writes ----------------------------------------------------------------------
 
     def admit_change(self, session: Session, path: bytes) -> None:
@@ -261,6 +272,8 @@ class Group:
         rows += (encode_map(self.shards), encode_directory(self.directory))
         rows += self.ledger.rows(for_digest=for_digest)
         rows += self.moves.rows(for_digest=for_digest)
+        rows.append(INT.pack(len(self.lapsed)))
+        rows += [encode_buffer(key) + LONG.pack(zxid) for key, zxid in self.lapsed.items()]
         return rows + self.parking.rows(for_digest=for_digest)
 
     def check(self, znodes: Table) -> bool:
@@ -294,5 +307,8 @@ def read_group(znodes: Table, reader: Reader) -> Group:
     group.ledger.read(reader)
     group.moves.read(reader, group.shards)
     group.note_moves()
+    for _ in range(reader.count(12)):
+        key = reader.string()
+        group.lapsed[key] = reader.int64()
     group.parking.read(reader)
     return group

@@ -31,6 +31,7 @@ class Claims:
 
     Args:
         on_moved: called with the old and the new session of a hold, or of callers' ephemerals.
+        on_lapse: called with the session whose claim has come too late for callers' ephemerals.
     """
 
     def __init__(
@@ -38,8 +39,11 @@ class Claims:
         sessions: Sessions,
         running: Running,
         on_moved: Callable[[SessionCore, SessionCore], None],
+        on_lapse: Callable[[SessionCore], None],
     ) -> None:
         self._sessions, self._running, self._on_moved = sessions, running, on_moved
+        self._on_lapse = on_lapse
+        self._lapses: dict[int, bytes] = {}  # by group, the last that it has told of
         self._wanted: dict[int, int] = {}  # by group: how often, since its procedure began
 
     def follow(self, old: ShardMap) -> None:
@@ -114,8 +118,13 @@ class Claims:
                 yield Pause(RETRY_MS)
             elif not passwords:
                 core.lease.prove(request.sent_ms, sessions.now_ms)
-            elif wanted == self._wanted[group]:
-                break
+            else:
+                if any(answer) and answer != self._lapses.get(group):
+                    self._lapses[group] = answer
+                    if core.traffic.has_ephemerals:  # participants notice it themselves
+                        self._on_lapse(core)
+                if wanted == self._wanted[group]:
+                    break
         del self._wanted[group]
         sessions.touched[core] = None
         for participant in core.participants:

@@ -62,7 +62,7 @@ class Router:
         self._running = Running(sessions)
         self._watches = Watches(sessions, self._running)
         self._dispatch = Dispatch(self, sessions, self._running, self._watches)
-        self._claims = Claims(sessions, self._running, self._dispatch.share_anchor)
+        self._claims = Claims(sessions, self._running, self._dispatch.share_anchor, self._on_lapse)
         self._deadlines: dict[SessionCore, int] = {}
         self._calls_due_ms = self._work_due_ms = 0  # of a closing client
         self._states: list[State] = []  # for callers, and of no session
@@ -336,6 +336,12 @@ class Router:
         self._states += self._sessions.follow_map()
         self._watches.remap(old)
         self._dispatch.release(is_new_map=True)
+
+    def _on_lapse(self, core: SessionCore) -> None:
+        """Ephemeral znodes have expired on their way to this session: like a session's end."""
+        assert core.sibling is not None
+        core.sibling.lose()
+        self._states += (State.LOST, self._sessions.state)
 
     def _note_anchor(self, core: SessionCore) -> None:
         anchors = self._dispatch.anchors
