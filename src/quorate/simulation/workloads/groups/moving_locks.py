@@ -63,6 +63,10 @@ def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
     for _ in range(end_us * 2 // SECOND if users else 0):
         stall = f" {rng.draw(2_500)}ms" if is_rough and rng.chance(0.3) else ""
         drawn.append((rng.draw(end_us), 1, f"move {rng.between(1, scenario.groups)}{stall}"))
+    if users and is_rough and rng.chance(0.4):  # only the source talks to a holder, and is not told
+        drawn.append((0, users[-1], "settings entry=1 timeout=1s"))
+        drawn.append((0, users[-1], "use permit 3s"))
+        drawn.append((1, 1, "move 2 2500ms"))
     drawn.sort(key=lambda each: each[0])
     return [Step(at_us, client, tuple(text.split())) for at_us, client, text in drawn]
 
