@@ -1,5 +1,6 @@
-"""One backup of all groups under transfers, and its restore."""
+"""One backup of all groups under transfers and moves, and its restore."""
 
+import itertools
 import json
 import shutil
 import threading
@@ -14,6 +15,7 @@ from support.machines import Machines
 pytestmark = pytest.mark.process
 
 ACCOUNTS = [f"/bank/{number}" for number in range(8)]
+ORDERS = [f"/shop/{number}" for number in range(20)]
 
 
 def admin_of(nodes):
@@ -41,6 +43,14 @@ def transfer(client, stop):
         client.transact(pay)
 
 
+def move(servers, stop):
+    with quorate.connect_sync(servers) as client:
+        for group in itertools.cycle((2, 1)):
+            client.move("/shop", group=group)
+            if stop.is_set():
+                return
+
+
 def test_a_bank_under_transfers_is_restored_whole_and_never_in_part(tmp_path):
     """The sum holds, zxids rise, and one group is neither saved nor restored alone."""
     folder = tmp_path / "backups"
@@ -52,16 +62,21 @@ def test_a_bank_under_transfers_is_restored_whole_and_never_in_part(tmp_path):
             client.spread("/bank")
             for path in ACCOUNTS:
                 client.create(path, b"100")
+            for path in ("/shop", *ORDERS):
+                client.create(path, b"kept")
             alone = run_quorate(*save, admin_of(old.nodes[:1]))
             assert (alone.returncode, "no node of group 2" in alone.stderr) == (1, True)
             stop = threading.Event()
             payer = threading.Thread(target=transfer, args=(client, stop))
+            mover = threading.Thread(target=move, args=(old.servers, stop))
             payer.start()
+            mover.start()
             try:
                 saves = [run_quorate(*save, admin_of(old.nodes)) for _ in range(2)]
             finally:
                 stop.set()
                 payer.join()
+                mover.join()
             assert [done.returncode for done in saves] == [0, 0], saves
             last_zxid = client.get(ACCOUNTS[0]).stat.mzxid
     (file,) = folder.iterdir()
@@ -75,6 +90,7 @@ def test_a_bank_under_transfers_is_restored_whole_and_never_in_part(tmp_path):
         with quorate.connect_sync(new.servers) as client:
             balances = [int(client.get(path).data) for path in ACCOUNTS]
             assert (sum(balances), len(set(balances)) > 1) == (800, True)
+            assert {client.get(path).data for path in ORDERS} == {b"kept"}
             client.set(ACCOUNTS[0], b"0")
             assert client.get(ACCOUNTS[0]).stat.mzxid > last_zxid
         first, second = new.nodes

@@ -1,6 +1,7 @@
 """The systemd unit and the chart give ``quorate machine`` options that it accepts."""
 
 import re
+import secrets
 
 import pytest
 import yaml
@@ -13,7 +14,7 @@ from support import ROOT
 def settings_from(environ, arguments, tmp_path, monkeypatch):
     secret = tmp_path / "secret"
     secret.touch(0o600)
-    secret.write_text("s" * 43)
+    secret.write_text(secrets.token_hex(32))
     for name, value in {**environ, "QUORATE_SECRET_FILE": str(secret)}.items():
         monkeypatch.setenv(name, value)
     given = machine.command.make_context("machine", arguments).params
