@@ -156,16 +156,16 @@ function showStages(statuses) {
   fill("stages-note", `${slowest ? "Recent" : "No recent"} writes by clients of ${nodes}.`);
 }
 
-function showGroups({ group, settings }, found) {
+function showGroups({ group }, found) {
   for (const section of document.querySelectorAll(".grouped")) section.hidden = false;
   const owned = (number) => (found?.shards ?? []).flatMap(({ path, group: owner, ranges }) => [
     ...(owner === number ? [path] : []),
     ...(ranges?.[number] ? [`${Math.round((100 * ranges[number]) / RANGES)}% of ${path}/*`] : []),
   ]);
-  fillTable("groups", ["group", "owns"], settings.groups.split("; ").filter((servers) => servers !== "none").map((servers, at) => [
+  fillTable("groups", ["group", "owns"], group.servers.map((servers, at) => servers && [
     at + 1 === group.number ? [make("b", {}, at + 1), make("small", {}, "this\u00a0one")] : at + 1,
     [make("bdi", {}, owned(at + 1).join(", ") || (found && !found.truncated ? "nothing" : "")), make("small", {}, servers.replaceAll(",", ", "))],
-  ]));
+  ]).filter(Boolean));
   fill("groups-note", found ? "" : `${whyNot("shards")} `, found?.truncated ? "Some shards are left out. " : "",
     "The rest of this page is about this group. For all of them: quorate groups show");
   const age = ({ age_ms: ms }) => (ms > STUCK_MS ? trouble(duration(ms)) : duration(ms));
