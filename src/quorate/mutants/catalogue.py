@@ -10,6 +10,7 @@ from __future__ import annotations
 from quorate.errors import SettingsError
 from quorate.mutants import (
     commits,
+    cutter,
     disks,
     elections,
     following,
@@ -59,6 +60,7 @@ GROUPS: tuple[Group, ...] = (
     groups.GROUP,
     following.GROUP,
     moves.GROUP,
+    cutter.GROUP,
     paxos.GROUP,
     paxos.LEASES,
     zab.GROUP,

@@ -40,6 +40,10 @@ class VirtualClock:
         """Monotonic time in milliseconds."""
         return self.now_us() // 1000
 
+    def true_us(self, duration_us: int) -> int:
+        """How long it takes until this clock has advanced by a duration."""
+        return -(-duration_us * _MILLION // (_MILLION + self.drift_ppm))
+
     def wall_ms(self) -> int:
         """The wall clock: milliseconds since 1970. It drifts as the monotonic one, and may jump."""
         wall_ms = self._wall_offset_ms + self.now_ms()

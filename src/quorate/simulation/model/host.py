@@ -709,7 +709,7 @@ class Host:
         if turn.propose_soon:
             self._soon(MOMENT_US, partial(self._end_commit_delay, turn.propose_soon))
         if wait_ms := getattr(turn, "commit_wait_ms", 0):
-            self._soon(1_000 * wait_ms, self._end_commit_wait)
+            self._soon(self.clock.true_us(1_000 * wait_ms), self._end_commit_wait)
         if turn.abandon_snapshot:
             self._job = None
         if turn.install is not None and not self._guarded(
