@@ -4,8 +4,8 @@
 
 Nodes, whole groups and programs are killed and stopped. In each group, kazoo writes the same paths.
 The nodes of the last group are spared, so its kazoo must see no error at all; the others may lose
-their connections. Checked: the sum, in every audit and at the end; no acknowledged transfer is lost
-and none applied twice; nothing stays locked. Exit code 1 on any violation.
+their connections. Checked: the sum, in every audit and snapshot and at the end; no acknowledged
+transfer is lost and none applied twice; nothing stays locked. Exit code 1 on any violation.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 
 from command_line import Progress, parser, positive
@@ -47,7 +48,9 @@ Outcomes = dict[str, Counter[str]]
 def check(outcomes: Outcomes, counts: dict[str, int], spared: str, ended: set[str]) -> list[str]:
     """Compare what callers were told with their final counters; ``ended`` were not killed."""
     problems = [
-        f"an audit saw {total}, not {TOTAL}" for total in outcomes["audit"] if total != str(TOTAL)
+        f"an audit saw {total}, not {TOTAL}"
+        for total in [*outcomes["audit"], *outcomes["snapshot"]]
+        if total != str(TOTAL)
     ]
     for caller, told in outcomes.items():
         may_disconnect = caller.startswith("kazoo") and caller != spared
@@ -144,6 +147,9 @@ class Run:
     def finish(self) -> list[str]:
         """End the programs and check the run."""
         time.sleep(1)  # the newest program must have its handler
+        audits = partial(self.told, str(TOTAL), ("snapshot",))
+        before = audits()
+        wait_until(lambda: audits() > before, PATIENCE, "snapshots go on")
         programs = self._tellers + self._kazoos
         for program in programs:
             program.terminate()
@@ -173,7 +179,8 @@ class Run:
         committed, aborted = (logs.count(f": {word}\n") for word in ("committed", "aborted"))
         return (
             f"{self.told('done'):,} transfers, {self.told('failed')} failed, "
-            f"{self.told('unknown')} unknown; {self.told(str(TOTAL), ('audit',)):,} right audits; "
+            f"{self.told('unknown')} unknown; {self.told(str(TOTAL), ('audit',)):,} right audits, "
+            f"and {self.told(str(TOTAL), ('snapshot',)):,} by snapshot; "
             f"supervisors committed {committed} and aborted {aborted}\n"
             f"{self.told('done', ('kazoo',)):,} rounds of kazoo, "
             f"{self.told('done', (self._spared,)):,} in the spared group\n"

@@ -28,6 +28,7 @@ def test_transfers_keep_their_sum_while_nodes_and_programs_fail(tmp_path):
         ("asyncio-7-0", "done done", 1, "are lost"),
         ("audit", str(TOTAL), 0, ""),
         ("audit", str(TOTAL - 1), 0, "an audit saw"),
+        ("snapshot", str(TOTAL - 1), 0, "an audit saw"),
         ("kazoo-1", "error-SUSPENDED", 0, ""),
         ("kazoo-1", "error-NoNodeError", 0, "NoNodeError"),
         ("kazoo-2", "error-SUSPENDED", 0, "SUSPENDED"),

@@ -32,6 +32,7 @@ from quorate.mutants import (
     sessions,
     snapshots,
     start_up,
+    views,
     zab,
     znodes,
 )
@@ -60,6 +61,7 @@ GROUPS: tuple[Group, ...] = (
     groups.GROUP,
     following.GROUP,
     moves.GROUP,
+    views.GROUP,
     cutter.GROUP,
     paxos.GROUP,
     paxos.LEASES,

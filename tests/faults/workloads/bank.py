@@ -87,6 +87,30 @@ async def keep_auditing(client: quorate.Client) -> None:
         await asyncio.sleep(REST_SECONDS)
 
 
+async def keep_auditing_by_snapshot(client: quorate.Client) -> None:
+    while not ENDED.is_set():
+        try:
+            async with client.snapshot(timeout_ms=PERIOD_SECONDS * 1000) as then:
+                await asyncio.sleep(pause_seconds())
+                record("snapshot", sum_of(await then.children_data("/accounts")))
+        except quorate.QuorateError as error:
+            record_error("failed-snapshot", error)
+        await asyncio.sleep(pause_seconds())
+
+
+def audit_blocking(client) -> None:
+    while not ENDED.wait(REST_SECONDS):
+        try:
+            with client.snapshot(max_age_ms=200, timeout_ms=PERIOD_SECONDS * 1000) as then:
+                record("snapshot", sum_of(then.children_data("/accounts")))
+        except quorate.QuorateError as error:
+            record_error("failed-snapshot", error)
+
+
+def sum_of(znodes: dict[str, quorate.Znode]) -> int:
+    return sum(int(znode.data) for znode in znodes.values())
+
+
 def tell_blocking(client, name: str) -> None:
     def transfer(change) -> None:
         paths = [*random.sample(ACCOUNTS, 2), f"{TELLERS}/{name}"]
@@ -108,12 +132,14 @@ def tell_blocking(client, name: str) -> None:
 
 async def run_asyncio(hosts: str, names: list[str]) -> None:
     async with quorate.connect(hosts, wait=False) as client:
-        await asyncio.gather(keep_auditing(client), *map(partial(tell_async, client), names))
+        audits = keep_auditing(client), keep_auditing_by_snapshot(client)
+        await asyncio.gather(*audits, *map(partial(tell_async, client), names))
 
 
 def run_blocking(hosts: str, names: list[str]) -> None:
     client = quorate.connect_sync(hosts, lazy=True)
     threads = [threading.Thread(target=tell_blocking, args=(client, name)) for name in names]
+    threads.append(threading.Thread(target=audit_blocking, args=(client,)))
     for thread in threads:
         thread.start()
     for thread in threads:

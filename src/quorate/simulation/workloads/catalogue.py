@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from quorate.errors import SettingsError
 from quorate.simulation.workloads.cells import CellsWorkload
+from quorate.simulation.workloads.groups.audits import AuditsWorkload
 from quorate.simulation.workloads.groups.moves import MovesWorkload
 from quorate.simulation.workloads.groups.moving_locks import MovingLocksWorkload
 from quorate.simulation.workloads.groups.snapshots import SnapshotsWorkload
@@ -25,6 +26,7 @@ _WORKLOADS: dict[str, tuple[Callable[[], Workload], str]] = {
     "groups": (GroupsWorkload, "several clusters and quorate's client: transactions across them"),
     "moves": (MovesWorkload, "the same, while subtrees and ranges move between the groups"),
     "snapshots": (SnapshotsWorkload, "the same, with snapshots of all groups"),
+    "audits": (AuditsWorkload, "the same, with both moves and snapshots"),
     "moving-locks": (MovingLocksWorkload, "several clusters: locks in a subtree that moves"),
 }
 

@@ -31,6 +31,9 @@ ATTEND_US: Final = 100 * MS
 IDLE_US: Final = 300 * MS
 """A supervisor then closes its sessions; sooner than on a real node, so that runs show it."""
 
+STRAGGLING_CUTS: Final = 3
+"""The first ones only make the commit wait grow."""
+
 _BEFORE: Final = {"prepared": OpCode.DECIDE, "decided": OpCode.FINISH}
 _AFTER: Final = {
     "prepare": OpCode.PREPARE,
@@ -107,6 +110,27 @@ class Client:
                 socket.send(data)
             if point in _AFTER:
                 strike(socket.host.group)
+
+        process.write = send
+
+    def straggle(self, lag_us: int, program: Program) -> None:
+        """Let its next cuts reach all groups but 1 late; meanwhile write to group 1, then to 2."""
+        process, cuts_left = program.process, STRAGGLING_CUTS
+
+        def write(*cells: str) -> None:
+            if cells:
+                step = GroupStep("set", cells[:1], {})
+                Program(process, self._space).begin(step, lambda _answer: write(*cells[1:]))
+
+        def send(socket: Socket, data: bytes) -> None:
+            nonlocal cuts_left
+            if OpCode.CUT in opcodes_in(data) and self._world.now_us < self._faults_end_us:
+                if socket.host.group == 1:
+                    cuts_left -= 1
+                    process.after(MS, partial(write, "k1", "k2") if cuts_left >= 0 else write)
+                elif cuts_left >= 0:
+                    socket.stall(self._world.now_us + lag_us, only_replies=False)
+            socket.send(data)
 
         process.write = send
 

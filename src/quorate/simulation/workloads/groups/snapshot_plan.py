@@ -44,13 +44,10 @@ class SnapshotPlan(_Plan):
         return " ".join(["snapshot", *(each for each in extras if rng.chance(0.3))])
 
     def _late_cut(self, at_us: int) -> None:
-        """Let a cut reach the first group early, while a client writes to each group in turn."""
-        rng, (one, other) = self._rng, self._two_clients()
-        self._add(at_us, one, f"pause when=cutting for={self._span(5, 15, 50)}")
-        self._add(at_us, one, "snapshot")
-        for _ in range(rng.between(3, 6)):
-            self._add(at_us, other, "set k1")
-            self._add(at_us, other, f"set {rng.pick(self._kept[1:])}")
+        """Let cuts reach the first group early, while their client writes to each in turn."""
+        client = self._client()
+        self._add(at_us, client, f"straggle for={self._rng.between(3, 15)}ms")
+        self._add(at_us, client, "snapshot")
 
     def _cut_in_commit(self, at_us: int) -> None:
         """Cut while a transfer stands between its groups; perhaps the cut reaches only some."""

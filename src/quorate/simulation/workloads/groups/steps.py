@@ -49,6 +49,7 @@ _SYNTAX: Final = {
     "balance": "ACCOUNT",
     "audit": "",
     "snapshot": "PARENT... think= age=",
+    "straggle": "for=",
     "drift": "NUMBER slow",
     "get": "CELL",
     "sync": "CELL",

@@ -104,7 +104,10 @@ class GroupsWorkload(ServerWorkload):
             done()
 
         def perform(program: Program) -> None:
-            if parsed.verb in FAULTS:
+            if parsed.verb == "straggle":
+                client.straggle(parsed.options.get("for", 0), program)
+                done()
+            elif parsed.verb in FAULTS:
                 client.arm(parsed, program)
                 done()
             else:

@@ -1,0 +1,97 @@
+"""How clients take and share cuts: scripts, and random runs of the workloads with snapshots."""
+
+from collections import Counter
+from itertools import pairwise
+
+import pytest
+
+from quorate.simulation.faults.plan import ScenarioOptions
+from quorate.tree.group.cut_turns import TURN_MS
+from support.seeded_runs import run_seed
+from support.snapshot_scripts import TOTAL, Story
+
+
+def test_clients_that_want_snapshots_at_once_share_cuts_and_all_go_on():
+    """Eight take five each, in little more than five cuts."""
+    steps = [f"{client} 1s snapshot" for client in range(1, 9) for _ in range(5)]
+    counts = Story("; ".join(steps)).play().counts
+    assert counts["snapshots_read"] == 40
+    assert counts["cuts_used"] <= 7
+
+
+@pytest.mark.parametrize("fault", ["crash", "pause"])
+def test_a_client_that_stops_in_its_turn_holds_up_others_only_briefly(fault):
+    """It has cut one group of two."""
+    story = Story(f"1 1s {fault} when=cutting for=1500ms; 1 1s snapshot; 2 1020ms snapshot").play()
+    (answer,) = story.answers[2]
+    assert answer.text == TOTAL
+    assert answer.at_ms < 1_000 + TURN_MS + 150
+
+
+def test_a_young_cut_serves_another_client():
+    """An older one does not."""
+    script = "1 1s snapshot; 2 500ms snapshot age=600ms; 2 2s snapshot age=100ms"
+    counts = Story(script).play().counts
+    assert (counts["snapshots_read"], counts["cuts_used"]) == (3, 2)
+
+
+def test_the_wait_grows_for_a_slow_group_and_shrinks_again():
+    """The time from one snapshot to the next shows it."""
+    steps = "; ".join(["1 1s snapshot"] * 25)
+    story = Story(
+        f"duration 6s; at 1s group 2 slow-disk 1 25; at 2s group 2 slow-disk 1 1; {steps}"
+    )
+    times_ms = [each.at_ms for each in story.play().answers[1] if each.text == TOTAL]
+    gaps_ms = [later - earlier for earlier, later in pairwise(times_ms)]
+    assert len(times_ms) == 25
+    assert max(gaps_ms) > 3 * min(gaps_ms[-5:])
+
+
+@pytest.mark.parametrize(
+    ("fault", "words"),
+    [("slow-disk 1 1000", "group 2 is slow"), ("crash 1", "group 2")],
+)
+def test_a_timeout_names_the_group(fault, words):
+    """One that is too slow for any window, or down."""
+    script = f"duration 5s; 1 0s settings patience=2s; 1 500ms snapshot; at 1s group 2 {fault}"
+    answer = Story(f"{script}; 1 1.1s snapshot").play().answers[1][-1].text
+    assert answer.startswith("TimedOutBefore: snapshot: no cut within timeout_ms")
+    assert words in answer
+
+
+@pytest.mark.parametrize(("lacking", "expected"), [(2, TOTAL), (3, "SnapshotLost")])
+def test_a_read_goes_on_to_a_node_that_has_the_view(lacking, expected):
+    """The snapshot is lost only if no node has it, whichever the client asks first."""
+    for first in range(3):
+        story = Story("nodes 3; 1 1s snapshot think=500ms")
+
+        def lose_views(story=story, first=first):
+            hosts = list(story.run.clusters[1].hosts.values())
+            for host in (hosts * 2)[first : first + lacking]:
+                state = host.core.service.tree.state
+                state.views.open.clear()
+                state.views.loaded_mark = state.mark
+
+        story.run.world.after(1_400_000, lose_views)
+        assert story.play().answers[1][0].text.startswith(expected)
+
+
+@pytest.mark.parametrize("workload", ["snapshots", "audits"])
+def test_a_random_run_passes(workload):
+    """Snapshots are read, and every property holds."""
+    figures = run_seed(2, ScenarioOptions(workload=workload, duration_us=3_000_000)).figures
+    assert figures["snapshots_read"] > 2
+    assert not figures["undecided"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("workload", ["snapshots", "audits"])
+@pytest.mark.parametrize("first", range(0, 60, 30))
+def test_sp_2_sp_7_random_runs_with_snapshots_pass(workload, first):
+    """Every snapshot has the same sum and its place in one order, in runs that are not idle."""
+    counts = Counter()
+    for seed in range(first, first + 30):
+        options = ScenarioOptions(workload=workload, duration_us=3_000_000)
+        counts.update(run_seed(seed, options).figures)
+    assert counts["snapshots_read"] > counts["cuts_used"] > 60
+    assert not counts["undecided"]
