@@ -22,6 +22,7 @@ from itertools import cycle
 from pathlib import Path
 
 import against
+import groups_moves
 import groups_snapshots
 import machine
 from command_line import Progress, begin, comparison, finish, positive
@@ -205,7 +206,7 @@ def main() -> None:
     args = parser.parse_args()
     args.systems = ["quorate"]
     results = begin(args, "groups")
-    progress = Progress(args.rotations * (7 + 6 * len(LOADS)), 110 * args.rotations * args.seconds)
+    progress = Progress(args.rotations * (9 + 6 * len(LOADS)), 110 * args.rotations * args.seconds)
     for _ in range(args.rotations):
         progress.step(f"up --groups {GROUPS}")
         measure_up(args, results)
@@ -213,5 +214,7 @@ def main() -> None:
         measure_cpu(args, count, results, progress)
     for count in groups_snapshots.COUNTS:
         groups_snapshots.measure_snapshots(args, count, results, progress)
+    for _ in range(args.rotations):
+        groups_moves.measure_moves(args, results, progress)
     progress.done()
     finish(args, results)

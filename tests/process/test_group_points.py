@@ -160,7 +160,7 @@ def test_rc_5_a_retry_gets_the_first_result_although_the_path_has_left(groups):
 
 
 def test_rc_10_a_long_listing_has_each_untouched_child_once(hosts):
-    """Meanwhile other children come and go, and untouched ones change their group."""
+    """Meanwhile other children come and go, and untouched ones and ranges change their group."""
     names = [f"{number:04}".ljust(1_000, "x") for number in range(3 * COUNT * PAGE_BYTES // 1_000)]
     wanderers = [f"wanderer-{number}" for number in range(6)]
 
@@ -170,6 +170,7 @@ def test_rc_10_a_long_listing_has_each_untouched_child_once(hosts):
             await asyncio.gather(*map(client.create, paths))
             owner = await client.group_of(f"/table/{name}")
             await client.place(f"/table/{name}", group=owner % COUNT + 1)
+            await client.move("/table", to=turn % COUNT + 1, ranges=range(turn, 256, 32))
             await asyncio.gather(*map(client.delete, paths))
 
     async def listings():

@@ -162,6 +162,13 @@ class GroupChecker:
             return None
         return f"{path} has {znode.stat} and the children {names}"
 
+    @safety("Chubby §2.4: sequencers")
+    def moves_keep_zxids_rising(self, group: int, zxid: int, highest: int) -> str | None:
+        """A group's next write gets a zxid above those of the znodes that have moved to it."""
+        return (
+            f"group {group} is at {zxid}, and has a znode of {highest}" if highest > zxid else None
+        )
+
     @safety("ZooKeeper §2.3: FIFO client order")
     def pipelined_writes_keep_their_order(self, calls: Sequence[Call]) -> str | None:
         """Overlapping writes of a client to one shard are applied in order, even if one waits."""

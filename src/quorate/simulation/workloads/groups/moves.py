@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from quorate.simulation.faults.draft import MS
+from quorate.simulation.model.host import Host
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.groups.plan import _Plan
 from quorate.simulation.workloads.groups.steps import FOLDERS, NODE_FAULTS
@@ -53,8 +54,11 @@ class MovePlan(_Plan):
         """Begin a move, perhaps with a transaction prepared in its shard, and keep using that."""
         rng, (one, other) = self._rng, self._two_clients()
         if rng.chance(0.4):
-            self._add(at_us, other, f"pause when=decided for={self._span(200, 400)}")
+            self._add(at_us, other, f"pause when=decided for={self._span(300, 700)}")
             self._add(at_us, other, f"both {rng.pick(cells)} {rng.pick(self._kept)}")
+        elif rng.chance(0.5):
+            for number in range(30):
+                self._add(at_us + number * 6 * MS, other, f"list {parent}")
         self._add(at_us, one, move)
         for _ in range(rng.between(8, 16)):
             cell, client = rng.pick(cells), self._client()
@@ -71,3 +75,10 @@ class MovesWorkload(GroupsWorkload):
     def enter(self, stage: Stage) -> None:
         super().enter(stage)
         self._space.slice_bytes, self._space.has_moves = SLICE_BYTES, True
+
+    def on_turn(self, host: Host, turn: Any) -> None:
+        tree = host.core.service.tree
+        if tree.state.group is not None and tree.state.group.is_moving:
+            zxid = max(znode.mzxid for znode in tree.znodes.values())
+            self._space.checker.moves_keep_zxids_rising(host.group, tree.zxid, zxid)
+        super().on_turn(host, turn)
