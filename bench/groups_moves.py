@@ -24,6 +24,7 @@ from support.harness import Cluster
 
 ZNODES = 100_000
 WRITERS = 16
+KINDS = {"time, s": "move time", "longest pause, ms": "move pause", "errors": "move errors"}
 SHAPES = {"flat": ZNODES, "deep": 4}
 """Children of each znode."""
 
@@ -57,7 +58,7 @@ async def move_under_load(groups: Groups, paths: list[str]) -> dict[str, float]:
         writers = [asyncio.create_task(write(client)) for _ in range(WRITERS)]
         began = time.perf_counter()
         try:
-            await client.move(paths[0], to=2)
+            await client.move(paths[0], group=2)
             seconds = time.perf_counter() - began
             while (await asyncio.to_thread(groups[1].nodes[1].status))["znodes"] > 20:
                 await asyncio.sleep(0.2)
@@ -81,4 +82,4 @@ def measure_moves(args: argparse.Namespace, results: Results, progress: Progress
             figures = asyncio.run(move_under_load(groups, paths_below("/moving", count, fan_out)))
         for name, value in figures.items():
             title = f"a move of {count:,} znodes under load, {shape}: {name}"
-            results.add(kind="moves", title=title, value=value)
+            results.add(kind=KINDS[name], title=title, value=value)

@@ -31,6 +31,8 @@ GROUP_GOALS = {
     "commit": 3.5,
     "freed": 2,
     "snapshots": 15,
+    "move pause": 200,
+    "move errors": 0,
 }
 """Upper bounds on the medians of ``groups``, by kind of row."""
 PROJECTED_WRITES_S = 10_000
@@ -234,7 +236,7 @@ def group_goals(results: Results) -> list[Summary]:
     rows = []
     for title in results.values("title"):
         found = results.where(title=title)
-        if bound := GROUP_GOALS.get(found[0]["kind"]):
+        if (bound := GROUP_GOALS.get(found[0]["kind"])) is not None:
             rows.append([title, f"at most {bound}", verdict(median(found, "value") <= bound)])
     return [("Goals", ["", "goal", ""], rows, 2)]
 

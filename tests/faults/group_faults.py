@@ -2,7 +2,8 @@
 
     python tests/faults group-faults [--minutes 20] [--groups 4] [--seed 0]
 
-Nodes, whole groups and programs are killed and stopped. In each group, kazoo writes the same paths.
+Nodes, whole groups and programs are killed and stopped, while ranges of the accounts move. In each
+group, kazoo writes the same paths.
 The nodes of the last group are spared, so its kazoo must see no error at all; the others may lose
 their connections. Checked: the sum, in every audit and snapshot and at the end; no acknowledged
 transfer is lost and none applied twice; nothing stays locked. Exit code 1 on any violation.
@@ -17,7 +18,7 @@ import tempfile
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -27,6 +28,7 @@ import quorate
 from faults.nemesis import Nemesis, pause
 from faults.workloads import bank
 from faults.workloads.bank import ACCOUNTS, BALANCE, STAMPS, TELLERS
+from quorate.protocol.shards import RANGES, range_of
 from support.groups import Groups
 from support.harness import PATIENCE, Cluster, environment, wait_until
 
@@ -78,6 +80,7 @@ class Run:
         self._report = groups.secret_file.with_name("report")
         self._report.touch()
         self._read_bytes = 0
+        self._movable = set(range(RANGES))
         self._outcomes: Outcomes = defaultdict(Counter)
         *faulty, spared = groups.clusters
         self._spared = f"kazoo-{spared}"
@@ -99,6 +102,8 @@ class Run:
     def _start_kazoo(self, group: int) -> subprocess.Popen[bytes]:
         stamp = next(path for path in STAMPS if self.client.group_of(path) == group)
         accounts = [path for path in ACCOUNTS if self.client.group_of(path) == group]
+        accounts = accounts[: (len(accounts) + 1) // 2]  # kazoo cannot follow those that move
+        self._movable -= {range_of(path.rpartition("/")[2].encode()) for path in accounts}
         return self._spawn(f"kazoo-{group}", self.groups[group].servers, stamp, *accounts)
 
     def _spawn(self, *arguments: str) -> subprocess.Popen[bytes]:
@@ -139,10 +144,20 @@ class Run:
                 self._tellers[number].kill()
                 self._tellers[number] = self._start_teller(KINDS[number])
             time.sleep(self._rng.uniform(0, 1.5))
+            self._begin_move()
             nemesis.inject_one_of(NODE_FAULTS)
         nemesis.cluster.wait_serving()
         self.wait_for_progress()
         time.sleep(self._rng.uniform(0, 2))  # until the load is back, so that faults meet commits
+
+    def _begin_move(self) -> None:
+        """Ask for a move, and leave it to the supervisors while the fault strikes."""
+        rng = self._rng
+        path, group = rng.choice(("/accounts", TELLERS)), rng.choice(list(self.groups.clusters))
+        ranges = rng.sample(sorted(self._movable), len(self._movable) // 2)
+        self.injected["begin a move"] += 1
+        with suppress(quorate.OutcomeUnknown, quorate.DidNotHappen):
+            self.client.move(path, group=group, ranges=ranges, timeout_ms=rng.uniform(50, 400))
 
     def finish(self) -> list[str]:
         """End the programs and check the run."""
@@ -168,7 +183,13 @@ class Run:
         return problems + check(self._outcomes, counts, self._spared, ended)
 
     def _is_settled(self) -> bool:
-        keys = ("transactions_prepared", "transactions_unforgotten", "locked_paths", "parked_bytes")
+        keys = (
+            "transactions_prepared",
+            "transactions_unforgotten",
+            "locked_paths",
+            "parked_bytes",
+            "reshards",
+        )
         pages = [node.status() for node in self.groups.nodes]
         return all(page and not any(page["group"][key] for key in keys) for page in pages)
 
@@ -181,7 +202,8 @@ class Run:
             f"{self.told('done'):,} transfers, {self.told('failed')} failed, "
             f"{self.told('unknown')} unknown; {self.told(str(TOTAL), ('audit',)):,} right audits, "
             f"and {self.told(str(TOTAL), ('snapshot',)):,} by snapshot; "
-            f"supervisors committed {committed} and aborted {aborted}\n"
+            f"supervisors committed {committed} and aborted {aborted}; "
+            f"{logs.count(': placed with group')} moves\n"
             f"{self.told('done', ('kazoo',)):,} rounds of kazoo, "
             f"{self.told('done', (self._spared,)):,} in the spared group\n"
             + ", ".join(f"{name}: {count}" for name, count in sorted(faults.items()))

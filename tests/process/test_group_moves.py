@@ -56,7 +56,7 @@ def test_sp_9_a_directory_moves_in_the_background_while_clients_write(groups):
         paths, large = fill(client, "/shop", 2_000), bytes(1_040_000)
         client.create("/shop/0/large", large)
         fence = client.get(paths[-1]).stat.czxid
-        move = lambda operator: operator.move("/shop", to=2)
+        move = lambda operator: operator.move("/shop", group=2)
         counts = asyncio.run(counting(groups.servers, paths[::250], move))
         client.sync()
         assert (client.group_of("/shop"), client.get("/shop/0/large").data) == (2, large)
@@ -73,8 +73,8 @@ def test_rc_9_a_table_is_split_and_its_ranges_migrate_under_load(groups):
 
     async def split_and_migrate(operator):
         await operator.spread("/table")
-        await operator.move("/table", to=2, ranges=range(64))
-        await operator.move("/table", to=1, ranges=range(32, 192))
+        await operator.move("/table", group=2, ranges=range(64))
+        await operator.move("/table", group=1, ranges=range(32, 192))
 
     with quorate.connect_sync(groups.servers) as client:
         paths = fill(client, "/table", 500)
@@ -95,7 +95,7 @@ def test_a_full_target_refuses_a_move(tmp_path):
                 for top in ("/here", "/there"):
                     client.create(f"{top}/{number}", bytes(100_000), make_parents=True)
             with pytest.raises(quorate.Refused, match="group 2 has no room"):
-                client.move("/here", to=2)
+                client.move("/here", group=2)
             assert len(client.children("/here")) == 28
         (node,) = groups[2].nodes.values()
         wait_until(lambda: node.status()["znodes"] < 35, PATIENCE, "the target has swept")

@@ -170,7 +170,7 @@ def test_rc_10_a_long_listing_has_each_untouched_child_once(hosts):
             await asyncio.gather(*map(client.create, paths))
             owner = await client.group_of(f"/table/{name}")
             await client.place(f"/table/{name}", group=owner % COUNT + 1)
-            await client.move("/table", to=turn % COUNT + 1, ranges=range(turn, 256, 32))
+            await client.move("/table", group=turn % COUNT + 1, ranges=range(turn, 256, 32))
             await asyncio.gather(*map(client.delete, paths))
 
     async def listings():

@@ -38,13 +38,17 @@ ANN = ("digest", "ann:hash")
 NAMES = [b"/p/%d" % (7 * number % 40) for number in range(40)]
 
 
-@pytest.fixture
-def space() -> Namespace:
+def filled() -> Namespace:
     """The first of three groups has /p with 40 children, and has been asked nothing yet."""
     packing = Packing(8, 4, 4, 2)
     space = Namespace(*[Tree(packing=packing, host=host_with(Awkward)) for _ in range(3)])
     space.create(b"/p", *NAMES, data=b"old")
     return space
+
+
+@pytest.fixture
+def space() -> Namespace:
+    return filled()
 
 
 def within(tree: Tree, top: bytes = b"/p") -> dict[bytes, bytes]:
@@ -70,8 +74,9 @@ def assert_restorable(space: Namespace) -> None:
 
 
 @catches("zxid-not-raised")
-def test_everything_of_a_znode_is_carried(space: Namespace) -> None:
+def test_everything_of_a_znode_is_carried() -> None:
     """Also the order of children, a value larger than a request, and what is left of a TTL."""
+    space = filled()
     source, target = Caller(space.trees[1], ANN), space.clients[2]
     source.do(wire.create(b"/p/acl", None, acl=wire.encode_acl((31, *ANN))))
     source.do(wire.create(b"/p/box", flags=4), wire.create(b"/p/box/n", bytes(5_000), flags=2))
@@ -91,8 +96,9 @@ def test_everything_of_a_znode_is_carried(space: Namespace) -> None:
 
 
 @catches("no-tail")
-def test_a_move_ends_although_writes_outrun_it(space: Namespace) -> None:
+def test_a_move_ends_although_writes_outrun_it() -> None:
     """Subtrees come and go between any two requests, and the target ends with the last state."""
+    space = filled()
     source, numbers, last = space.clients[1], count(), {}
 
     def write(*_) -> None:
@@ -144,8 +150,9 @@ def test_strays_are_in_no_answer(space: Namespace) -> None:
 
 
 @catches("seal-ignores-prepared")
-def test_a_seal_waits_for_the_transactions_that_were_prepared(space: Namespace) -> None:
+def test_a_seal_waits_for_the_transactions_that_were_prepared() -> None:
     """They finish under it, while other writes and reads of the shard wait."""
+    space = filled()
     source, txn = space.clients[1], space.new_id(3)
     source.do(wire.create(b"/other"), prepare(txn, wire.set_data(NAMES[0], b"new")))
     source.do(reshard(b"/p", 2))
@@ -161,8 +168,9 @@ def test_a_seal_waits_for_the_transactions_that_were_prepared(space: Namespace) 
 
 
 @catches("import-not-fenced")
-def test_a_late_slice_of_an_older_mover_is_refused(space: Namespace) -> None:
+def test_a_late_slice_of_an_older_mover_is_refused() -> None:
     """It would put an old value over the newer mover's."""
+    space = filled()
     source = space.clients[1]
     source.do(reshard(b"/p", 2))
     rest, _ = space.mover(1).until(b"/p", OpCode.STAGE)
