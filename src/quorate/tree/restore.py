@@ -66,7 +66,7 @@ _SIZES_AT: Final = Struct(">iiiqqq36xq").unpack_from
 _PLAIN: Final = bytes(range(0x20, 0x7F))
 
 
-class _Damaged(RemoteProtocolError):
+class Damaged(Exception):
     """A block's content is invalid; becomes a ``CorruptData`` with its offset."""
 
 
@@ -87,7 +87,7 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
         kind = payload[0]
         try:
             if has_head != (kind != KIND_HEAD) or expected is not None:
-                raise _Damaged(f"a block of kind {kind} is out of place")
+                raise Damaged(f"a block of kind {kind} is out of place")
             if kind == KIND_HEAD:
                 _read_head(state, payload)
                 has_head = True
@@ -111,8 +111,8 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
                 state.group = read_group(state.znodes, Reader(group.pop())) if group else None
                 expected = END.unpack_from(payload, 1)
             else:
-                raise _Damaged(f"a block of kind {kind} is unknown")
-        except (struct_error, UnicodeDecodeError, RemoteProtocolError) as damage:
+                raise Damaged(f"a block of kind {kind} is unknown")
+        except (Damaged, struct_error, UnicodeDecodeError, RemoteProtocolError) as damage:
             raise CorruptData(_NAME, offset, f"{damage}; use another snapshot") from damage
     state.znodes.end_loading(total)
     found = (len(state.znodes), len(state.sessions))
@@ -174,11 +174,11 @@ def _read_blocks(chunks: Iterable[bytes]) -> Iterator[tuple[int, bytes]]:
 def _read_head(state: State, payload: bytes) -> None:
     magic, version, zxid = HEAD.unpack_from(payload, 1)
     if magic != MAGIC:
-        raise _Damaged(f"it begins with {magic!r}, not {MAGIC!r}")
+        raise Damaged(f"it begins with {magic!r}, not {MAGIC!r}")
     if version != VERSION:
-        raise _Damaged(f"it has format {version}, this release reads {VERSION}")
+        raise Damaged(f"it has format {version}, this release reads {VERSION}")
     if zxid < 0:
-        raise _Damaged(f"its zxid is {zxid}")
+        raise Damaged(f"its zxid is {zxid}")
     state.zxid = zxid
 
 
@@ -189,7 +189,7 @@ def _read_sessions(state: State, payload: bytes) -> int:
     while at < len(payload):
         session, at = decode_session(payload, at)
         if session.session_id in state.sessions:
-            raise _Damaged(f"session 0x{session.session_id:x} appears twice")
+            raise Damaged(f"session 0x{session.session_id:x} appears twice")
         state.sessions[session.session_id] = session
         session.folded = hash_session(session)
         total += session.folded
@@ -208,7 +208,7 @@ def _read_results(state: State, payload: bytes) -> tuple[int, int]:
         session_id, results, at = decode_results(payload, at)
         session = state.sessions.get(session_id)
         if session is None or session.results is not None:
-            raise _Damaged(f"session 0x{session_id:x} is unknown or its results appear twice")
+            raise Damaged(f"session 0x{session_id:x} is unknown or its results appear twice")
         session.results = results
         before, session.folded = session.folded, hash_session(session)
         change += session.folded - before
@@ -235,7 +235,7 @@ def _read_znodes(state: State, payload: bytes) -> int:
         end = data_at + data_size
         path = payload[at + fixed_size : data_at]
         if czxid > zxid_max or mzxid > zxid_max or pzxid > zxid_max:
-            raise _Damaged(f"the znode {path!r} has a zxid above the snapshot's {zxid_max}")
+            raise Damaged(f"the znode {path!r} has a zxid above the snapshot's {zxid_max}")
         znode: Stored
         if acl_size or owner or data_size < 0:
             _, znode, end = read_znode(state, payload, at)
@@ -247,7 +247,7 @@ def _read_znodes(state: State, payload: bytes) -> int:
             footprint += ZNODE_BYTES + 2 * path_size + data_size  # ``plain_bytes``
             znode = payload[at:end]
         if path_size < 1 or end > size:
-            raise _Damaged("a znode is larger than its block")
+            raise Damaged("a znode is larger than its block")
         slash = path.rfind(b"/")
         if path[:slash] != parent_path or slash <= 0:
             parent_path = path[:slash]
@@ -258,7 +258,7 @@ def _read_znodes(state: State, payload: bytes) -> int:
                 siblings = recent_children(parent)
                 has_pages = parent.children is not siblings
         if path in znodes or (has_pages and pages.find(path)[0] >= 0):
-            raise _Damaged("a znode appears twice")
+            raise Damaged("a znode appears twice")
         siblings[path] = None
         znodes[path] = znode
         paths.append(path)
@@ -278,7 +278,7 @@ def _check_names(paths: list[bytes]) -> None:
     if together.translate(None, _PLAIN) or b"//" in together or b"/." in together:
         for path in paths:
             if path != ROOT and not is_valid_name(path[path.rfind(b"/") + 1 :]):
-                raise _Damaged(f"the path {path!r} is invalid")
+                raise Damaged(f"the path {path!r} is invalid")
 
 
 def read_znode(state: State, payload: bytes, at: int) -> tuple[bytes, Znode, int]:
@@ -294,7 +294,7 @@ def read_znode(state: State, payload: bytes, at: int) -> tuple[bytes, Znode, int
     acl_end = acl_at + acl_size
     end = acl_end + SINCE.size if with_since else acl_end
     if data_size < -1 or acl_size < 0 or end > len(payload):
-        raise _Damaged("a znode is larger than its block")
+        raise Damaged("a znode is larger than its block")
     data = payload[data_at:acl_at] if data_size >= 0 else None
     acl = _read_acl(path, Reader(payload, acl_at, acl_end), state.acls) if acl_size else OPEN_ACL
     owner = counters.pop()
@@ -303,7 +303,7 @@ def read_znode(state: State, payload: bytes, at: int) -> tuple[bytes, Znode, int
         try:
             znode = ObjectZnode(load_instance(data or b"", path, state.classes), acl, czxid, ctime)
         except KeyError:
-            raise _Damaged(f"the class of the object {path!r} is not active") from None
+            raise Damaged(f"the class of the object {path!r} is not active") from None
     znode.mzxid, znode.pzxid, znode.mtime = mzxid, pzxid, mtime
     znode.version, znode.cversion, znode.aversion, znode.sequence = counters
     if has_ttl(owner):
@@ -323,7 +323,7 @@ def _link(state: State, path: bytes, znode: Znode) -> None:
 def _read_acl(path: bytes, reader: Reader, interned: InternedAcls) -> Acl:
     entries = read_acl(reader)
     if not entries:
-        raise _Damaged(f"the ACL of {path!r} is empty or not UTF-8")
+        raise Damaged(f"the ACL of {path!r} is empty or not UTF-8")
     return interned.find(entries)
 
 
@@ -331,7 +331,7 @@ def _parent(state: State, path: bytes, slash: int) -> Znode:
     """The parent of ``path``; it precedes its children in a snapshot."""
     parent = state.find(path[:slash] or ROOT) if slash >= 0 else None
     if parent is None or parent.ephemeral_owner > 0:
-        raise _Damaged(f"the parent of {path!r} is missing or ephemeral")
+        raise Damaged(f"the parent of {path!r} is missing or ephemeral")
     return parent
 
 
@@ -341,5 +341,5 @@ def _link_owner(state: State, path: bytes, owner: int) -> None:
         return
     session = state.sessions.get(owner)
     if session is None:
-        raise _Damaged(f"the owner 0x{owner:x} of {path!r} is not a known session")
+        raise Damaged(f"the owner 0x{owner:x} of {path!r} is not a known session")
     session.ephemerals.add(path)

@@ -21,7 +21,7 @@ from quorate.tree.group.moves import Shard
 from quorate.tree.group.transfer_out import HEAD, Immovable, describe_class
 from quorate.tree.paths import is_valid_name, parent_of
 from quorate.tree.refused import Refused
-from quorate.tree.restore import read_znode
+from quorate.tree.restore import Damaged, read_znode
 from quorate.tree.state import State, Transaction
 from quorate.tree.znode import (
     OBJECT_OWNER,
@@ -58,7 +58,7 @@ def stage(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
             _import(state, group, txn, shard, data)
         except Immovable as error:
             refusal = str(error)
-        except (RemoteProtocolError, struct_error, UnicodeDecodeError) as error:
+        except (Damaged, RemoteProtocolError, struct_error, UnicodeDecodeError) as error:
             refusal = f"group {group.number} got a malformed slice: {error}"
     if refusal or piece == CANCEL:
         strays.give_up_import(state, group, txn)

@@ -80,6 +80,7 @@ class Mover:
     def _carry_out(self) -> Procedure[str]:
         move = self._move
         try:
+            yield from self._check_groups()
             first = yield from self._export()
             yield from self._stage(moves.OPEN, LONG.pack(first.map_version))
             last = yield from self._import(first)
@@ -163,7 +164,7 @@ class Mover:
     # ---- the hand-over -------------------------------------------------------------------------
 
     def _check_groups(self) -> Procedure[None]:
-        """A group that is down must not keep the shard sealed."""
+        """A group that is down must cost neither a copy nor a pause."""
         for group in self._context.shards.groups:
             yield from self._session_in(group)
         yield from self._to_each(
