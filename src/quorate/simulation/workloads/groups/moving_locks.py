@@ -51,7 +51,7 @@ def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
     end_us, is_rough, drawn = scenario.duration_us, rng.chance(0.5), []
     users = range(min(2, scenario.clients), scenario.clients + 1) if scenario.clients else ()
     for client in users:
-        entry, timeout = rng.between(1, scenario.groups), rng.pick(("1s", "1500ms"))
+        entry, timeout = rng.between(1, scenario.groups), rng.pick(("1500ms", "3s"))
         drawn.append((0, client, f"settings entry={entry} timeout={timeout}"))
         for _ in range(end_us * 2 // SECOND):
             verb = rng.pick((*_MAKERS, "lock", "lock", "lock"))
@@ -64,7 +64,7 @@ def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
         stall = f" {rng.draw(2_500)}ms" if is_rough and rng.chance(0.3) else ""
         drawn.append((rng.draw(end_us), 1, f"move {rng.between(1, scenario.groups)}{stall}"))
     if users and is_rough and rng.chance(0.4):  # only the source talks to a holder, and is not told
-        drawn.append((0, users[-1], "settings entry=1 timeout=1s"))
+        drawn.append((0, users[-1], "settings entry=1 timeout=1500ms"))
         drawn.append((0, users[-1], "use permit 3s"))
         drawn.append((1, 1, "move 2 2500ms"))
     drawn.sort(key=lambda each: each[0])
