@@ -53,7 +53,7 @@ class Claims:
         for core in mains.values():
             for participant in list(core.participants):
                 self._place(participant)
-        if any(core.traffic.has_ephemerals for core in mains.values()):
+        if self._has_ephemerals:
             for _top, source, target in changes_between(old, new):
                 if source in mains and mains[source].traffic.has_ephemerals:
                     sessions.main(target).traffic.has_ephemerals = True
@@ -63,6 +63,12 @@ class Claims:
             for group, core in mains.items():
                 if core.session.id and (core.participants or core.traffic.has_ephemerals):
                     self._want(group)
+            for group in new.groups if self._has_ephemerals and old.groups else ():
+                self._want(group)  # they may have expired in a group on their way
+
+    @property
+    def _has_ephemerals(self) -> bool:
+        return any(core.traffic.has_ephemerals for core in self._sessions.mains.values())
 
     def look_at(self, core: SessionCore) -> None:
         """Serve the participants of this session that have met a move before the router did."""
@@ -114,6 +120,8 @@ class Claims:
                     participant.is_unclaimed = False
             request = claim(sessions.followed.version, passwords, [])
             (answer,) = yield [Send(group, Role.MAIN, request)]
+            if isinstance(answer, ClientClosed):
+                break
             if isinstance(answer, QuorateError):
                 yield Pause(RETRY_MS)
             elif not passwords:
@@ -121,7 +129,7 @@ class Claims:
             else:
                 if any(answer) and answer != self._lapses.get(group):
                     self._lapses[group] = answer
-                    if core.traffic.has_ephemerals:  # participants notice it themselves
+                    if self._has_ephemerals:  # participants notice it themselves
                         self._on_lapse(core)
                 if wanted == self._wanted[group]:
                     break

@@ -31,16 +31,29 @@ class HoldLeases(LeaseKeeper):
     def __init__(self, core: SessionCore) -> None:
         super().__init__(core)
         self.holders = core.lease_keeper.holders
-        self._rested_ms = 0
+        self._rested_ms = self._earliest_ms = 0
+        self._newest: ContenderCore | None = None
+
+    def _first_end_ms(self) -> int:
+        """No hold's own lease ends earlier. It is kept, since every turn asks."""
+        newest = next(reversed(self.holders))
+        if newest is not self._newest or self._earliest_ms <= self._core.now_ms:
+            self._newest = newest
+            self._earliest_ms = min(holder.own_until_ms for holder in self.holders)
+        return self._earliest_ms
 
     def due_ms(self, *, is_connected: bool) -> int:
         """When ``check_lease`` or ``renew`` is due, if there are holders."""
-        until_ms = min(holder.until_ms for holder in self.holders)
+        until_ms = min(self._first_end_ms(), self._core.lease.until_ms)
+        if until_ms <= self._core.now_ms:  # those that wait for a claim need no session
+            until_ms = min(holder.until_ms for holder in self.holders)
         return min(until_ms, self._renewal_due_ms) if is_connected else until_ms
 
     def check_lease(self) -> None:
         """End the holds whose lease has run out."""
         core = self._core
+        if not self.holders or core.now_ms < min(self._first_end_ms(), core.lease.until_ms):
+            return
         for holder in [each for each in self.holders if core.now_ms >= each.until_ms]:
             holder.lose("the service did not confirm the session in time")
             assert core.sibling is not None
@@ -51,8 +64,7 @@ class HoldLeases(LeaseKeeper):
         span_ms = self._core.lease.span_ms
         if self._probe_ms is not None:
             return self._probe_ms + span_ms * 3 // 8
-        until_ms = min(holder.own_until_ms for holder in self.holders)
-        return max(until_ms - span_ms * 3 // 4, self._rested_ms)
+        return max(self._first_end_ms() - span_ms * 3 // 4, self._rested_ms)
 
     def renew(self) -> bool:
         """Send a probe if one is due; return False if the client should try another node."""
@@ -83,7 +95,7 @@ class HoldLeases(LeaseKeeper):
         assert sent_ms is not None
         if found is None:  # as if it were unanswered: another node may take it
             return
-        self._probe_ms = None
+        self._probe_ms = self._newest = None
         core.lease.prove(sent_ms, core.now_ms)
         for holder, presence in zip(asked, found, strict=True):
             if presence == Presence.GONE:

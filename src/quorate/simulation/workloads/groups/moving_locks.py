@@ -196,7 +196,7 @@ class MovingLocksWorkload(GroupsWorkload):
         socket.send(data)
 
     def _trees(self) -> Iterator[Any]:
-        return (host.core.service.tree for each in self._clusters for host in each.living())
+        return (host.core.service.tree for each in self._clusters for host in each.members())
 
     def _is_gone(self, path: bytes, version: int, zxid: int) -> bool:
         """Whether a node that has come so far owns this path, and lacks it."""
