@@ -195,7 +195,9 @@ class Work:
                 return mover.steps(mover.mover.sweep())
         mover = TreeMover(supervisors, home.group.number)
         mover.mover._numbers = count((1 << 32) + 100 * self.number)
-        path = next(iter(home.group.reshards), None) or self.path(home)
+        paths = [self.path(home) for _ in range(5)]
+        present = [path for path in paths if path in home.tree.znodes and home.group.owns(path)]
+        path = [*home.group.reshards, *present, *paths][0]
         target = self.rng.choice([SPREAD, *[1, 2, 3] * 3])
         ranges = bytes(range(self.rng.randrange(2), 256, 2)) if self.rng.random() < 0.2 else b""
         home.send(home.supervisor, ask.reshard(path, target, ranges, force=True))

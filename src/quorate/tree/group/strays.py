@@ -46,6 +46,10 @@ def replace(state: State, path: bytes, new: Znode) -> None:
     old = state.find(path)
     assert old is not None
     state.touch(path, old)
+    if state.capture is not None:
+        # It tells by the czxid whether a parent is older than itself, and the czxid changes here.
+        state.capture.keep_children(path, old)
+        state.capture.keep_children(path, new)
     new.children, new.folded = old.children, old.folded
     state.znodes.loose[path] = new
     state.size_bytes += footprint_bytes(path, new) - footprint_bytes(path, old)
