@@ -65,6 +65,10 @@ class Page:
         names = self.all_names()
         return [names[slot] for slot in self.slots()] if self._gone else names
 
+    def gone(self) -> int:
+        """A bit for each slot that is gone."""
+        return self._gone
+
     def slots(self) -> list[int]:
         """Those that are not gone."""
         gone = self._gone

@@ -18,7 +18,7 @@ from quorate.tree.znode import Znode
 
 PAGE_BYTES: Final = 256 * 1024
 LISTINGS_MAX: Final = 128
-"""Each holds a pointer for 32 children."""
+"""Each holds two pointers for 32 children."""
 
 _CURSOR: Final = Struct(">qqqq")  # the connection, which ends with this object; a serial number
 
@@ -52,17 +52,20 @@ class Listings:
 
 
 def all_names(znodes: Table, znode: Znode) -> Iterator[bytes]:
-    """Of the children that a znode has now, in order; the tree may change meanwhile."""
+    """Of each child that a znode has now, once and in order; the tree may change meanwhile."""
     children = znode.children
     if children is None or isinstance(children, dict):
-        return _walk(znodes, [], list(children or ()))
-    return _walk(znodes, list(children.pages), list(children.recent))
+        return _walk(znodes, [], [], list(children or ()))
+    pages = list(children.pages)
+    return _walk(znodes, pages, [page.gone() for page in pages], list(children.recent))
 
 
-def _walk(znodes: Table, pages: list[Page], paths: list[bytes]) -> Iterator[bytes]:
-    for page in pages:
+def _walk(znodes: Table, pages: list[Page], gone: list[int], paths: list[bytes]) -> Iterator[bytes]:
+    for page, was_gone in zip(pages, gone, strict=True):
         names = page.all_names()
-        if page.count < len(names):  # a delete that is undone takes the child out of its page
+        if was_gone:  # one that has come back has a later place
+            names = [name for slot, name in enumerate(names) if not was_gone >> slot & 1]
+        if page.gone() != was_gone:  # a delete that is undone takes the child out of its page
             names = [name for name in names if page.prefix + name in znodes]
         yield from names
     for path in paths:

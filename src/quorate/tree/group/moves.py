@@ -29,6 +29,7 @@ from quorate.protocol.moves import (
     read_reshard,
 )
 from quorate.protocol.shards import ShardMap, is_within
+from quorate.tree.sessions import Owner
 
 IMPORT_IDLE_MS: Final = 5_000
 """After this long without a slice, the target gives a move up."""
@@ -74,7 +75,7 @@ class Moves:
         sealed: the shard of the hand-over that is prepared here.
         sweeps: the tops below which strays are left, by serial.
         serial: of the last sweep.
-        walk: this node's search for strays, and the session, sweep and position that continue it.
+        walk: this node's search for strays, and the connection, sweep and position to go on.
         listed: by spread path, what its counters lack of its listed children; a cache.
     """
 
@@ -88,7 +89,7 @@ class Moves:
         self.pieces: list[bytes] = []
         self.sealed: Shard | None = None
         self.sweeps: dict[int, bytes] = {}
-        self.walk: tuple[Iterator[bytes], tuple[int, int, int]] | None = None
+        self.walk: tuple[Iterator[bytes], tuple[Owner, int, int]] | None = None
         self.listed: dict[bytes, int] = {}
 
     def involves(self, number: int) -> bool:

@@ -42,7 +42,7 @@ def add(state: State, path: bytes, znode: Stored) -> None:
 
 
 def replace(state: State, path: bytes, new: Znode) -> None:
-    """Put ``new`` in the place of a znode, with that one's children. No quota covers it."""
+    """Put ``new`` in the place of a znode, with that one's children."""
     old = state.find(path)
     assert old is not None
     state.touch(path, old)
@@ -50,6 +50,8 @@ def replace(state: State, path: bytes, new: Znode) -> None:
         # It tells by the czxid whether a parent is older than itself, and the czxid changes here.
         state.capture.keep_children(path, old)
         state.capture.keep_children(path, new)
+    if state.quotas is not None:  # a deleted quota may still be counted, for when it is set again
+        state.quotas.replace(state, path, old, new.data, is_undo=True)
     new.children, new.folded = old.children, old.folded
     state.znodes.loose[path] = new
     state.size_bytes += footprint_bytes(path, new) - footprint_bytes(path, old)
@@ -192,11 +194,11 @@ def find(state: State, group: Group, session: Session, reader: Reader) -> bytes:
     serial, top = next(iter(moves.sweeps.items()))
     if not position:
         rest = walk(state.znodes, top, lambda path: not group.owns(path), children_first=True)
-    elif moves.walk is not None and moves.walk[1] == (session.session_id, serial, position):
+    elif moves.walk is not None and moves.walk[1] == (session.owner, serial, position):
         rest = moves.walk[0]
     else:
         raise Refused(ErrorCode.BAD_VERSION)
-    moves.walk = (rest, (session.session_id, serial, position + 1))
+    moves.walk = (rest, (session.owner, serial, position + 1))
     paths: list[bytes] = []
     for path in rest:
         if path:

@@ -1,7 +1,7 @@
 """The source's side of a move: one node walks the shard, and notes what changes meanwhile.
 
-All of this is soft state of the node that the mover reads from. Another node answers BAD_VERSION,
-and the mover starts again.
+All of this is soft state of the node that the mover reads from. On another connection it gets
+BAD_VERSION and starts again, since its last slice may be another node's in place of a lost one.
 
     data    long zxid | long time | long clock lag | boolean force | row ...
     row     string path | buffer record | buffer owner or class          no record: it is gone
@@ -28,7 +28,7 @@ from quorate.tree.group.moves import Shard
 from quorate.tree.group.strays import SLICE_BYTES_MAX, VISIT_BYTES, walk
 from quorate.tree.paths import parent_of
 from quorate.tree.refused import Refused
-from quorate.tree.sessions import Session
+from quorate.tree.sessions import Owner, Session
 from quorate.tree.state import State
 from quorate.tree.znode import ObjectZnode, Stored, Znode, encode_record
 
@@ -46,11 +46,11 @@ class Export(ChangeListener):
 
     Attributes:
         changed: the paths to export again, and whether each was created since the walk began.
-        position: how many slices were answered.
+        asker, position: the mover's connection, and how many slices were answered.
     """
 
-    def __init__(self, state: State, group: Group, shard: Shard) -> None:
-        self.shard = shard
+    def __init__(self, state: State, group: Group, shard: Shard, asker: Owner) -> None:
+        self.shard, self.asker = shard, asker
         self.changed: OrderedDict[bytes, bool] = OrderedDict()
         self.position = 0
         self.is_walked = shard.move.target == SPREAD
@@ -108,7 +108,7 @@ def export(state: State, group: Group, session: Session, reader: Reader) -> byte
     moves, shard = group.moves, group.moves.outgoing
     if shard is None or shard.move != move:
         raise Refused(ErrorCode.BAD_VERSION)
-    copying = _continued(state, group, shard, position)
+    copying = _continued(state, group, shard, session.owner, position)
     is_forced = moves.requests[move.path].is_forced
     try:
         if reason := hand_over.why_not(state, group, move):
@@ -130,18 +130,18 @@ def is_quiet(group: Group, shard: Shard) -> bool:
     return not any(shard.seals(path) for path in group.locks)
 
 
-def _continued(state: State, group: Group, shard: Shard, position: int) -> Export:
+def _continued(state: State, group: Group, shard: Shard, asker: Owner, position: int) -> Export:
     copying: Export | None = None
     for listener in state.listeners:
         if isinstance(listener, Export):
-            if position and listener.shard is shard and listener.position == position:
+            if listener.shard is shard and (listener.asker, listener.position) == (asker, position):
                 copying = listener
             else:
                 state.stop_listening(listener)
     if copying is None:
         if position:
             raise Refused(ErrorCode.BAD_VERSION)
-        copying = Export(state, group, shard)
+        copying = Export(state, group, shard, asker)
         state.listen(copying)
     copying.position += 1
     return copying
