@@ -118,6 +118,17 @@ def test_a_move_ends_although_writes_outrun_it() -> None:
     assert space.clients[2].get(b"/p", OpCode.GET_CHILDREN).body == last["names"]
 
 
+def test_snapshot_files_that_run_through_a_move_stay_exact(space: Namespace) -> None:
+    """In the source the parent becomes a stub with a later czxid; then the reverse."""
+    for target in (2, 1):
+        running = [(tree.digest(), tree.snapshot()) for tree in space.trees.values()]
+        space.reshard(b"/p", target)
+        for digest, chunks in running:
+            copy = Tree()
+            copy.restore(list(chunks))
+            assert copy.digest() == digest
+
+
 def test_strays_are_in_no_answer(space: Namespace) -> None:
     """At no step of spreading a full path: not in reads, listings, counts or its Stat."""
     space.clients[1].do(wire.create(b"/p/ttl", flags=5, ttl_ms=1), reshard(b"/p", SPREAD))
