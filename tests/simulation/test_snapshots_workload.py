@@ -5,7 +5,11 @@ from itertools import pairwise
 
 import pytest
 
+from quorate.mutants.catalogue import mutant_named
+from quorate.mutants.mutant import Patches
+from quorate.mutants.views import trust_no_clock
 from quorate.simulation.faults.plan import ScenarioOptions
+from quorate.simulation.properties import Violation
 from quorate.tree.group.cut_turns import TURN_MS
 from support.seeded_runs import run_seed
 from support.snapshot_scripts import TOTAL, Story
@@ -74,6 +78,24 @@ def test_a_read_goes_on_to_a_node_that_has_the_view(lacking, expected):
 
         story.run.world.after(1_400_000, lose_views)
         assert story.play().answers[1][0].text.startswith(expected)
+
+
+def test_a_cut_far_outside_its_window_still_has_no_half_transfer():
+    """The transfer carries the mark to the late group, which then refuses that cut."""
+    script = "1 1s straggle for=200ms; 1 1s snapshot; 2 500ms transfer a1 a2 1; "
+    script += "2 1.1s transfer a1 a2 5"
+    with Patches() as patches:
+        trust_no_clock(patches)
+        assert [each.text for each in Story(script).play().answers[1]] == [TOTAL]
+    with mutant_named("mark-not-carried").applied(), pytest.raises(Violation, match="the sum"):
+        Story(script).play()
+
+
+def test_the_stat_of_a_spread_path_leaves_out_what_a_move_has_staged():
+    """Or has not yet swept. In this run a snapshot reads it at such a moment."""
+    assert run_seed(6, ScenarioOptions(workload="audits", duration_us=3_000_000)).figures[
+        "reshards"
+    ]
 
 
 @pytest.mark.parametrize("workload", ["snapshots", "audits"])

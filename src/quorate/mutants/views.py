@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.client.core.routing import cutter
 from quorate.mutants.mutant import Group, Patches
+from quorate.simulation.checks.groups import GroupChecker
 from quorate.tree import cuts, view_reads
 from quorate.tree.commit_wait import CommitWait
 from quorate.tree.views import Views
@@ -35,3 +37,10 @@ def finish_after_cut(patches: Patches) -> None:
 def mark_not_carried(patches: Patches) -> None:
     """A decide and a finish raise the mark, so a transaction is in a view in all groups or none."""
     patches.put(cuts, "carry_mark", lambda _state, _mark: None)
+    trust_no_clock(patches)  # within the window, commit wait hides the lack of this rule
+
+
+def trust_no_clock(patches: Patches) -> None:
+    """Let every cut count, as a false clock would, and judge only the sums, not the order."""
+    patches.put(cutter, "is_in_window", lambda _took_ms, _wait_ms: True)
+    patches.put(GroupChecker, "check_calls", lambda _self: None)

@@ -118,6 +118,9 @@ class _Request(reads.Request):
         return self.state.znodes.get(path)
 
     def find(self, path: bytes, permission: int) -> Znode:
+        return self._find(path, permission, True)
+
+    def _find(self, path: bytes, permission: int, is_counted: bool) -> Znode:
         stored, now = self.stored(path), self.state.znodes.get(path)
         if stored is None:
             raise Refused(ErrorCode.NO_NODE)
@@ -130,6 +133,10 @@ class _Request(reads.Request):
             raise Refused(ErrorCode.OBJECT_NOT_KEPT)
         count = len(now.children) if isinstance(now, Znode) and now.children else 0
         count -= sum([view.growth.get(path, 0) for view in self._views])
+        shards = self._shards
+        if is_counted and shards is not None and path in shards.spread:
+            # A move leaves children here that are another group's, before and after its hand-over.
+            count = len(self._listed(shards, path, self.names(path)))
         znode.children = _Children(self, path, count)
         return znode
 
@@ -226,7 +233,8 @@ class _Request(reads.Request):
         """Pages of the present children; the last one adds those that have gone since."""
         is_stat, owners = cursor == STAT_CURSOR, shards.spread.get(path)
         needs_read = not is_stat or (self.state.exists_needs_read and path != SYSTEM)
-        znode, now = self.find(path, READ if needs_read else 0), self.state.znodes.shown(path)
+        znode = self._find(path, READ if needs_read else 0, False)
+        now = self.state.znodes.shown(path)
         names: list[bytes] = []
         rest = b""
         if not is_stat:
