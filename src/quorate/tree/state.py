@@ -356,7 +356,11 @@ class State:
     def give_instance(self, path: bytes, znode: ObjectZnode, instance: object) -> None:
         """Replace an object's state; ``touch`` must have come first."""
         znode.instance, self.replaced[path] = instance, None
-        for child in znode.children or ():  # their share of the digest depends on it
+        self.note_children(znode)
+
+    def note_children(self, znode: Znode) -> None:
+        """Have them hashed again: their share of the digest depends on their parent's object."""
+        for child in znode.children or ():
             stored = self.znodes.loose.get(child)
             if isinstance(stored, Znode):
                 self.digest_notes.znodes.setdefault(child, stored.folded)

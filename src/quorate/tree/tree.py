@@ -255,6 +255,9 @@ class Tree:
         if session is None or not session.knows(password) or not self._drop_parked(session_id):
             return None
         self._state.touch_session(session)
+        if timeout_ms > session.timeout_ms:  # a move has to carry the longer one
+            for path in sorted(session.ephemerals):
+                self._state.announce(path, self._state.znodes[path])
         session.timeout_ms = timeout_ms
         session.owner = owner
         session.identities = identities

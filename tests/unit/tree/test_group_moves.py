@@ -7,6 +7,7 @@ from itertools import count
 import pytest
 
 from quorate.client.core import calls
+from quorate.client.core.routing.mover import SLICE_BYTES
 from quorate.objects.classes import register
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.groups import SPREAD, read_page
@@ -20,6 +21,8 @@ from quorate.tree.group.moves import IMPORT_IDLE_MS
 from quorate.tree.table import Packing
 from quorate.tree.tree import Tree
 from support.group_trees import (
+    OWNER,
+    ROUTING,
     Caller,
     Namespace,
     Waits,
@@ -33,6 +36,7 @@ from support.group_trees import (
 from support.mutants import catches
 from support.object_replicas import host_with
 from support.shop import Awkward
+from support.tree_mover import TreeMover
 
 ANN = ("digest", "ann:hash")
 NAMES = [b"/p/%d" % (7 * number % 40) for number in range(40)]
@@ -238,6 +242,43 @@ def test_an_object_moves_with_its_state_and_its_parked_call(space: Namespace) ->
     assert target.tree.host.timers.take(1_000, 9) == [b"/p/o"]
     assert not source.tree.state.objects
     target.do(call(b"/p/o", "grow", 1))
+
+
+def test_a_stray_object_that_becomes_a_shell_leaves_digests_equal(space: Namespace) -> None:
+    """Its parked call counted for nothing in the digest, and does from then on."""
+    source = space.clients[1]
+    for tree in space.trees.values():
+        activate(tree)
+    source.do(call(b"/p/o", "until", 2_000), reshard(b"/p", 2, force=True))
+    space.mover(1).until(b"/p", OpCode.PREPARE)
+    assert_restorable(space)
+    (parked,) = within(source.tree, b"/p/o/")
+    source.do(reshard(b"/p", 1), wire.delete(parked), wire.delete(b"/p/o"), wire.create(b"/p/o"))
+    space.reshard(b"/p/o", 3, b"\0")
+    assert_restorable(space)
+
+
+def test_an_owner_whose_timeout_has_grown_during_the_copy_keeps_it(space: Namespace) -> None:
+    """Its holds count on the longer one, and would outlast their znodes."""
+    source = space.clients[1]
+    source.do(wire.create(b"/p/e", flags=1), reshard(b"/p", 2, force=True))
+    rest, _ = space.mover(1).until(b"/p", OpCode.PREPARE)
+    source.tree.attach_session(source.id, ROUTING, 30_000, OWNER, ())
+    list(rest)
+    target = space.trees[2]
+    assert target.sessions[target.znodes[b"/p/e"].ephemeral_owner].timeout_ms == 30_000
+    assert_restorable(space)
+
+
+def test_a_sweep_fits_a_small_request_max(space: Namespace) -> None:
+    """One that is refused would keep the path from ever coming back."""
+    space.create(*[b"/p/%0150d" % number for number in range(20)])
+    space.clients[1].do(reshard(b"/p", 2))
+    mover = TreeMover(space.supervisors, 1, SLICE_BYTES)
+    mover.request_bytes_max = 2_000
+    mover.move(b"/p")
+    assert max(len(part.frame(1)) for _, part in mover.steps(mover.mover.sweep())) <= 2_000
+    assert list(within(space.trees[1])) == [b"/p"]
 
 
 def lacks_the_class(space: Namespace) -> None:

@@ -55,6 +55,8 @@ def import_owner(state: State, group: Group, txn: Transaction, move: int, owner:
     session = read_owner(owner)
     for known in _adopted(state, group, session.password):
         if known.standing == STAGED and known.owner.incarnation == move:
+            state.touch_session(known)
+            known.timeout_ms = max(known.timeout_ms, session.timeout_ms)
             return known.session_id
     session.session_id, session.owner = txn.zxid, Owner(0, move, 0)
     txn.zxid += 1

@@ -52,6 +52,8 @@ def replace(state: State, path: bytes, new: Znode) -> None:
         state.capture.keep_children(path, new)
     if state.quotas is not None:  # a deleted quota may still be counted, for when it is set again
         state.quotas.replace(state, path, old, new.data, is_undo=True)
+    if isinstance(old, ObjectZnode) != isinstance(new, ObjectZnode):
+        state.note_children(old)
     new.children, new.folded = old.children, old.folded
     state.znodes.loose[path] = new
     state.size_bytes += footprint_bytes(path, new) - footprint_bytes(path, old)

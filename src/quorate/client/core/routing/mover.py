@@ -232,7 +232,8 @@ class Mover:
         group, position, is_last = self._group, 0, False
         with suppress(BadVersion):  # the walk was on another node
             while not is_last:
-                body = LONG.pack(position) + INT.pack(self._slice_bytes // 4)
+                room = min(self._slice_bytes, self._context.request_bytes_max) // 4
+                body = LONG.pack(position) + INT.pack(room)
                 found = yield from self._ask(
                     group, OpCode.STRAYS, body, moves.read_sweep, Kind.READ
                 )
