@@ -1,5 +1,7 @@
 """Machines and their coordinator, over real clusters in virtual time."""
 
+from statistics import mean
+
 import pytest
 
 from quorate.machines.agent import Agent, Key
@@ -15,9 +17,9 @@ from support.mutants import catches
 pytestmark = pytest.mark.long
 
 
-def settled(zones="abcd", groups=2, **options):
-    fleet = Fleet(1, zones, groups, rebuild_after_ms=1_000, **options)
-    assert fleet.run_until(lambda: is_serving(fleet), 20)
+def settled(zones="abcd", groups=2, rebuild_after_ms=1_000, **options):
+    fleet = Fleet(1, zones, groups, rebuild_after_ms=rebuild_after_ms, **options)
+    assert fleet.run_until(lambda: is_serving(fleet), 50), fleet.flaws()
     return fleet
 
 
@@ -81,9 +83,9 @@ def test_writes_grow_with_groups():
 def test_sp_11_a_soft_kill_costs_less_than_a_hard_one():
     """A hard kill stops the machine's groups for an election; after a transfer writes go on."""
     hard, soft = (trials.writes_around_kill(is_soft=each) for each in (False, True))
-    assert min(hard) < 0.75 * hard[0]
-    assert min(soft) > 0.8 * soft[0]
-    assert hard[-1] > 0.8 * hard[0]
+    assert mean(hard[10:14]) < 0.75 * mean(hard[:10])
+    assert mean(soft[10:14]) > 0.85 * mean(soft[:10])
+    assert mean(hard[20:]) > 0.85 * mean(hard[:10])
 
 
 def test_rc_7_a_replaced_machine_serves_nothing():
@@ -174,6 +176,51 @@ def test_a_rebuild_goes_elsewhere_if_its_target_dies():
     holders(fleet, 1)[-1].crash()
     assert fleet.run_until(lambda: not fleet.flaws(), 40), fleet.flaws()
     assert [each.machine.name for each in holders(fleet, 1)] == ["m2", "m3", "m5"]
+
+
+@pytest.mark.parametrize("has_joined", [False, True])
+def test_a_replica_that_returns_is_kept_if_its_rebuild_has_no_target(has_joined):
+    """The group ends whole on its first three nodes, and the target later deletes its replica."""
+    fleet = settled("abcd", 1, rebuild_after_ms=5_000)
+    old, target = fleet.machines["m1"], fleet.machines["m4"]
+    old.crash()
+    assert fleet.run_until(lambda: is_rebuilding(fleet), 10)
+    while has_joined and not fleet.leader(1).configuration().learners:
+        fleet.world.run(1_000)
+    target.crash()
+    assert fleet.run_until(lambda: "add a machine" in "".join(fleet.plan.waits), 15)
+    old.boot()
+    assert fleet.run_until(lambda: not fleet.flaws() and not fleet.plan.waits, 10), fleet.flaws()
+    assert sorted(fleet.plan.groups[1].wanted) == [1, 2, 3]
+    target.boot()
+    fleet.world.run(5 * SECOND)
+    assert not target.hosts
+    assert not fleet.flaws()
+
+
+@pytest.mark.parametrize("dead", ["m1", "m4"])
+def test_groups_are_founded_without_a_dead_founder(dead):
+    """The root and the other first groups serve, and end whole on the other machines."""
+    trials.Writers(settled("abcd", 2, dead=dead), 100).check()
+
+
+def test_a_founder_that_was_given_up_gets_a_new_replica():
+    """With three machines the root serves on two, and is whole once the third is back."""
+    fleet = Fleet(1, "abc", 1, dead="m3", rebuild_after_ms=5_000)
+    assert fleet.run_until(lambda: fleet.coordinator, 40)
+    fleet.machines["m3"].boot()
+    assert fleet.run_until(lambda: is_serving(fleet), 20), fleet.flaws()
+    assert set(fleet.machines["m3"].hosts) == {Key(1, 4)}
+
+
+def test_a_late_founder_takes_its_place():
+    """It needs no rebuild, although its group is founded by the time that it gets a plan."""
+    fleet = Fleet(1, "abcd", 2, dead="m4", rebuild_after_ms=60_000)
+    assert fleet.run_until(lambda: fleet.plan.groups[2].stage is Stage.SERVING, 10)
+    fleet.machines["m4"].boot(fleet.plan)
+    assert fleet.run_until(lambda: is_serving(fleet), 10), fleet.flaws()
+    fleet.world.run(SECOND)
+    assert [(each.last_node, each.late) for each in fleet.plan.groups.values()] == [(3, [])] * 2
 
 
 def test_a_wiped_machine_gets_new_replicas_at_its_old_address():

@@ -3,7 +3,7 @@
 It works from the last plan on its disk, so it needs no root. ``rounds.py`` brings it new ones.
 
 Invariants:
-    * a founder starts with an empty directory only until its group is known to be founded
+    * a founder gets a new directory only once, so a majority of them may found their group
     * a directory is deleted only if a plan shows that its node or its group has left for good
     * a voter that answers is removed only in a change that promotes a learner that has caught up
 """
@@ -12,10 +12,22 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
+from hashlib import sha256
 from typing import Any, Final, NamedTuple, Protocol
 
 from quorate.errors import WrongDirectory
-from quorate.machines.records import Lead, Machine, Plan, Replica, Report, Stage, decode, encode
+from quorate.machines.records import (
+    GroupPlan,
+    Lead,
+    Machine,
+    Plan,
+    Replica,
+    Report,
+    Stage,
+    decode,
+    encode,
+)
+from quorate.protocol.shards import ROOT_GROUP
 
 TICK_MS: Final = 100
 BACKOFF_MS_MIN: Final = 200
@@ -25,6 +37,9 @@ STABLE_MS: Final = 10_000
 
 LEAD_MS_MIN: Final = 3_000
 """A new leader stays for so long: the planned one may have stepped down because it is stopping."""
+
+FOUNDER_PATIENCE_MS: Final = 30_000
+"""The root group waits for so long for a founder before it begins without it."""
 
 
 class Key(NamedTuple):
@@ -52,7 +67,7 @@ class Launch(NamedTuple):
 
 
 class Installation(Protocol):
-    """A machine's processes and disk. Only ``save`` waits."""
+    """A machine's processes and disk. Only ``save`` and ``found`` wait."""
 
     def save(self, memory: bytes) -> None:
         """Make this durable, for the agent of the machine's next start."""
@@ -62,6 +77,9 @@ class Installation(Protocol):
 
     def has_data(self, key: Key) -> bool:
         """Whether a replica's directory has an identity, or anything else."""
+
+    def found(self, key: Key, founders: dict[int, str], cluster_id: bytes) -> None:
+        """Make a founder's directory, durably, as a member of this cluster."""
 
     def delete(self, key: Key) -> None:
         """Delete the directory of a replica that has no process."""
@@ -111,6 +129,7 @@ class Agent:
         self._memory = Memory() if memory is None else decode(Memory, memory)
         self._processes: dict[int, _Process] = {}
         self._led_since: dict[int, tuple[int, int]] = {}  # epoch and time, by group
+        self._short_since_ms: int | None = None
 
     @property
     def plan(self) -> Plan | None:
@@ -151,7 +170,7 @@ class Agent:
         for number, each in sorted(self._processes.items()):
             lead = self._installation.lead(Key(number, each.node)) if each.is_running else None
             replicas[number] = Replica(each.node, each.failure, lead)
-        return Report(self.machine, replicas)
+        return Report(self.machine, replicas, self.plan.version if self.plan else 0)
 
     # ---- processes and directories -------------------------------------------------------------
 
@@ -177,11 +196,24 @@ class Agent:
         for key in sorted(self._installation.directories()):
             if key not in running and self._has_left(plan, key):
                 self._installation.delete(key)
+        if not plan.version and (root := self._processes.get(ROOT_GROUP)) and root.is_running:
+            self._give_up_founders(Key(ROOT_GROUP, root.node), now_ms)
+
+    def _give_up_founders(self, key: Key, now_ms: int) -> None:
+        """A silent founder holds back the root's feature level, so there is no coordinator."""
+        lead = self._installation.lead(key)
+        silent = sorted({*lead.voters} - {*lead.answering}) if lead and lead.is_settled else []
+        if not silent or self._short_since_ms is None:
+            self._short_since_ms = now_ms if silent else None
+        elif now_ms - self._short_since_ms >= FOUNDER_PATIENCE_MS:
+            self._installation.ask(key, {"ask": "change", "change": {"remove": silent}})
+
+    def _note_data(self, key: Key) -> None:
+        if key.group not in self._memory.begun and self._installation.has_data(key):
+            self._remember(Memory(self.plan, [*self._memory.begun, key.group]))
 
     def _watch(self, key: Key, process: _Process, now_ms: int) -> None:
-        is_new = key.group not in self._memory.begun
-        if is_new and self._installation.has_data(key):
-            self._remember(Memory(self.plan, [*self._memory.begun, key.group]))
+        self._note_data(key)
         if (ending := self._installation.ending(key)) is not None:
             process.backoff_ms = min(max(2 * process.backoff_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX)
             process.is_running, process.failure = False, ending
@@ -192,9 +224,14 @@ class Agent:
     def _start(self, plan: Plan, key: Key, process: _Process, now_ms: int) -> None:
         number, group = key.group, plan.groups[key.group]
         founders = group.founders if key.node in group.founders else {}
-        if founders and not self._installation.has_data(key) and not self._may_found(plan, number):
-            process.failure, process.due_ms = "its data is lost", now_ms + BACKOFF_MS_MAX
-            return
+        if founders and not self._installation.has_data(key):
+            if not self._may_found(group, key):
+                process.failure, process.due_ms = "its data is lost", now_ms + BACKOFF_MS_MAX
+                return
+            # Nodes that choose the id themselves need every founder, and one may be dead.
+            cluster_id = sha256(f"{plan.origin} {number}".encode()).digest()[:16]
+            self._installation.found(key, founders, cluster_id)
+        self._note_data(key)
         others = [
             plan.machines[at].peer_address(number)
             for at in (*group.wanted.values(), *group.leaving.values())
@@ -204,8 +241,9 @@ class Agent:
         self._installation.start(Launch(key, founders, join, servers, number in plan.first_groups))
         process.is_running, process.due_ms = True, now_ms
 
-    def _may_found(self, plan: Plan, number: int) -> bool:
-        return plan.groups[number].stage is Stage.FOUNDING and number not in self._memory.begun
+    def _may_found(self, group: GroupPlan, key: Key) -> bool:
+        is_awaited = group.stage is Stage.FOUNDING or key.node in group.late
+        return is_awaited and key.group not in self._memory.begun
 
     def _has_left(self, plan: Plan, key: Key) -> bool:
         if (group := plan.groups.get(key.group)) is None:

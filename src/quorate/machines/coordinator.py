@@ -6,7 +6,8 @@ how long each replica has been silent, so a successor goes on from the plan alon
 Invariants:
     * the replicas of a group without a leader are not changed, and a group is founded once
     * silence counts only while this coordinator sees both the root and the group's leader
-    * a leaving replica stays in the plan until a committed configuration has just the wanted ones
+    * a leaving replica stays in the plan until a committed configuration has just the wanted ones,
+      and none of their machines has a plan that would promote it in place of one of them
 """
 
 from __future__ import annotations
@@ -74,6 +75,7 @@ class Coordinator:
         self._stepped_ms: int | None = None
         self._elapsed_ms = 0
         self._reports: Mapping[str, Report] = {}
+        self._arrived: set[str] = set()
 
     def step(
         self,
@@ -85,6 +87,7 @@ class Coordinator:
     ) -> Plan:
         """The next plan, with the same version. ``reports`` are by the machine's id."""
         plan, leads = deepcopy(plan), leads_in(reports)
+        self._arrived = reports.keys() - self._reports.keys()
         self._reports, plan.waits = reports, []
         self._elapsed_ms = self._seen_ms(now_ms)
         plan.machines |= {at: report.machine for at, report in sorted(reports.items())}
@@ -98,7 +101,7 @@ class Coordinator:
         led = {number: leads[number] for number in plan.groups if number in leads}
         for number in plan.groups:
             if self._may_change(led.get(number)):
-                self._replace_lost(plan, number, usable)
+                self._replace_lost(plan, number, led.get(number), usable)
             else:
                 plan.waits.append(self._why_unled(plan, number))
         self._add_group(plan, shards, usable)
@@ -141,9 +144,12 @@ class Coordinator:
             report = self._reports.get(at)
             own = report.replicas.get(number) if report else None
             is_heard = own is not None and own.node == node and not own.failure
-            if lead is not None and node in (*lead.voters, *lead.learners):
+            # A founder, or a node that was taken back, may have been removed, and not know it.
+            has_voted = node in group.founders or node in group.taken_back
+            if lead is not None and (has_voted or node in (*lead.voters, *lead.learners)):
                 is_heard = report is not None and node in lead.answering
-            if is_heard:
+            # A machine reports before its nodes answer. One that is leaving may yet be taken back.
+            if is_heard or (node in group.leaving and at in self._arrived):
                 self._silent_ms.pop((number, node), None)
             elif lead is not None or group.stage is Stage.FOUNDING:
                 before_ms = self._silent_ms.get((number, node), -self._elapsed_ms)
@@ -172,13 +178,17 @@ class Coordinator:
     def _advance(self, plan: Plan, number: int, lead: Lead | None, shards: ShardMap) -> None:
         group = plan.groups[number]
         if group.stage is Stage.FOUNDING and lead is not None:
-            group.stage = Stage.ADDING
+            group.stage, group.late = Stage.ADDING, list(group.founders)
+        if lead is not None:
+            group.late = [
+                each for each in group.late if each in {*group.wanted} - {*lead.answering}
+            ]
         if group.stage is Stage.ADDING and number in shards.groups:
             group.stage = Stage.SERVING
-        if lead is not None and self._is_complete(group, lead):
+        if lead is not None and self._is_complete(group, lead) and self._is_known(group):
             for node in group.leaving:
                 self._silent_ms.pop((number, node), None)
-            group.leaving = {}
+            group.leaving, group.taken_back = {}, {}
         if number in self.removed:
             del plan.groups[number]
         elif self._is_stillborn(plan, number):
@@ -189,6 +199,12 @@ class Coordinator:
 
     def _is_complete(self, group: GroupPlan, lead: Lead) -> bool:
         return lead.is_settled and not lead.learners and set(lead.voters) == set(group.wanted)
+
+    def _is_known(self, group: GroupPlan) -> bool:
+        """Whether every machine that can lead the group knows which nodes were taken back."""
+        reports = [self._reports.get(at) for at in group.wanted.values()]
+        oldest = min(report.plan_version if report else 0 for report in reports)
+        return oldest >= max(group.taken_back.values(), default=0)
 
     def _is_stillborn(self, plan: Plan, number: int) -> bool:
         """Whether a founder is lost before any client could know the group; another is founded."""
@@ -211,7 +227,7 @@ class Coordinator:
 
     # ---- replicas ------------------------------------------------------------------------------
 
-    def _replace_lost(self, plan: Plan, number: int, usable: list[str]) -> None:
+    def _replace_lost(self, plan: Plan, number: int, lead: Lead | None, usable: list[str]) -> None:
         group = plan.groups[number]
         for node, at in list(group.wanted.items()):
             name = plan.machines[at].name
@@ -229,6 +245,12 @@ class Coordinator:
             best = choose(plan, beside, free, _rebuilds(plan))
             if best is not None and len(group.leaving) < LEAVING_MAX:
                 _replace(group, node, best)
+            elif lead and (old := _returned(plan, group, lead, beside, usable)):
+                group.wanted[old], group.leaving[node] = (
+                    group.leaving.pop(old),
+                    group.wanted.pop(node),
+                )
+                group.taken_back[old] = plan.version + 1
             else:
                 plan.waits.append(
                     f"group {number} has no other machine for its replica on {name}; add a machine"
@@ -253,6 +275,16 @@ def _rebuilds(plan: Plan) -> Counter[str]:
     """About how many replicas each machine is receiving."""
     changing = [group for group in plan.groups.values() if group.leaving]
     return Counter(group.wanted.get(group.last_node, "") for group in changing)
+
+
+def _returned(
+    plan: Plan, group: GroupPlan, lead: Lead, beside: list[str], usable: list[str]
+) -> int:
+    """A leaving node that still votes and answers, and that its machine goes on running; or 0."""
+    newest = {at: node for node, at in sorted(group.replicas.items())}
+    voting = {*group.leaving} & {*lead.voters} & {*lead.answering}
+    best = choose(plan, beside, [at for at in usable if newest.get(at) in voting])
+    return newest[best] if best and lead.is_settled else 0
 
 
 def _replace(group: GroupPlan, node: int, machine: str) -> None:

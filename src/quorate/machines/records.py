@@ -7,7 +7,7 @@
 
 Invariants of all later versions of a plan, so that acting on an old one does no harm:
     * group numbers and node ids are never used twice
-    * a replica that has left ``wanted`` never returns to it, and a group's stage only advances
+    * a replica that has left the plan never returns to it, and a group's stage only advances
 """
 
 from __future__ import annotations
@@ -70,6 +70,8 @@ class GroupPlan:
         leaving: nodes that were wanted, and run until the group is seen without them.
         last_node: the highest node id so far.
         leader: the node that is to lead; 0: any.
+        late: founders that the group has not heard since it was founded without them.
+        taken_back: nodes that were leaving, and the version of the plan that wants them again.
     """
 
     wanted: dict[int, str]
@@ -78,6 +80,8 @@ class GroupPlan:
     leaving: dict[int, str] = field(default_factory=dict)
     stage: Stage = Stage.FOUNDING
     leader: int = 0
+    late: list[int] = field(default_factory=list)
+    taken_back: dict[int, int] = field(default_factory=dict)
 
     @property
     def replicas(self) -> dict[int, str]:
@@ -147,10 +151,11 @@ class Replica:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A machine that is alive, and its replica of each group."""
+    """A machine that is alive, its replica of each group, and the version of its plan."""
 
     machine: Machine
     replicas: dict[int, Replica]
+    plan_version: int = 0
 
 
 class Verb(StrEnum):

@@ -1,6 +1,7 @@
 """Placement, the coordinator's step and the changes of members, without any node."""
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
@@ -44,6 +45,10 @@ def counts_time_that_it_has_not_seen(patches):
 
 def forgets_a_replica_before_it_has_left(patches):
     patches.put(Coordinator, "_is_complete", lambda *_: True)
+
+
+def trusts_machines_with_old_plans(patches):
+    patches.put(Coordinator, "_is_known", lambda *_: True)
 
 
 def test_or_11_replicas_go_to_unused_zones_first():
@@ -96,6 +101,39 @@ def test_a_leaving_replica_stays_while_it_votes():
         plan = Coordinator(1_000).step(plan, before, [], first_map(1), now_ms)
         assert plan.groups[1].leaving == {1: "m1"}
     assert not step(Coordinator(1_000), plan, machines("abcd"), 200).groups[1].leaving
+
+
+def taken_back():
+    """Node 4 was to replace node 1, but its machine is gone. Also the reports of nodes 1 to 3."""
+    plan = first_plan(machines("abcd"), [1], 3)
+    plan.drained, before = ["m1"], reports(plan, machines("abc"))
+    plan = step(Coordinator(1), plan, machines("abcd"), 0)
+    plan.drained, plan.forgotten = [], ["m4"]
+    plan = Coordinator(1).step(plan, before, [], first_map(1), 0)
+    assert (plan.groups[1].leaving, plan.waits) == ({4: "m4"}, [])
+    return plan, before
+
+
+@catches(trusts_machines_with_old_plans)
+def test_an_abandoned_replica_stays_while_an_old_plan_could_promote_it():
+    """It is dropped only when all machines of the group know that the old one is wanted again."""
+    plan, seen = taken_back()
+    for at in ("m1", "m2", "m3"):
+        assert Coordinator(1).step(plan, seen, [], first_map(1), 0).groups[1].leaving
+        seen[at] = replace(seen[at], plan_version=plan.version + 1)
+    assert not Coordinator(1).step(plan, seen, [], first_map(1), 0).groups[1].leaving
+
+
+def test_a_replica_that_an_old_plan_has_removed_is_not_waited_for():
+    """If node 4 was promoted after all, node 1 counts as lost although its process runs."""
+    plan, seen = taken_back()
+    seen["m2"].replicas[1] = Replica(2, "", Lead(2, [2, 3, 4], [], True, [2, 3, 4], [2, 3, 4]))
+    seen["m4"] = Report(machines("abcd")[3], {1: Replica(4)})
+    coordinator = Coordinator(100)
+    for now_ms in (0, 100):
+        plan = coordinator.step(plan, seen, [], first_map(1), now_ms)
+    assert 1 in plan.groups[1].leaving
+    assert 4 in plan.groups[1].replicas
 
 
 def test_a_voter_leaves_only_for_a_learner_that_has_caught_up():

@@ -13,6 +13,7 @@ import re
 import secrets
 import shutil
 import threading
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -21,6 +22,8 @@ from quorate.errors import RemoteProtocolError, StorageError, WrongDirectory
 from quorate.machines.agent import Key, Memory
 from quorate.machines.records import Machine, decode, encode
 from quorate.node.machine.settings import MachineSettings
+from quorate.platforms import sync_path
+from quorate.storage.identity import Identity, save_identity
 from quorate.storage.real_disk import LOCK_NAME, RealDisk, failing
 from quorate.storage.whole_file import read_whole, replace_whole
 
@@ -97,6 +100,16 @@ class MachineDirectory:
     def has_data(self, key: Key) -> bool:
         """Whether a replica's directory holds anything but its lock."""
         return any(each.name != LOCK_NAME for each in self.path_of(key).glob("*"))
+
+    def found(self, key: Key, founders: str, cluster_id: bytes) -> None:
+        """Make a founder's directory, whole or not at all; durable on return."""
+        scratch, path = self.scratch(), self.path_of(key)
+        with closing(RealDisk(scratch)) as disk:
+            own = Identity(cluster_id, key.node, secrets.token_bytes(16), founding=founders)
+            save_identity(disk, own)
+        with failing("rename", str(scratch)):
+            shutil.rmtree(path, ignore_errors=True)  # it holds at most a lock
+            sync_path(scratch.rename(path).parent)
 
     def delete(self, key: Key) -> None:
         """Take a replica's directory away at once, and free its space in the background."""

@@ -90,6 +90,12 @@ class Nodes:
         self.nodes: dict[Key, Node] = {}
         self.endings: Counter[int] = Counter()  # unexpected ones, by group
 
+    def found(self, key: Key, founders: dict[int, str], cluster_id: bytes) -> None:
+        """Make a founder's directory, unless ``start`` restores it from the backup."""
+        backup = self._settings.backup
+        if not (backup and key.group in backup.groups):
+            self._directory.found(key, cluster_text(founders), cluster_id)
+
     def start(self, launch: Launch) -> None:
         """Start a replica's process."""
         key, settings = launch.key, self._settings

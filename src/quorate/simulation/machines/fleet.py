@@ -14,10 +14,11 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.routing.procedure import Procedure
 from quorate.client.core.routing.router import Router
+from quorate.cluster.addresses import cluster_text
 from quorate.consensus.member_change import MemberRole
-from quorate.machines.agent import TICK_MS, Agent, Key, Launch
+from quorate.machines.agent import TICK_MS, Agent, Key, Launch, Memory
 from quorate.machines.placement import first_plan
-from quorate.machines.records import Lead, Machine, Plan
+from quorate.machines.records import Lead, Machine, Plan, encode
 from quorate.machines.rounds import PATIENCE_MS, Rounds, credentials
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.checks.machines import MachineChecker
@@ -33,6 +34,7 @@ from quorate.simulation.workloads.groups.processes import NodeSupervisor
 from quorate.simulation.workloads.node_settings import server_settings
 from quorate.simulation.workloads.servers import build_server
 from quorate.simulation.world import GroupWorld, World
+from quorate.storage.identity import Identity, save_identity
 
 NODES_MAX: Final = 30
 _SETTINGS: Final = RunSettings(snapshot_bytes_min=50_000)
@@ -129,6 +131,12 @@ class VirtualMachine:
         """Whether a directory is not empty."""
         return key in self.hosts and bool(self.hosts[key].disk.names())
 
+    def found(self, key: Key, founders: dict[int, str], cluster_id: bytes) -> None:
+        """Make a founder's directory."""
+        host = self.hosts[key] = self._fleet.cluster(key.group).hosts[key.node]
+        own = Identity(cluster_id, key.node, self._world.bytes(16), founding=cluster_text(founders))
+        save_identity(host.disk, own)
+
     def delete(self, key: Key) -> None:
         """Delete a directory."""
         lead = self._fleet.leader(key.group)
@@ -220,8 +228,11 @@ class _Sockets(Sockets):
 class Fleet:
     """Machines ``m1``, ``m2`` ... in these zones; the first ``founders`` of them are started.
 
+    The founder named ``dead`` loses power after the founders have met, before it starts anything.
+
     Attributes:
         said: what the machines have logged.
+        busy_us: the time that each replica's core has worked.
     """
 
     def __init__(
@@ -231,6 +242,7 @@ class Fleet:
         groups: int,
         *,
         founders: int = 0,
+        dead: str = "",
         rebuild_after_ms: int = 2_000,
         hardware: Hardware | None = None,
     ) -> None:
@@ -249,10 +261,14 @@ class Fleet:
         }
         self._supervisors: dict[Host, NodeSupervisor] = {}
         self._paid: dict[Host, tuple[int, int]] = {}
+        self.busy_us: Counter[Host] = Counter()
         first = list(self.machines.values())[: founders or None]
         self._plan = first_plan([each.machine for each in first], range(1, groups + 1), 3)
         for each in first:
-            each.boot(self._plan)
+            if each.machine.name == dead:
+                each.save(encode(Memory(self._plan)))
+            else:
+                each.boot(self._plan)
         self._sample()
 
     @property
@@ -419,7 +435,9 @@ class Fleet:
             paid_zxid, owed_us = self._paid.get(host, (zxid, 0))
             owed_us += max(0, zxid - paid_zxid) * self.hardware.write_us
             owed_us += (len(turn.sends) + len(turn.writes)) * self.hardware.message_us
-            self._paid[host] = (zxid, 0 if host.spend(owed_us) else owed_us)
+            spent_us = owed_us if host.spend(owed_us) else 0
+            self._paid[host] = (zxid, owed_us - spent_us)
+            self.busy_us[host] += spent_us
 
     def _send(self, cluster: VirtualCluster, send: Callable[..., None], *message: Any) -> None:
         """A message waits its turn at both network cards."""
