@@ -2,11 +2,13 @@
 
 from itertools import combinations
 
-import pytest
-
 from quorate.protocol import zookeeper_client as zk
+from quorate.protocol.groups import TransactionId
+from quorate.protocol.jute import INT, encode_buffer
+from quorate.protocol.shards import roster_path
+from quorate.protocol.zookeeper import OpCode
 from quorate.tree.cuts import cut
-from quorate.tree.group.backup import Armed, awaits_others
+from quorate.tree.group.backup import NO_SESSION, Armed, awaits_others
 from quorate.tree.group.revival import revive
 from quorate.tree.tree import Tree
 from support.group_trees import (
@@ -20,6 +22,7 @@ from support.group_trees import (
     outcome,
     prepare,
 )
+from support.mutants import catches
 
 CUT = 1_000
 
@@ -51,7 +54,7 @@ def backup(cuts_at, snapshots_at):
                 armed.note_snapshot(1)
                 restored[number] = Tree()
                 restored[number].restore(list(tree.snapshot()))
-                revive(restored[number], b"key", armed.forgotten)
+                revive(restored[number], b"key", [1, 2], armed.forgotten)
         marks[at] = step()[1].tree.state.mark
     return restored
 
@@ -80,16 +83,18 @@ def all_outcomes():
     return found
 
 
+def mark_does_not_void(patches):
+    patches.put(Armed, "note_mark", lambda *_: None)
+
+
+def forgotten_outcome_not_kept(patches):
+    patches.put(Armed, "note_forgotten", lambda *_: None)
+
+
+@catches(mark_does_not_void, forgotten_outcome_not_kept)
 def test_a_transaction_is_whole_however_late_a_cut_or_a_snapshot_comes():
     """No timing is assumed."""
     assert all_outcomes() == {(b"old", b"old"), (b"new", b"new")}
-
-
-@pytest.mark.parametrize("rule", ["note_mark", "note_forgotten"])
-def test_without_either_rule_half_a_transaction_is_restored(rule, monkeypatch):
-    """The test above can fail."""
-    monkeypatch.setattr(Armed, rule, lambda *_: None)
-    assert (b"new", b"old") in all_outcomes()
 
 
 def test_restored_groups_wait_for_each_other_and_refuse_one_that_is_restored_again():
@@ -104,3 +109,40 @@ def test_restored_groups_wait_for_each_other_and_refuse_one_that_is_restored_aga
     again = backup((0, 0), (0, 0))[2]
     settle({1: trees[1], 2: again})
     assert (again.state.group.namespace, awaits_others(again.state.group.ledger)) == (b"", True)
+
+
+def regroup(callers, finished):
+    """Group 3 joins or leaves; only these groups hear the outcome."""
+    roster = callers[1].ask(zk.Part(OpCode.ROSTER, b"")).body
+    part = zk.Part(OpCode.REGROUP, encode_buffer(roster_path(3)) + INT.pack(3) + roster)
+    txn = TransactionId(1, callers[1].id, 1)
+    for number in (2, 3):
+        callers[number].do(prepare(txn, part))
+    callers[1].do(decide(txn, [2, 3], part))
+    for number in finished:
+        callers[number].do(finish(txn))
+
+
+def test_groups_whose_maps_name_different_groups_wait_for_the_same():
+    """Else group 2 forgets its pledge before group 3 is up, which then never serves."""
+    space, third = Namespace(Tree(), Tree()), Tree()
+    third.begin_batch(1_000, 2)
+    assert third.found_group(3, 2, b"name")
+    regroup({**space.supervisors, 3: Caller(third, SUPERVISOR)}, finished=[3])
+    trees = {**space.trees, 3: third}
+    for tree in trees.values():
+        revive(tree, b"key", [1, 2, 3], {})
+    for number, tree in trees.items():
+        pledge = tree.state.group.ledger.committed[TransactionId(number, NO_SESSION, 0)]
+        assert sorted([number, *pledge.others]) == [1, 2, 3]
+    settle(trees)
+    assert all(tree.state.group.shards.groups == [1, 2, 3] for tree in trees.values())
+
+
+def test_no_outcome_is_kept_for_a_group_that_has_left():
+    """It is not in the backup, so a supervisor would try to tell it for ever."""
+    space = Namespace(Tree(), Tree(), Tree())
+    regroup(space.supervisors, finished=[2, 3])
+    revive(space.trees[1], b"key", [1, 2], {})
+    committed = space.trees[1].state.group.ledger.committed
+    assert [list(each.others) for each in committed.values()] == [[2], [2]]

@@ -105,7 +105,7 @@ def restore_member(file: Path, group: int, data: Path, node_id: int, cluster: st
         TransactionId(group, session, number): Committed(0, bytes(others), mark)
         for session, number, others, mark in manifest["groups"][group]["forgotten"]
     }
-    revive(tree, bytes.fromhex(manifest["key"]), forgotten)
+    revive(tree, bytes.fromhex(manifest["key"]), list(manifest["groups"]), forgotten)
     header = encode_header(state, applied)
     incarnation = before_era_after(newest_in_snapshot([header]))
     revived = chain([header], tree.snapshot())

@@ -24,7 +24,7 @@ from quorate.protocol.jute import Reader
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
 from quorate.tree import cuts
-from quorate.tree.group import adoption, hand_over, roster, strays, transfer_in
+from quorate.tree.group import adoption, hand_over, roster, strays, transfer_in, transfer_out
 from quorate.tree.group.backup import NO_SESSION
 from quorate.tree.group.group import Group, across_shards, require_supervisor
 from quorate.tree.group.ledger import COMMITTED_MAX, Committed, Prepared
@@ -203,6 +203,8 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         else:
             group.namespace = b""
         return False, b""
+    if is_commit and prepared.is_hand_over and _seal_awaits_transactions(group):
+        raise Refused(ErrorCode.CONFLICT)
     group.ledger.release(txn_id)
     group.is_freed = True
     if prepared.is_hand_over:
@@ -218,6 +220,14 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
     results = _apply_committed(state, group, txn, prepared)
     state.views.end_finish(None if group.shards is shards else group.shards)
     return True, results
+
+
+def _seal_awaits_transactions(group: Group) -> bool:
+    """The mover has waited for them, but a restored or recovered source may lack their finish."""
+    shard = group.moves.sealed
+    if shard is None or shard.move.source != group.number:
+        return False
+    return not transfer_out.is_quiet(group, shard)
 
 
 def _apply_committed(state: State, group: Group, txn: Transaction, prepared: Prepared) -> bytes:

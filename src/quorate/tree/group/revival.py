@@ -17,14 +17,23 @@ from quorate.tree.writes import remove
 _MACHINES = b"/zookeeper/machines"
 
 
-def revive(tree: Tree, key: bytes, forgotten: dict[TransactionId, Committed]) -> None:
-    """Cut a tree off from the old groups, and bind it to those of the backup with this ``key``."""
+def revive(
+    tree: Tree, key: bytes, groups: list[int], forgotten: dict[TransactionId, Committed]
+) -> None:
+    """Cut a tree off from the old groups, and bind it to the ``groups`` of the backup ``key``.
+
+    Its own map may name others, if a group was joining or leaving.
+    """
     state, group = tree.state, tree.state.group
     assert group is not None
     group.namespace = sha256(b"namespace" + key).digest()[: len(group.namespace)]
     group.directory = {}
-    group.ledger.committed.update(forgotten)
-    add_pledges(group.ledger, group.number, group.shards.groups)
+    ledger = group.ledger
+    outcomes, ledger.committed = {**ledger.committed, **forgotten}, {}
+    for txn, done in outcomes.items():
+        if others := bytes([each for each in done.others if each in groups]):
+            ledger.committed[txn] = done._replace(others=others)
+    add_pledges(ledger, group.number, groups)
     for session in list(state.sessions.values()):
         # Its client could go on with a commit whose earlier steps are not in the backup.
         kind = session.password[: len(OWN_SESSION_PREFIX)]
