@@ -42,6 +42,9 @@ VIEW_IDLE_MS: Final = 10_000
 VIEWS_BYTES_MAX: Final = 64 << 20
 """With more in all its views, a node drops the oldest."""
 
+VIEWS_MAX: Final = 2_000
+"""The same for their number, since a read looks through all later ones; unread ones are fewer."""
+
 MARK_STEP_MAX: Final = 1 << 32
 """One request raises a mark by no more, so that none can use up the numbers."""
 

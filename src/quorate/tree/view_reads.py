@@ -18,6 +18,7 @@ from quorate.tree import object_calls, reads
 from quorate.tree.acl import READ
 from quorate.tree.group.group import Group, moved
 from quorate.tree.group.reads import asked_in
+from quorate.tree.group.strays import count_listed
 from quorate.tree.page import PagedChildren
 from quorate.tree.paths import SYSTEM
 from quorate.tree.refused import Refused
@@ -136,9 +137,19 @@ class _Request(reads.Request):
         shards = self._shards
         if is_counted and shards is not None and path in shards.spread:
             # A move leaves children here that are another group's, before and after its hand-over.
-            count = len(self._listed(shards, path, self.names(path)))
+            count = self._count_listed(shards, path)
         znode.children = _Children(self, path, count)
         return znode
+
+    def _count_listed(self, shards: ShardMap, path: bytes) -> int:
+        """The children of a spread path that this group listed; only a move makes it a walk."""
+        state, group, now = self.state, self.state.group, self.state.znodes.shown(path)
+        if group is None or now is None or group.shards.spread.get(path) != shards.spread[path]:
+            return len(self._listed(shards, path, self.names(path)))
+        changed, count = self._changed(path), count_listed(state, group, path, now)
+        for name in self._listed(shards, path, list(changed)):
+            count += int(changed[name]) - int(_prefix_of(path) + name in state.znodes)
+        return count
 
     def _changed(self, path: bytes) -> dict[bytes, bool]:
         """By name, the children that came or went since, and whether they existed at the cut."""
@@ -247,9 +258,8 @@ class _Request(reads.Request):
                 names += [name for name, has_existed in changed.items() if has_existed]
         if owners is not None:
             names = self._listed(shards, path, names)
-            if not rest:  # only the last page has the exact number, which takes a walk
-                count = len(self._listed(shards, path, self.names(path)) if cursor else names)
-                znode.children = _Children(self, path, count)
+            if not rest:  # only the last page has the exact number, which may take a walk
+                znode.children = _Children(self, path, self._count_listed(shards, path))
         ranges = bytes([n for n in range(RANGES) if owners is None or owners[n] == self._number])
         return encode_page(Page(shards.version, ranges, names, rest)) + encode_stat(znode)
 

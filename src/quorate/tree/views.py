@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.objects.host import Host
-from quorate.protocol.cuts import VIEW_IDLE_MS, VIEWS_BYTES_MAX
+from quorate.protocol.cuts import VIEW_IDLE_MS, VIEWS_BYTES_MAX, VIEWS_MAX
 from quorate.protocol.shards import ShardMap
 from quorate.tree.acl import OPEN_ACL
 from quorate.tree.changes import ChangeListener
@@ -86,7 +86,7 @@ class Views(ChangeListener):
         open: oldest first.
         size_bytes: of all that they hold.
         loaded_mark: the mark in the snapshot that this node has loaded; it lacks those views.
-        opened, evicted: how many views; the second counts those dropped for their size.
+        opened, evicted: how many views; the second counts those dropped for a limit.
     """
 
     def __init__(self, host: Host) -> None:
@@ -104,6 +104,9 @@ class Views(ChangeListener):
         self.open.append(view)
         self.opened += 1
         self._keeper = view
+        if len(self.open) > VIEWS_MAX:
+            self.evicted += 1
+            self._drop_oldest()
 
     def since(self, number: int) -> list[View]:
         """The views from this number on."""

@@ -8,11 +8,12 @@ import pytest
 
 from quorate.mutants import views as mutants
 from quorate.protocol import zookeeper_client as wire
-from quorate.protocol.cuts import MARK_STEP_MAX, VIEW_IDLE_MS, CutAnswer
-from quorate.protocol.groups import SPREAD, read_page
+from quorate.protocol.cuts import MARK_STEP_MAX, VIEW_IDLE_MS, VIEWS_MAX, CutAnswer
+from quorate.protocol.groups import SPREAD, STAT_CURSOR, read_page
 from quorate.protocol.jute import LONG, Reader, encode_buffer
-from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import Part
+from quorate.tree import reads
 from quorate.tree.cuts import sweep_views
 from quorate.tree.tree import Tree
 from support.group_trees import Caller, Namespace, decide, finish, outcome, page, prepare
@@ -167,3 +168,24 @@ def test_a_view_has_the_map_of_its_cut():
     assert [data_at(each, 1, b"/a") for each in (one, two)] == [b"old", ErrorCode.MOVED]
     assert read_page(Reader(two.ask(in_view(1, page(b"/s"))).body)).names == [child[3:]]
     assert Reader(read_at(two, 1, b"/", OpCode.COUNT).body, 8).int64() == 2
+
+
+def test_the_stat_of_a_spread_path_takes_no_walk(monkeypatch):
+    """With a million children, a walk would hold up the node for seconds."""
+    space = Namespace(Tree(), Tree())
+    space.create(b"/s")
+    space.reshard(b"/s", SPREAD)
+    me, child = space.clients[2], space.child_in(b"/s", 2)
+    space.create(child)
+    assert cut(me, 1).is_accepted
+    me.do(wire.delete(child))
+    monkeypatch.setattr(reads, "child_names", None)
+    body = me.ask(in_view(1, page(b"/s", STAT_CURSOR))).body
+    assert STAT.unpack(body[-STAT.size :])[9] == 1
+
+
+def test_empty_views_are_bounded_too(me):
+    """A client that keeps reading all its cuts would slow down every read in a view."""
+    for number in range(1, VIEWS_MAX + 2):
+        assert cut(me, number, after_ms=20).is_accepted
+    assert (data_at(me, 1, b"/a"), data_at(me, 2, b"/a")) == (ErrorCode.VIEW_EXPIRED, b"old")
