@@ -73,7 +73,8 @@ class HoldLeases(LeaseKeeper):
             return True
         if self._probe_ms is not None:
             return False
-        asked, room_bytes = [], core.traffic.request_bytes_max - _HEADS_BYTES
+        asked: list[ContenderCore] = []
+        room_bytes = core.traffic.request_bytes_max - _HEADS_BYTES
         for holder in sorted(self.holders, key=lambda each: each.own_until_ms):
             room_bytes -= 4 + len(holder.wire_path)
             if room_bytes > 0 or not asked:
