@@ -134,6 +134,35 @@ def test_a_parked_call_takes_effect_once_or_is_withdrawn(clients):
     until(lambda: not ann.children("/calls/queue"), "the answers are forgotten")
 
 
+def test_calls_that_are_answered_around_a_move_take_effect_once(clients):
+    """Takers wait at an empty queue that keeps moving, and get each item once, without an error."""
+    (ann, bob), stop = clients, threading.Event()
+    ours, theirs = (each.object("/busy/queue", Queue) for each in clients)
+
+    def take():
+        return list(iter(lambda: theirs.take().data, b"end"))
+
+    def put():
+        items = []
+        while not stop.wait(0.005):
+            items.append(b"%d" % len(items))
+            ours.put(items[-1])
+        for _ in range(3):
+            ours.put(b"end")
+        return items
+
+    ann.ensure("/busy")
+    with ThreadPoolExecutor() as pool:
+        takers, putter = [pool.submit(take) for _ in range(3)], pool.submit(put)
+        try:
+            for group in ROUTE * 3:
+                bob.move("/busy", group=group)
+        finally:
+            stop.set()
+        taken = [item for each in takers for item in each.result(PATIENCE)]
+        assert sorted(taken) == sorted(putter.result(PATIENCE))
+
+
 def test_watches_and_settings_go_on_after_missed(clients):
     """A watch in the shard and one above it report the next change, in each group."""
     ann, bob = clients

@@ -8,6 +8,9 @@ from quorate.client.core import requests
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.groups import Presence
 from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.service.batch import Expire
+from quorate.service.session_tracker import SessionTracker
+from quorate.service.settings import ServiceSettings
 from quorate.tree import parked_calls
 from quorate.tree.acl import OPEN_ACL
 from quorate.tree.group import adoption
@@ -58,6 +61,25 @@ def test_only_the_old_password_claims_and_only_after_the_hand_over(tree):
     assert adopted.session_id not in tree.sessions
     tree.expire_session(caller.id)
     assert b"/e" not in tree.znodes
+
+
+def test_a_staged_session_does_not_expire(tree):
+    """However long the copy takes; after the hand-over it has a full timeout."""
+    adopted, tracker = stage(tree, b"/e"), SessionTracker(ServiceSettings())
+
+    def is_proposed(begin_ms, end_ms):
+        found = []
+        for now_ms in range(begin_ms, end_ms, 10):
+            tracker.listen(now_ms, 0)
+            found += [run for run in tracker.proposals(tree, now_ms) if isinstance(run, Expire)]
+        return any(each.session_id == adopted.session_id for run in found for each in run.sessions)
+
+    tracker.lead(tree, 0, 1)
+    assert not is_proposed(0, 20_000)
+    release(tree)
+    assert tree.state.group.released == [adopted]
+    tracker.attached(adopted.session_id, adopted.timeout_ms)
+    assert (is_proposed(20_000, 24_000), is_proposed(24_000, 25_000)) == (False, True)
 
 
 def test_a_claim_with_an_older_map_takes_nothing(tree):
