@@ -19,6 +19,7 @@ from quorate.protocol.zookeeper import ErrorCode
 from quorate.simulation.checks.group_history import ABSENT, Call, Change, Ledger
 from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.properties import liveness, safety
+from quorate.tree.group.group import Group
 
 CONFIGURATIONS_MAX: Final = 50_000
 _MODEL: Final = MultiRegister(ABSENT)
@@ -197,6 +198,25 @@ class GroupChecker:
         if event in watcher.events or all((it.kind, it.path, it.zxid) != event for it in changes):
             return f"{watcher.process.name} is told of {event}"
         return None
+
+    @safety(_SOURCE)
+    def removed_groups_are_not_needed(self, group: Group) -> str | None:
+        """A removed group owns nothing, and no transaction but its removal waits for it."""
+        shards, ledger = group.shards, group.ledger
+        if len(shards.groups) == shards.last_group:
+            return None
+        needed = shards.groups_within(b"/") + [txn.home for txn in ledger.prepared]
+        if ledger.prepared or ledger.committed:
+            needed.append(group.number)
+        told = Counter(other for each in ledger.committed.values() for other in each.others)
+        needed += [other for other, count in told.items() if count > (group.number == 1)]
+        gone = sorted(set(filter(shards.has_removed, needed)))
+        return f"group {group.number} needs the removed groups {gone}" if gone else None
+
+    @safety(_SOURCE)
+    def spread_paths_have_one_acl(self, path: str, acls: dict[int, bytes]) -> str | None:
+        """All groups, also added ones, have the same ACL of a spread path."""
+        return f"{path} has the ACLs {acls}" if len(set(acls.values())) > 1 else None
 
     @liveness("ZooKeeper §2.1")
     def watches_miss_nothing_in_silence(self, watcher: Watcher) -> str | None:

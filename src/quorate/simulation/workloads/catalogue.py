@@ -9,6 +9,7 @@ from quorate.simulation.workloads.cells import CellsWorkload
 from quorate.simulation.workloads.groups.audits import AuditsWorkload
 from quorate.simulation.workloads.groups.moves import MovesWorkload
 from quorate.simulation.workloads.groups.moving_locks import MovingLocksWorkload
+from quorate.simulation.workloads.groups.regrouping import RegroupingWorkload
 from quorate.simulation.workloads.groups.snapshots import SnapshotsWorkload
 from quorate.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.simulation.workloads.jobs import JobsWorkload
@@ -27,6 +28,7 @@ _WORKLOADS: dict[str, tuple[Callable[[], Workload], str]] = {
     "moves": (MovesWorkload, "the same, while subtrees and ranges move between the groups"),
     "snapshots": (SnapshotsWorkload, "the same, with snapshots of all groups"),
     "audits": (AuditsWorkload, "the same, with both moves and snapshots"),
+    "regrouping": (RegroupingWorkload, "moves and snapshots, while groups are added and removed"),
     "moving-locks": (MovingLocksWorkload, "several clusters: locks in a subtree that moves"),
 }
 

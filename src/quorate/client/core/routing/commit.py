@@ -185,7 +185,8 @@ class Committer:
     def _decide(self, txn: TransactionId, shares: _Shares, due_ms: int | None) -> Procedure[None]:
         """Commit if all have prepared; else find out whether the home has a better error."""
         parts, riders, role = shares.of(txn.home), [], Role.COMMIT
-        if not shares.others:  # the map has changed; a multi may wait, so it needs the main session
+        is_acl = parts[0].opcode == OpCode.SET_ACL  # no multi has that, but there may be one group
+        if not (shares.others or is_acl):  # a multi may wait, so it needs the main session
             request, role = messages.multi(parts, due_ms), Role.MAIN
         elif shares.are_all_prepared():
             waiting = self._forgettable.get(txn[:2], [])
@@ -266,7 +267,8 @@ class _Shares:
     @property
     def mark(self) -> int:
         """The highest that a group has answered; after the decide, that is the home's."""
-        return max([each.mark for each in self.answers.values() if isinstance(each, Applied)])
+        marks = [each.mark for each in self.answers.values() if isinstance(each, Applied)]
+        return max(marks, default=0)
 
     def are_all_prepared(self) -> bool:
         """Whether the home may decide."""

@@ -37,6 +37,7 @@ class Namespace:
         cells: the paths that steps may write, except accounts.
         released_at: for each lock, the position at which a sure holder last released it.
         slice_bytes, has_moves: of the movers; whether steps move the ranges of the first paths.
+        founders: how many groups there are at first; the others wait to be added.
         cuts: the numbers of those that snapshots have used.
     """
 
@@ -45,6 +46,7 @@ class Namespace:
     ) -> None:
         self.world, self.sockets, self.counts = sockets.world, sockets, counts
         self.clusters, self.groups = clusters, len(clusters)
+        self.founders = self.groups
         self.endpoints = {
             each.group: tuple(
                 Endpoint(str(address_of(each.group, node)), CLIENT_PORT) for node in each.hosts

@@ -280,10 +280,11 @@ class Program:
     def _move(self, path: str, group: int, third: int) -> Waits[object]:
         ranges, owner = bytes(range(third % 3, RANGES, 3)), group_among(group, self.space.groups)
         (result,) = yield from self._ask_all(reshard(path.encode(), path, owner, ranges))
-        return _value(result)
+        return str(result) if isinstance(result, UsageError) else _value(result)
 
-    def _protect(self, path: str) -> Waits[None]:
-        yield from self.ask(requests.set_acl(path.encode(), path, OPEN_ACL, None))
+    def _protect(self, path: str, *hosts: int) -> Waits[None]:
+        further = [OPEN_ACL[0]._replace(scheme="ip", id=f"10.3.0.{it % 256}") for it in hosts]
+        yield from self.ask(requests.set_acl(path.encode(), path, (*OPEN_ACL, *further), None))
 
     def _watch(self, path: str) -> Waits[None]:
         inbox = WatchInbox(path.encode(), 0, recursive="flat" not in self._options)

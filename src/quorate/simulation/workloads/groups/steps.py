@@ -25,6 +25,7 @@ FOLDERS: Final = ("d1", "d2")
 NODE_FAULTS: Final = ("unseat", "outage", "starve")
 CLIENT_FAULTS: Final = ("kill", "crash", "close", "pause", "cut", "deafen", "reset")
 FAULTS: Final = (*CLIENT_FAULTS, *NODE_FAULTS)
+OPERATOR_FAULTS: Final = ("kill", "crash", "pause", "cut", "unseat", "outage")
 POINTS: Final = ("prepare", "prepared", "decide", "decided", "finish")
 """Of a commit: a request has just been sent, or has been answered and the next is about to be."""
 
@@ -68,7 +69,8 @@ _SYNTAX: Final = {
     "place": "FOLDER NUMBER",
     "spread": "FOLDER",
     "move": "SPREAD NUMBER NUMBER",
-    "protect": "PARENT",
+    "protect": "PARENT NUMBER...",
+    **dict.fromkeys(("add", "remove"), f"NUMBER for= in= when= {' '.join(OPERATOR_FAULTS)}"),
     "watch": "TOP flat",
     "zookeeper": "NUMBER CELL CELL...",
     **dict.fromkeys(CLIENT_FAULTS, "for= in= when="),

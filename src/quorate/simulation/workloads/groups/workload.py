@@ -69,7 +69,7 @@ class GroupsWorkload(ServerWorkload):
             self._scenario.settings,
             reap_interval_ms=500,
             group=host.group,
-            group_servers=servers,
+            group_servers=servers[: self._space.founders],
             groups_secret=SECRET,
         )
 
@@ -203,7 +203,8 @@ class GroupsWorkload(ServerWorkload):
         if self._early is not None:
             yield "the first client has not finished"
         yield from self._open_work()
-        maps = set()
+        maps: dict[bytes, set[int]] = {}
+        numbers = {1}  # of the groups in the root's map
         for cluster in self._clusters:
             # Without a leader, a node that has restarted may not have applied its own log.
             if not any(host.replica.leadership.established for host in cluster.members()):
@@ -215,7 +216,9 @@ class GroupsWorkload(ServerWorkload):
                 if group is None:
                     yield f"a node of group {cluster.group} is not founded"
                     continue
-                maps.add(encode_map(group.shards))
+                maps.setdefault(encode_map(group.shards), set()).add(group.number)
+                if group.number == 1:
+                    numbers.update(group.shards.groups)
                 for left in (
                     group.locks,
                     group.ledger.aborted,
@@ -224,7 +227,7 @@ class GroupsWorkload(ServerWorkload):
                 ):
                     if left:
                         yield f"group {cluster.group} keeps {left}"
-        if len(maps) > 1:
+        if sum(bool(holders & numbers) for holders in maps.values()) > 1:
             yield "the maps differ"
 
     def check(self) -> None:
