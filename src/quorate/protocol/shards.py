@@ -170,8 +170,10 @@ def evened(owners: bytes, groups: list[int]) -> bytes:
     if owners.count(owners[:1]) == RANGES:
         return bytes([groups[number * len(groups) // RANGES] for number in range(RANGES)])
     share, larger = divmod(RANGES, len(groups))
-    ranked = sorted([(-owners.count(bytes([group])), group) for group in groups])
-    room = {group: share + int(rank < larger) for rank, (_, group) in enumerate(ranked)}
+    # The larger shares go to those nearest to them, so that one source can do a spread alone.
+    counts = [(owners.count(bytes([group])), group) for group in groups]
+    ranked = sorted([(count <= share, abs(count - share), group) for count, group in counts])
+    room = {group: share + int(rank < larger) for rank, (_, _, group) in enumerate(ranked)}
     result = bytearray(owners)
     free: list[int] = []
     for number, owner in enumerate(owners):

@@ -44,7 +44,6 @@ from quorate.tree.paths import SYSTEM, is_valid_path
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, State, Transaction
-from quorate.tree.writes import require
 from quorate.tree.znode import RECIPE_OWNER, Znode
 
 RESHARDS_MAX: Final = 1_000
@@ -56,6 +55,7 @@ SEAL: Final = b"seal"
 _ZXID_END: Final = 1 << 52
 """No zxid gets so far (``replication/zxid_floor.py``)."""
 _TOO_MANY: Final = f"at most {SHARDS_MAX:,} paths can be spread or placed; spread a common parent"
+_NOT_TOLD: Final = "the reason is shown only with the ADMIN permission on the path"
 
 # ---- requests ------------------------------------------------------------------------------------
 
@@ -71,9 +71,8 @@ def reshard(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         group.require_owned(session, path)
     elif any(owners[number] != group.number for number in request.ranges):
         raise moved(session)
-    znode = existing(state, path)
-    if not any(scheme == SUPERVISOR_SCHEME for scheme, _ in session.identities):
-        require(znode.acl, ADMIN, session)
+    if not _may_move(session, existing(state, path)):
+        raise Refused(ErrorCode.NO_AUTH)
     if request.group == group.number:
         _drop(group, path)
     elif path in moves.requests:
@@ -122,17 +121,35 @@ def note(_state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
         if group.is_handed_over(path):
             raise Refused(ErrorCode.CONFLICT)
         _drop(group, path)
-        withdrawn = [each for each in moves.progress if each not in moves.requests]
+        withdrawn = [each for each in moves.progress if not _is_unfinished(group, each)]
         for old in withdrawn[: 1 - WITHDRAWN_MAX]:
             del moves.progress[old]
     moves.progress[path] = progress
     return True, b""
 
 
-def encode_moves(group: Group) -> bytes:
-    """Answer ``moves``."""
-    rows = [encode_progress(each) for each in group.moves.progress.values()]
+def _is_unfinished(group: Group, path: bytes) -> bool:
+    """Whether its progress must stay: by that of a half-done spread, the next call resumes it."""
+    is_spreading = group.moves.progress[path].group == SPREAD and path in group.shards.spread
+    return is_spreading or path in group.moves.requests
+
+
+def encode_moves(state: State, group: Group, session: Session) -> bytes:
+    """Answer ``moves``. A reason may name znodes, so it is for those who may move the path."""
+    rows = []
+    for path, progress in group.moves.progress.items():
+        top = state.znodes.shown(path) if group.owns(path) or path in group.shards.spread else None
+        if top is None:
+            reason = "it has been deleted, or has moved"
+        else:
+            reason = progress.reason if _may_move(session, top) else _NOT_TOLD
+        rows.append(encode_progress(progress._replace(reason=progress.reason and reason)))
     return INT.pack(len(rows)) + b"".join(rows)
+
+
+def _may_move(session: Session, top: Znode) -> bool:
+    is_supervisor = any(scheme == SUPERVISOR_SCHEME for scheme, _ in session.identities)
+    return is_supervisor or top.acl.permits(ADMIN, session.identities)
 
 
 def _drop(group: Group, path: bytes) -> None:
@@ -259,6 +276,8 @@ def hand_over(state: State, group: Group, txn: Transaction, part: HandOver) -> N
         strays.give_up_import(state, group, txn)
     if _is_overlapped(moves.outgoing, path):
         moves.outgoing = None
+    if move.ranges and path not in moves.requests:  # a resumed spread would undo this move
+        moves.progress.pop(path, None)
     follow_map(state, group, txn, map_after(group.shards, move))
     if move.ranges or move.target == SPREAD:
         copy = state.find(path)

@@ -130,7 +130,7 @@ def _answer(state: State, group: Group, session: Session, frame: bytes) -> bytes
         if opcode == OpCode.STRAYS:
             return strays.find(state, group, session, reader)
         if opcode == OpCode.MOVES:
-            return encode_moves(group)
+            return encode_moves(state, group, session)
     except RemoteProtocolError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
     return encode_pending(group.pending(state.time_ms))

@@ -166,8 +166,8 @@ def _row(state: State, path: bytes, is_forced: bool) -> bytes:
         if not is_forced and not adoption.routes(owner):
             raise Immovable(
                 f"{path.decode()} is an ephemeral znode of session 0x{owner.session_id:x}, whose "
-                "client cannot follow it; close that client, or force the move, after which the "
-                "znode lasts for one session timeout"
+                "client cannot follow it; close that client, or force the move (--force), after "
+                "which the znode lasts for one session timeout"
             )
         more = adoption.export_owner(owner)
     if znode is not None:

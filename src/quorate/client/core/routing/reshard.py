@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from quorate.client.core.requests import Errand, Request, sync
 from quorate.client.core.routing import messages
+from quorate.client.core.routing.commit import end_ms_of
 from quorate.client.core.routing.listing import await_map
 from quorate.client.core.routing.procedure import Context, Procedure, Role, Send
 from quorate.client.core.routing.siblings import SYNC_PATH
@@ -76,13 +77,18 @@ def reshard(
 ) -> Procedure[None]:
     """Carry out a ``messages.reshard``; return when every group has the new map.
 
-    A path that is spread already keeps its ranges where they are, unless ``even`` is set.
+    A path that is spread already keeps its ranges where they are, unless ``even`` is set or an
+    earlier spread is unfinished.
     """
     wire_path, asked = read_reshard(Reader(caller.body))
     require_possible(context, caller)
-    is_kept = asked.group == SPREAD and wire_path in context.shards.spread and not even
+    is_spread = wire_path in context.shards.spread
+    is_kept = is_spread and asked.group == SPREAD and not even
+    if is_kept and _next_step(context.shards, wire_path, asked):
+        is_kept = not (yield from _is_spreading(context, caller, wire_path))
     step = None if is_kept else _next_step(context.shards, wire_path, asked)
-    if step is None and asked.group != SPREAD:  # it checks the rights, and cancels another move
+    # This checks the rights, and cancels another move; a program's ``place`` must spare a spread.
+    if step is None and asked.group != SPREAD and not (is_spread and caller.name == "place"):
         step = (asked.group, asked)
     may_happen, pause_ms, seen = False, _POLL_MS_MIN, None
     try:
@@ -109,6 +115,19 @@ def reshard(
         if may_happen and not isinstance(error, (Refused, UsageError, OutcomeUnknown)):
             raise as_unknown(error, "it may still happen, and is safe to repeat") from None
         raise
+
+
+def _is_spreading(context: Context, caller: Request[Any], wire_path: bytes) -> Procedure[bool]:
+    """Whether a spread runs, or was withdrawn and no ranges have moved since."""
+    for group in sorted(set(context.shards.spread[wire_path])):
+        asked = (barrier(end_ms_of(caller)), messages.moves(caller.due_ms))
+        answers = yield [Send(group, Role.MAIN, request) for request in asked]
+        for answer in answers:
+            if isinstance(answer, QuorateError):
+                raise answer
+        if any((each.path, each.group) == (wire_path, SPREAD) for each in answers[1]):
+            return True
+    return False
 
 
 def _next_step(shards: ShardMap, wire_path: bytes, asked: Reshard) -> tuple[int, Reshard] | None:
