@@ -19,6 +19,7 @@ from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.draft import condition_of, conditional
 from quorate.client.core.parties import PartyCore
+from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import WatchInbox
 from quorate.client.decoding import Decoding
 from quorate.client.errors import (
@@ -127,14 +128,19 @@ class Client:
         return State.CLOSED if self._engine.is_forked else self._engine.front.state_at(now_ms())
 
     @property
+    def _entry(self) -> SessionCore:
+        router = self._engine.router
+        return self._engine.core if router is None else router.entry
+
+    @property
     def session(self) -> Session:
         """The current session, with groups that of the entry group; its id is 0 without one."""
-        return self._engine.core.session
+        return self._entry.session
 
     @property
     def server(self) -> str:
         """The node that the client talks to, or tries to, as ``host:port``."""
-        return str(self._engine.core.endpoint or "")
+        return str(self._entry.endpoint or "")
 
     @property
     def exactly_once(self) -> bool | None:
@@ -144,7 +150,7 @@ class Client:
     @property
     def hangup_timeout_ms(self) -> int:
         """How long the session would outlive this process; 0: for its whole timeout."""
-        return self._engine.core.lease.hangup_timeout_ms
+        return self._entry.lease.hangup_timeout_ms
 
     @property
     def request_bytes_max(self) -> int:
@@ -536,7 +542,8 @@ class Client:
         """Let all groups share the children of a path, by a hash of their names; idempotent.
 
         A missing path is created, with its parents. On a single cluster nothing else happens. A
-        path that is spread already stays as it is, unless ``even`` asks for equal shares again.
+        spread that was interrupted is completed. Otherwise a path that is spread already stays as
+        it is, unless ``even`` asks for equal shares again.
         """
         self._reshard("spread", path, SPREAD, due(timeout_ms), even=even)
 
