@@ -110,8 +110,7 @@ async def _read(group: _Group, auth: tuple[str, str] | None, tls: ssl.SSLContext
         await client.sync("/zookeeper")
         pending = await client._call(messages.pending(), None)  # noqa: SLF001
         group.transactions, group.reshards = pending.transactions, pending.reshards
-        if group.reshards:
-            group.moves = await client._call(messages.moves(), None)  # noqa: SLF001
+        group.moves = await client._call(messages.moves(), None)  # noqa: SLF001
         group.layout = await client.groups()
         if (told := client._engine.core.layout) is not None:  # noqa: SLF001
             group.namespace = told.namespace

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import sys
 import time
 from collections.abc import Awaitable, Callable
@@ -22,6 +23,7 @@ from quorate.client.core.requests import Errand
 from quorate.client.core.routing import reshard, roster
 from quorate.client.core.routing.procedure import Context, Procedure
 from quorate.client.engine import Engine
+from quorate.client.errors import AuthFailed
 from quorate.client.hosts import read_hosts
 from quorate.client.placement import groups_of
 from quorate.errors import DidNotHappen, Refused
@@ -36,6 +38,7 @@ SINGLE: Final = "this is a single cluster, which has no groups; `quorate up --gr
 _T = TypeVar("_T")
 _F = TypeVar("_F", bound=Callable[..., Any])
 _LINE_SECONDS: Final = 2.0
+_RANGE: Final = re.compile(r" *[0-9]{1,3} *")
 
 
 class _Meter:
@@ -77,9 +80,8 @@ class _Meter:
 def describe(source: int, progress: Progress) -> str:
     """One line about a move."""
     target = f"group {progress.group}" if progress.group else "all groups"
-    detail = (
-        progress.reason or f"{progress.znodes:,} znodes, {progress.size_bytes / 2**20:,.1f} MiB"
-    )
+    copied = f"{progress.znodes:,} znodes and {progress.size_bytes / 2**20:,.1f} MiB copied"
+    detail = progress.reason or copied
     path = progress.path.decode(errors="replace")
     return f"{path} from group {source} to {target}: {progress.phase}, {detail}"
 
@@ -97,7 +99,7 @@ def _finish(groups: Groups, as_json: bool, text: str) -> None:
 def _read_ranges(_context: click.Context, _option: click.Parameter, text: str | None) -> bytes:
     numbers: set[int] = set()
     for part in [] if text is None else text.split(","):
-        ends = [int(end) if end.strip().isdecimal() else RANGES for end in part.split("-", 1)]
+        ends = [int(end) if _RANGE.fullmatch(end) else RANGES for end in part.split("-", 1)]
         if not ends[0] <= ends[-1] < RANGES:
             raise click.BadParameter(f"name ranges from 0 to {RANGES - 1}, as in 0-63 or 0-7,12")
         numbers.update(range(ends[0], ends[-1] + 1))
@@ -216,6 +218,8 @@ def _supervise(
                 raise DidNotHappen(SINGLE)
             result = await engine.call(Errand("groups", work))
             return result, groups_of(engine.core, engine.router, "")
+        except AuthFailed as error:
+            raise Refused(f"{error}: its nodes have another secret than {secret}") from None
         finally:
             await engine.stop()
 
@@ -229,8 +233,12 @@ def _group_at(addresses: str, servers: str, tls: TlsFiles) -> int:
     if not numbers:
         reasons = "; ".join(f"{each.server}: {each.reason}" for each in status.servers)
         raise DidNotHappen(f"no node answers ({reasons}); start the group first")
+    if numbers == {0}:
+        raise Refused(f"the nodes at {addresses} are a single cluster; start them with --group")
     if len(numbers) > 1 or not status.group:
         raise Refused(f"the nodes at {addresses} do not all run with one --group")
+    if len({each.cluster_id for each in status.servers if each.cluster_id}) > 1:
+        raise Refused(f"the nodes at {addresses} are of different clusters")
     if not status.has_quorum or not any(each.znodes for each in status.servers):
         reasons = "; ".join([status.verdict, *status.notes])
         raise Refused(f"group {status.group} does not serve ({reasons}); a new group must be empty")
@@ -289,6 +297,11 @@ def address(
     """
     if (found := _group_at(addresses, servers, tls)) != group:
         raise Refused(f"the nodes at {addresses} are of group {found}, not of group {group}")
+    ours, _ = _supervise(_Meter(), roster.own_map, servers, secret, tls)
+    theirs, _ = _supervise(_Meter(), roster.own_map, addresses, secret, tls)
+    # A member can be one change behind. Another cluster would confirm commits that it never had.
+    if group in ours.groups and theirs.version < max(ours.version - 1, 0):
+        raise Refused(f"the nodes at {addresses} lack the data of group {group}: they are new")
     work = partial(roster.publish, servers={group: addresses})
     untold, groups = _supervise(_Meter(), work, servers, secret, tls)
     _finish(groups, as_json, f"group {group} is at {addresses}")

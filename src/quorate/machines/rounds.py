@@ -257,7 +257,7 @@ class Rounds:
         context, servers = self._context, {}
         for number, group in plan.groups.items():
             if group.stage is Stage.ADDING and number not in plan.first_groups:
-                adding = roster.add_group(context, number, plan.servers(number))
+                adding = roster.add_group(context, number, plan.servers(number), is_reserved=True)
                 self._begin(f"add group {number}", adding)
             elif group.stage is Stage.REMOVING:
                 self._begin(f"remove group {number}", self._remove(number, coordinator))

@@ -4,6 +4,7 @@ Each group has a copy, and supervisors write to the copies one by one, so a grou
 nothing up. Copies are merged address by address, and the order of the merges does not matter.
 
     directory   int count | (int group | long version | string servers) ...
+    publish     directory | int group, if an ``add`` claims that number at the root group
 """
 
 from __future__ import annotations

@@ -293,7 +293,9 @@ def _drop_outcomes(group: Group, session_id: int, numbers: list[int]) -> None:
 
 
 def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
-    roster.publish(group, txn.session, read_directory(reader))
+    directory = read_directory(reader)
+    claimed = reader.int32() if reader.at < len(reader.data) else 0
+    roster.publish(group, txn.session, directory, claimed)
     return False, b""
 
 

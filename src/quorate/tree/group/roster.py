@@ -6,6 +6,7 @@ That transaction involves the groups of both maps, and the root group is its hom
     roster   shard map | ACL of each spread path, in the order of the paths
 
 Invariants:
+    * of the clusters that claim one number at once, only the first gets into the directory
     * a group joins with the map that all others have, and with the current ACLs of spread paths
     * a group leaves only if it owns nothing, and no transaction can need it any more
 """
@@ -13,7 +14,7 @@ Invariants:
 from __future__ import annotations
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.directory import GROUP_NUMBER_MAX, Directory, is_fit, merged
+from quorate.protocol.directory import GROUP_NUMBER_MAX, NOWHERE, Directory, Servers, is_fit, merged
 from quorate.protocol.jute import Reader
 from quorate.protocol.shards import (
     GROUPS_MAX,
@@ -37,13 +38,20 @@ from quorate.tree.state import ROOT, State, Transaction
 from quorate.tree.znode import Znode
 
 
-def publish(group: Group, session: Session, directory: Directory) -> None:
-    """Keep the addresses that are newer than this group's."""
+def publish(group: Group, session: Session, directory: Directory, claimed: int) -> None:
+    """Keep the addresses that are newer than this group's, unless a claim among them is late."""
     require_supervisor(session)
     if not all(each.version and is_fit(each.hosts) for each in directory.values()):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
+    if is_taken(group, claimed, directory.get(claimed, NOWHERE)):
+        return
     if (newer := merged(group.directory, directory)) != group.directory:
         group.directory = newer
+
+
+def is_taken(group: Group, number: int, servers: Servers) -> bool:
+    """Whether another claim of this number came first; a merge would let the later one win."""
+    return number in group.directory and group.directory[number].version >= servers.version
 
 
 def export(state: State, group: Group, session: Session) -> bytes:

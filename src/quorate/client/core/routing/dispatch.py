@@ -38,7 +38,9 @@ BACKOFF_MS_MAX: Final = 1_000
 _SYNC: Final = int(OpCode.SYNC)
 _ADD_WATCH: Final = int(OpCode.ADD_WATCH)
 _EPHEMERALS: Final = int(OpCode.GET_EPHEMERALS)
-_PATHLESS: Final = frozenset(map(int, (OpCode.AUTH, OpCode.WHO_AM_I, OpCode.PENDING, OpCode.CUT)))
+_PATHLESS: Final = frozenset(
+    map(int, (OpCode.AUTH, OpCode.WHO_AM_I, OpCode.PENDING, OpCode.MOVES, OpCode.CUT))
+)
 _OF_SNAPSHOTS: Final = frozenset(map(int, (OpCode.TURN, OpCode.IN_VIEW)))
 _SPECIAL: Final = _PATHLESS | _OF_SNAPSHOTS | {_SYNC, _ADD_WATCH, _EPHEMERALS}
 _FREQUENT: Final = frozenset(

@@ -39,8 +39,7 @@ def publish(
 ) -> Procedure[list[int]]:
     """Give these groups these addresses; return the groups that could not be told."""
     for group, hosts in servers.items():
-        if not is_fit(hosts) or (hosts and not nodes_in(hosts)):
-            raise UsageError(f"group {group}: {hosts!r} is not a list of HOST:PORT")
+        _require_fit(group, hosts)
     while True:
         directory = {group: each for group, each in context.directory.items() if each.version}
         for group, hosts in servers.items():
@@ -61,18 +60,31 @@ def publish(
             return list(failed)
 
 
-def add_group(context: Context, number: int, hosts: str) -> Procedure[None]:
-    """Take in an empty group that waits to be added. It owns nothing afterwards."""
+def _require_fit(group: int, hosts: str) -> None:
+    if not is_fit(hosts) or (hosts and not nodes_in(hosts)):
+        raise UsageError(f"group {group}: {hosts!r} is not a list of HOST:PORT")
+
+
+def add_group(
+    context: Context, number: int, hosts: str, *, is_reserved: bool = False
+) -> Procedure[None]:
+    """Take in an empty group that waits to be added. It owns nothing afterwards.
+
+    ``is_reserved`` says that no other cluster can have this number, whatever its addresses were.
+    """
+    _require_fit(number, hosts)
     shards, _ = yield from _roster_of(context, ROOT_GROUP)
     known = context.directory.get(number, NOWHERE).hosts
     if number in shards.groups:
-        if known and not set(nodes_in(known)) & set(nodes_in(hosts)):
+        if known and not _overlap(known, hosts):
             raise Refused(f"group {number} exists already, at {known}; {_next(shards)}")
     elif not shards.last_group < number <= GROUP_NUMBER_MAX:
         raise Refused(f"the number {number} cannot be used, or used again; {_next(shards)}")
     elif len(shards.groups) >= GROUPS_MAX:
         raise Refused(f"there are {GROUPS_MAX} groups already, which is the limit")
     else:
+        if not is_reserved:
+            yield from _claim(context, number, hosts)
         untold = yield from publish(context, {number: hosts})
         if not (yield from _roster_of(context, number))[0].is_blank:
             raise Refused(
@@ -85,6 +97,23 @@ def add_group(context: Context, number: int, hosts: str) -> Procedure[None]:
     yield from _await_finish(context, number)
     if (yield from _roster_of(context, number))[0].is_blank:
         raise Refused(f"group {number} was added before, and has been wiped; restore all groups")
+
+
+def _claim(context: Context, number: int, hosts: str) -> Procedure[None]:
+    """Have the root group bind the number to this cluster, before any other group hears of it."""
+    while (known := context.directory.get(number, NOWHERE)).hosts != hosts or not known.version:
+        if known.version and not _overlap(known.hosts, hosts):
+            raise Refused(
+                f"another cluster, at {known.hosts}, has been offered as group {number}; start "
+                f"this one, empty, with --group {max(context.directory) + 1}"
+            )
+        body = encode_directory({number: Servers(known.version + 1, hosts)}) + INT.pack(number)
+        due_ms = context.now_ms + STEP_MS
+        yield from _ask(ROOT_GROUP, _request("add", OpCode.PUBLISH, body, Kind.WRITE, due_ms))
+
+
+def _overlap(hosts: str, others: str) -> bool:
+    return bool(set(nodes_in(hosts)) & set(nodes_in(others)))
 
 
 def remove_group(
@@ -136,6 +165,8 @@ def _parts(context: Context, number: int, joins: bool) -> Procedure[list[Part]]:
     shards, roster = yield from _roster_of(context, ROOT_GROUP)
     if (number in shards.groups) == joins or number in shards.groups_within(b"/"):
         raise _Overtaken
+    if joins and number <= shards.last_group:
+        raise Refused(f"group {shards.last_group} has been added meanwhile; {_next(shards)}")
     body = encode_buffer(roster_path(number)) + INT.pack(number) + encode_buffer(roster)
     request = _request("regroup", OpCode.REGROUP, body, Kind.WRITE, None)
     return [Part(group, request) for group in sorted({*shards.groups, number})]
@@ -165,6 +196,11 @@ def _roster_of(context: Context, group: int) -> Procedure[tuple[ShardMap, bytes]
     request = _request("groups", OpCode.ROSTER, b"", Kind.READ, due_ms)
     roster = Reader((yield from _ask(group, request))).string()
     return read_map(Reader(roster)), roster
+
+
+def own_map(context: Context) -> Procedure[ShardMap]:
+    """The map of the group that the client has connected to."""
+    return (yield from _roster_of(context, context.entry_group))[0]
 
 
 def _next(shards: ShardMap) -> str:
