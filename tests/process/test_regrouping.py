@@ -1,26 +1,44 @@
 """Real nodes: a cluster becomes a group while it is used, and groups join, move and leave."""
 
 import json
+import shutil
+import signal
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
+import click
 import pytest
 from kazoo.client import KazooClient
 
 import quorate
+from quorate.cli import regroup
+from quorate.protocol.shards import range_of
 from support.groups import Groups
-from support.harness import PATIENCE, SteadyCluster, run_quorate, started, wait_until
+from support.harness import (
+    PATIENCE,
+    SteadyCluster,
+    environment,
+    quorate_command,
+    run_quorate,
+    started,
+    wait_until,
+)
 
 pytestmark = pytest.mark.process
 
 
-def operate(groups, *words, code=0):
+def arguments(groups, *words):
     if words[0] in ("add", "remove", "address"):
         words = (*words, "--groups-secret-file", str(groups.secret_file))
-    done = run_quorate("groups", *words, "--servers", groups.servers)
+    return "groups", *words, "--servers", groups.servers
+
+
+def operate(groups, *words, code=0):
+    done = run_quorate(*arguments(groups, *words))
+    print(words, done.stdout + done.stderr)
     assert done.returncode == code, done.stdout + done.stderr
     return done.stdout + done.stderr
 
@@ -82,6 +100,123 @@ def test_a_group_joins_takes_data_and_leaves(tmp_path):
         assert client.get("/far").data == b"kept"
         assert [client.get(path).data.decode() for path in paths] == paths
         assert client.groups().entry == 1
+        assert client.server == groups[1].servers
+        client.create("/mine", ephemeral=True)
+        assert client.get("/mine").stat.ephemeral_owner == client.session.id
+
+
+def test_of_two_clusters_that_are_added_with_one_number_one_joins(tmp_path):
+    """The other is told which number to take, and cannot take the group's addresses either."""
+    with Groups(tmp_path) as groups, ExitStack() as exits:
+        groups.start()
+        first = f"{groups[1].servers};{groups[2].servers}"
+        rivals = [newcomer(exits, groups, tmp_path / name, 3, first).servers for name in "ab"]
+        assert "different clusters" in operate(groups, "add", ",".join(rivals), code=1)
+        with ThreadPoolExecutor() as pool:
+            done = list(pool.map(lambda it: run_quorate(*arguments(groups, "add", it)), rivals))
+        (won, winner), (lost, loser) = sorted(
+            zip(done, rivals, strict=True), key=lambda each: each[0].returncode
+        )
+        print(won.stderr, lost.stderr)
+        assert (won.returncode, lost.returncode) == (0, 1), won.stderr + lost.stderr
+        assert winner in lost.stderr and "--group 4" in lost.stderr
+        assert "lack the data" in operate(groups, "address", "3", loser, code=1)
+        client = exits.enter_context(quorate.connect_sync(groups.servers))
+        client.place("/far", group=3)
+        assert client.groups().servers[3] == winner
+
+
+def test_add_refuses_a_group_that_is_not_new_or_not_ours(tmp_path):
+    """One with data, one with another secret, a founder, and a member that has been wiped."""
+    with Groups(tmp_path, count=1) as groups, ExitStack() as exits:
+        first = f"{groups.servers};"
+        groups[1].nodes[1].options = [*groups.flags(1)[:4], "--groups", first]
+        groups.start()
+
+        def restart(node, number, secret_file=groups.secret_file, named=first):
+            node.kill()
+            node.options = ["--group", str(number), "--groups", named]
+            node.options += ["--groups-secret-file", str(secret_file)]
+            node.start()
+
+        def wipe(*settings):
+            node.kill()
+            shutil.rmtree(node.data)
+            restart(node, *settings)
+            other.wait_serving()
+
+        other = exits.enter_context(SteadyCluster(tmp_path / "other", 1))
+        other.start()
+        node = other.nodes[1]
+        with quorate.connect_sync(other.servers) as client:
+            client.create("/kept")
+        assert "--group" in operate(groups, "add", other.servers, code=1)
+        restart(node, 2)
+        node.wait_logged("has data")
+        assert "must be empty" in operate(groups, "add", other.servers, code=1)
+        wipe(2, Groups(tmp_path / "strangers").secret_file)
+        assert "another secret" in operate(groups, "add", other.servers, code=1)
+        wipe(2, groups.secret_file, first + other.servers)
+        assert "--groups" in operate(groups, "add", other.servers, code=1)
+        wipe(2)
+        assert "is added" in operate(groups, "add", other.servers)
+        wipe(2)
+        assert "wiped" in operate(groups, "add", other.servers, code=1)
+
+
+def test_a_move_shows_its_progress_and_goes_on_after_ctrl_c(tmp_path):
+    """It waits for its target, ``show`` lists it, and it is done when the target is back."""
+    with Groups(tmp_path) as groups, ExitStack() as exits:
+        groups.start()
+        client = exits.enter_context(quorate.connect_sync(groups.servers))
+        client.create("/shop/item", make_parents=True)
+        groups[2].kill_all()
+        command = quorate_command(*arguments(groups, "move", "/shop", "--to", "2"))
+        with subprocess.Popen(command, env=environment(), stderr=subprocess.PIPE, text=True) as run:
+            waiting = "/shop from group 1 to group 2: waiting"
+            assert run.stderr.readline().startswith(waiting)
+            run.send_signal(signal.SIGINT)
+            assert "interrupted; a move that has begun goes on" in run.stderr.read()
+        assert run.returncode == 3
+        assert waiting in operate(groups, "show", code=1)
+        groups[2].start()
+        wait_until(lambda: client.group_of("/shop") == 2, PATIENCE, "the move is done")
+        assert client.children("/shop") == ["item"]
+
+
+def test_a_spread_that_was_withdrawn_halfway_is_completed_by_the_next_call(tmp_path):
+    """Unless an operator has moved ranges since. The reason is shown, and --force overrules it."""
+    name = next(name for name in map(str, range(99)) if range_of(name.encode()) > 200)
+    with Groups(tmp_path, count=3) as groups, ExitStack() as exits:
+        groups.start()
+        client = exits.enter_context(quorate.connect_sync(groups.servers))
+        kazoo = exits.enter_context(started(KazooClient(groups.servers)))
+        for path in ("/resumed", "/moved", "/forced"):
+            kazoo.create(f"{path}/{name}", ephemeral=True, makepath=True)
+            with pytest.raises(quorate.Refused, match="ephemeral"):
+                client.spread(path)
+            assert client.groups().spread[path] == {1: 171, 2: 85}
+        assert "--force" in operate(groups, "spread", "/forced", code=1)
+        assert "/moved from group 1 to all groups: withdrawn" in operate(groups, "show")
+        operate(groups, "spread", "/forced", "--force")
+        assert "3 ranges" in operate(groups, "move", "/moved", "--to", "3", "--ranges", "90-91,95")
+        for path in ("/resumed", "/moved"):
+            kazoo.delete(f"{path}/{name}")
+            client.place(path, group=1)
+            client.spread(path)
+        even = {1: 86, 2: 85, 3: 85}
+        moved = {1: 171, 2: 82, 3: 3}
+        assert client.groups().spread == {"/resumed": even, "/forced": even, "/moved": moved}
+
+
+@pytest.mark.parametrize(
+    "ranges",
+    ["", "256", "9-3", "-1", "1-", "1,,2", "a", "1-2-3", pytest.param("9" * 5000, id="long")],
+)
+def test_bad_ranges_are_refused_before_any_connection(ranges):
+    """The error shows good ones."""
+    with pytest.raises(click.BadParameter, match="0-7,12"):
+        regroup.move.make_context("move", ["/a", "--to", "2", "--ranges", ranges])
 
 
 def test_a_running_client_follows_a_group_to_new_addresses(tmp_path):

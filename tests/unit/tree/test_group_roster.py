@@ -2,15 +2,26 @@
 
 import pytest
 
+from quorate.mutants import regrouping
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.directory import Servers, encode_directory
 from quorate.protocol.groups import SPREAD
 from quorate.protocol.jute import INT, encode_buffer
 from quorate.protocol.shards import RANGES, evened, roster_path
-from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.tree.group import roster
+from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
 from quorate.tree.tree import Tree
-from support.group_trees import SUPERVISOR, Caller, Namespace, decide, finish, forget, prepare
+from support.group_trees import (
+    SUPERVISOR,
+    Caller,
+    Namespace,
+    decide,
+    finish,
+    forget,
+    prepare,
+    reshard,
+)
+from support.mutants import catches
+from support.views import cut, read_at
 
 ONLY_READ = wire.encode_acl((1, "world", "anyone"))
 
@@ -99,22 +110,75 @@ def a_leaving_group_becomes_a_home():
 
 
 @pytest.mark.parametrize(
-    ("story", "rule", "answer"),
+    ("story", "mutant"),
     [
-        (a_founder_joins, "is_new", True),
-        (an_owner_leaves, "is_possible", True),
-        (a_group_joins_with_an_old_acl, "agrees", True),
-        (an_acl_changes_while_a_group_joins, "admit_acls", None),
-        (the_home_of_a_prepared_transaction_leaves, "is_needed", False),
-        (a_leaving_group_becomes_a_home, "admit_groups", None),
+        (a_founder_joins, regrouping.founder_joins),
+        (an_owner_leaves, regrouping.owner_leaves),
+        (a_group_joins_with_an_old_acl, regrouping.joins_with_old_roster),
+        (an_acl_changes_while_a_group_joins, regrouping.acl_misses_new_group),
+        (the_home_of_a_prepared_transaction_leaves, regrouping.needed_group_leaves),
+        (a_leaving_group_becomes_a_home, regrouping.commit_with_leaving_group),
     ],
 )
-def test_an_unsafe_change_is_refused(story, rule, answer, monkeypatch):
+def test_an_unsafe_change_is_refused(story, mutant):
     """And it is this rule that refuses it: without the rule, the change is accepted."""
-    assert story().error in (ErrorCode.CONFLICT, ErrorCode.BAD_ARGUMENTS)
-    if roster.__file__.endswith(".py"):  # compiled calls cannot be replaced
-        monkeypatch.setattr(roster, rule, lambda *_: answer)
-        assert not story().error
+
+    @catches(mutant, match="accepted")
+    def is_refused():
+        error = story().error
+        assert error, "accepted"
+        assert error in (ErrorCode.CONFLICT, ErrorCode.BAD_ARGUMENTS)
+
+    is_refused()
+
+
+@catches(regrouping.later_claim_wins)
+def test_the_first_claim_of_a_number_keeps_it():
+    """A merge alone would take the greater addresses."""
+    space, _ = with_outsider()
+    for hosts in ("a:1", "b:1"):
+        body = encode_directory({3: Servers(1, hosts)}) + INT.pack(3)
+        space.supervisors[1].do(wire.Part(OpCode.PUBLISH, body))
+    assert space.trees[1].state.group.directory == {3: Servers(1, "a:1")}
+
+
+@pytest.mark.parametrize("source", [1, 2, 3])
+def test_the_source_completes_a_first_spread_alone(source):
+    """Its caller may have gone, so no other group must be left with a range too many."""
+    space = Namespace(Tree(), Tree(), Tree())
+    space.create(b"/s", b"/s/child")
+    space.reshard(b"/s", source)
+    space.reshard(b"/s", SPREAD)
+    owners = space.trees[1].state.group.shards.spread[b"/s"]
+    assert sorted(map(owners.count, (1, 2, 3))) == [85, 85, 86]
+
+
+def test_the_reason_of_a_withdrawn_move_needs_the_right_to_move():
+    """It may name a znode that others cannot list."""
+    space, _ = with_outsider()
+    space.create(b"/s")
+    plain = Caller(space.trees[1], password=bytes(16))
+    plain.do(wire.create(b"/s/hidden", flags=1))
+    space.clients[1].do(reshard(b"/s", 2))
+    assert "/s/hidden" in space.mover(1).move(b"/s")
+    moves = wire.Part(OpCode.MOVES, b"")
+    assert b"hidden" in plain.ask(moves).body
+    plain.do(wire.set_acl(b"/s", wire.encode_acl((31, "ip", "192.0.2.1"))))
+    assert b"hidden" not in plain.ask(moves).body
+    assert b"hidden" in space.supervisors[1].ask(moves).body
+
+
+def test_a_view_counts_no_strays_among_the_children_of_a_spread_path():
+    """The source of a move keeps them until its sweep."""
+    space, _ = with_spread_path()
+    space.create(space.child_in(b"/s", 1))
+    space.clients[1].do(reshard(b"/s", 2, bytes(range(RANGES // 2))))
+    space.mover(1).move(b"/s")
+    assert space.trees[1].state.children_of(b"/s")
+    assert cut(space.clients[1], 1).is_accepted
+    for opcode in (OpCode.GET_DATA, OpCode.EXISTS):
+        stat = read_at(space.clients[1], 1, b"/s", opcode).body[-STAT.size :]
+        assert STAT.unpack(stat)[9] == 0
 
 
 def test_the_directory_keeps_the_newest_addresses_in_snapshots_and_the_digest():

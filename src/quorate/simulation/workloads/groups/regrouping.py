@@ -69,6 +69,11 @@ class RegroupingPlan(MovePlan, SnapshotPlan):
         self._add(at_us, operator, command + fault * rng.chance(0.7))
         if rng.chance(0.3):
             self._add(at_us + rng.draw(50 * MS), self._client(), command)
+        if rng.chance(0.7):  # a client hears of the change only in the middle of its commit
+            late, before_us = self._client(), max(0, at_us - 20 * MS)
+            self._add(before_us, late, "protect bank")
+            self._add(before_us, late, f"deafen for={rng.between(300, 600)}ms")
+            self._add(at_us + rng.between(50, 280) * MS, late, f"protect bank {at_us % 250 + 1}")
         # Of the commits, only that of an ACL involves a group that owns nothing.
         for _ in range(rng.between(2, 8)):
             client, then_us = self._client(), max(0, at_us + rng.draw(500 * MS) - 30 * MS)

@@ -41,6 +41,7 @@ _KINDS: Final = {
     "FOLDER": r"d[12]",
     "SPREAD": r"bank|cells",
     "PARENT": r"cells|d[12]",
+    "PROTECTED": r"bank|cells|d[12]",
     "TOP": r"cells|d[12]|/",
     "NUMBER": r"[1-9][0-9]{0,5}",
 }
@@ -69,7 +70,7 @@ _SYNTAX: Final = {
     "place": "FOLDER NUMBER",
     "spread": "FOLDER",
     "move": "SPREAD NUMBER NUMBER",
-    "protect": "PARENT NUMBER...",
+    "protect": "PROTECTED NUMBER...",
     **dict.fromkeys(("add", "remove"), f"NUMBER for= in= when= {' '.join(OPERATOR_FAULTS)}"),
     "watch": "TOP flat",
     "zookeeper": "NUMBER CELL CELL...",
