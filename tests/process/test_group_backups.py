@@ -4,10 +4,12 @@ import itertools
 import json
 import shutil
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import quorate
+from support import shop
 from support.groups import Groups
 from support.harness import HOST, PATIENCE, run_quorate, wait_until
 from support.machines import Machines
@@ -16,6 +18,7 @@ pytestmark = pytest.mark.process
 
 ACCOUNTS = [f"/bank/{number}" for number in range(8)]
 ORDERS = [f"/shop/{number}" for number in range(20)]
+READ_ONLY = [quorate.AclEntry(quorate.Permission.READ, "world", "anyone")]
 
 
 def admin_of(nodes):
@@ -23,12 +26,12 @@ def admin_of(nodes):
 
 
 def restore(file, groups, number):
-    (node,) = groups[number].nodes.values()
-    done = run_quorate(
-        *("snapshot", "restore", str(file), "--group", str(number), "--data", str(node.data)),
-        *("--id", "1", "--cluster", groups[number].members),
-    )
-    assert done.returncode == 0, done.stderr
+    for node in groups[number].nodes.values():
+        done = run_quorate(
+            *("snapshot", "restore", str(file), "--group", str(number), "--data", str(node.data)),
+            *("--id", str(node.node_id), "--cluster", groups[number].members),
+        )
+        assert done.returncode == 0, done.stderr
 
 
 def transfer(client, stop):
@@ -101,6 +104,45 @@ def test_a_bank_under_transfers_is_restored_whole_and_never_in_part(tmp_path):
         second.start()
         wait_until(lambda: "restored alone" in str(second.status()), PATIENCE, "the refusal")
         assert not second.is_serving()
+
+
+def fill(client):
+    client.place("/shop", group=3)
+    client.object("/shop/stock", shop.Stock).put("pen", 7)
+    client.create("/shop/kept", b"kept", acl=READ_ONLY)
+    client.create("/shop/mine", ephemeral=True)
+    for path in ("/zookeeper/quota/one", "/one"):
+        client.create(path)
+    client.create("/zookeeper/quota/one/zookeeper_limits", b"count=-1,bytes=-1=;countHardLimit=1")
+    client.create("/zookeeper/quota/one/zookeeper_stats")
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_objects_acls_quotas_and_ephemerals_are_restored_without_a_removed_group(tmp_path, size):
+    """Also when two runs of ``save`` overlap."""
+    files, options = [tmp_path / "one", tmp_path / "two"], ["--objects", f"{shop.__file__}:Stock"]
+    with Groups(tmp_path / "old", 3, size, options) as old:
+        old.start()
+        secret = ("--groups-secret-file", str(old.secret_file))
+        removed = run_quorate("groups", "remove", "2", "--servers", old.servers, *secret)
+        assert removed.returncode == 0, removed.stderr
+        old[2].kill_all()
+        with quorate.connect_sync(old.servers) as client, ThreadPoolExecutor(2) as pool:
+            fill(client)
+            save = ("snapshot", "save", "--admin", admin_of(old.nodes))
+            for done in pool.map(lambda file: run_quorate(*save, str(file)), files):
+                assert done.returncode == 0, done.stderr
+    with Groups(tmp_path / "new", 3, size, options) as new:
+        for number in (1, 3):
+            restore(files[0], new, number)
+            new[number].start()
+        with quorate.connect_sync(new.servers) as client:
+            assert client.object("/shop/stock", shop.Stock).take("pen") == 6
+            with pytest.raises(quorate.NoAuth):
+                client.set("/shop/kept", b"")
+            with pytest.raises(quorate.QuotaExceeded):
+                client.create("/one/more")
+            wait_until(lambda: not client.exists("/shop/mine"), PATIENCE, "its session expires")
 
 
 def test_machines_are_saved_and_restored_onto_new_ones(tmp_path):

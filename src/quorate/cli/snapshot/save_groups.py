@@ -27,6 +27,9 @@ _TRIES = 20
 _HEADROOM = 1_000
 """Above the marks, so that clients' cuts do not overtake this one."""
 
+_SPREAD = 1 << 16
+"""Added at random: runs that overlap with one number would take each other's cuts for their own."""
+
 _WINDOW_SECONDS = WAIT_MS_MAX / 1.1 / 1000
 
 
@@ -44,7 +47,8 @@ def save_groups(
         if time.monotonic() > deadline:
             break
         click.echo(f"trying again: {failure}", err=True)
-        time.sleep(GAP_FACTOR * WAIT_MS_MAX / 1000)  # each cut has paused the clients
+        # Each cut has paused the clients; and runs that have met must not meet again.
+        time.sleep((GAP_FACTOR * WAIT_MS_MAX + secrets.randbelow(500)) / 1000)
         for node in nodes:
             node.look()
     raise DidNotHappen(f"nothing is saved: {failure}")
@@ -76,6 +80,7 @@ def _attempt(
 ) -> tuple[Path, BackupHead]:
     nodes, taken_at = list(chosen.values()), began.isoformat(timespec="seconds")
     number = max(node.status["group"]["mark"] for node in nodes) + _HEADROOM
+    number += secrets.randbelow(_SPREAD)
     freshness = STALE if stale else FRESH
     with ThreadPoolExecutor(len(nodes)) as pool, ExitStack() as stack:
         list(pool.map(lambda node: node.step("arm", number), nodes))
