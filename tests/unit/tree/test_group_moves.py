@@ -34,7 +34,7 @@ from support.group_trees import (
     reshard,
 )
 from support.mutants import catches
-from support.object_replicas import host_with
+from support.object_replicas import host_with, level_1_switch
 from support.shop import Awkward
 from support.tree_mover import TreeMover
 
@@ -281,6 +281,15 @@ def test_a_sweep_fits_a_small_request_max(space: Namespace) -> None:
     assert list(within(space.trees[1])) == [b"/p"]
 
 
+def test_an_object_moves_to_a_group_that_has_missed_edits_of_its_class(space: Namespace) -> None:
+    """A group that was added later has the same code, and has counted fewer switches."""
+    for number in (1, 1, 1, 2):
+        activate(space.trees[number])
+    space.clients[1].do(call(b"/p/o", "grow", 3))
+    space.reshard(b"/p", 2)
+    assert space.clients[2].do(call(b"/p/o", "grow", 1)).body[1:] == b"\4"
+
+
 def lacks_the_class(space: Namespace) -> None:
     activate(space.trees[1])
     space.clients[1].do(call(b"/p/o", "grow", 1))
@@ -290,6 +299,19 @@ def has_another_time(space: Namespace) -> None:
     lacks_the_class(space)
     activate(space.trees[2])
     space.trees[2].begin_batch(60_000, 2)
+
+
+def cannot_be_saved(space: Namespace) -> None:
+    lacks_the_class(space)
+    activate(space.trees[2])
+    space.clients[1].do(call(b"/p/o", "grow", 1))
+    instance = space.trees[1].state.objects[b"/p/o"].instance
+    vars(instance.living())["jobs"] = object()  # as if through a global variable
+
+
+def is_of_level_1(space: Namespace) -> None:
+    space.trees[1].switch(level_1_switch(Awkward), 1, 0)
+    space.clients[1].do(call(b"/p/o", "grow", 1))
 
 
 def is_frozen(space: Namespace) -> None:
@@ -303,6 +325,8 @@ def is_frozen(space: Namespace) -> None:
         (lacks_the_class, "group 2 lacks that class"),
         (has_another_time, "differs by 59,000 ms"),
         (is_frozen, "is being repaired"),
+        (is_of_level_1, "is being converted"),
+        (cannot_be_saved, "is being repaired"),
         (lambda space: space.clients[1].do(wire.create(b"/p/e", flags=1)), "cannot follow"),
     ],
 )

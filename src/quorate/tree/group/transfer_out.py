@@ -148,18 +148,22 @@ def _continued(state: State, group: Group, shard: Shard, asker: Owner, position:
 
 
 def describe_class(active: ActiveClass) -> bytes:
-    """What must be equal in both groups for an object to behave alike."""
-    return encode_buffer(active.name) + LONG.pack(active.version) + LONG.pack(active.fingerprint)
+    """What must be equal in both groups for an object to behave alike.
+
+    Not the version, which counts switches: a group that was added later has seen fewer.
+    """
+    return encode_buffer(active.name) + LONG.pack(active.shape) + LONG.pack(active.fingerprint)
 
 
 def _row(state: State, path: bytes, is_forced: bool) -> bytes:
     znode, record, more = state.znodes.get(path), b"", b""
     if isinstance(znode, ObjectZnode):
         instance = znode.instance
-        if path in state.frozen or path in state.host.doubts or instance.is_lost:
-            raise Immovable(f"the object {path.decode()} is being repaired; try again afterwards")
         if not instance.is_audited or instance.is_outdated:
             raise Immovable(f"the object {path.decode()} is being converted; try again afterwards")
+        instance.base()  # only saving shows that it is lost, and then gives an earlier state
+        if path in state.frozen or path in state.host.doubts or instance.is_lost:
+            raise Immovable(f"the object {path.decode()} is being repaired; try again afterwards")
         more = describe_class(instance.active)
     elif isinstance(znode, Znode) and znode.ephemeral_owner > 0:
         owner = state.sessions[znode.ephemeral_owner]
