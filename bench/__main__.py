@@ -25,6 +25,7 @@ COMMANDS = {
     "tenfold": "4 min     CPU and memory per item with ten times the items; idle sessions",
     "cores": "1 min     what learners and threads gain on more cores",
     "groups": "4 min     what several groups cost: start, idling, writes, commits, dead clients",
+    "group-cpu": "2 min     CPU of a write and of a group, with 1, 2 and 4 groups under load",
     "rebuild": "5 min     five machines lose one, then the coordinator: downtime, time until whole",
     "everything": "40 min    all of these, into bench/results and docs/performance.md",
     "page": "1 s       regenerate that page and the README's figures from bench/results",
@@ -37,7 +38,8 @@ COMMANDS = {
     "server-cpu": "10 s      CPU of a write on three nodes, and in which functions",
     "load-cost": "3 s       CPU of the load generator itself, against its limit",
     "election-downtime": "5 min     elections beside the Raft paper's, in virtual time",
-    "machines": "2 min     rebuilds, killed leaders and writes of 16 groups, in virtual time",
+    "machines": "3 min     rebuilds and killed leaders, in virtual time",
+    "scaling": "3 min     writes of 1 to 16 groups with a core for each replica, in virtual time",
     "theory-figures": "2 min     the figures of docs/theory-measurements.md",
 }
 NOTES = """\

@@ -113,6 +113,18 @@ def comparison(
     return made
 
 
+def in_virtual_time(description: str | None, seeds: int) -> argparse.ArgumentParser:
+    """A parser for simulated benchmarks. The head of their results has a ``model``, in words."""
+    made = argparse.ArgumentParser(
+        description=description, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    add = made.add_argument
+    add("--seeds", type=positive(int), default=seeds, help="runs of each (default: %(default)s)")
+    add("--json", action="store_true", help="print lines of JSON instead of tables")
+    add("--save", action="store_true", help="save to bench/results; update the pages")
+    return made
+
+
 def side_by_side(
     description: str | None, systems: Iterable[str] = SYSTEMS
 ) -> argparse.ArgumentParser:

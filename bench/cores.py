@@ -1,4 +1,4 @@
-"""What more cores gain: measured costs of each event loop, and the rates that follow from them.
+"""What more cores gain: the CPU time of each event loop, and of work that could leave it.
 
 Three voters run, then two learners join them on the same machine. TLS and compression are measured
 in this process, beside the price of handing work to another thread. Needs the extra `tls`.

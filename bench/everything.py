@@ -11,6 +11,7 @@ import sys
 import compare
 import cores
 import footprint
+import group_cpu
 import groups
 import growth
 import inserts
@@ -29,6 +30,7 @@ PARTS = {  # and the options of a quick run
     tenfold: "--rotations 1",
     cores: "--rotations 1",
     groups: "--rotations 2",
+    group_cpu: "--rotations 1",
     leader_loss: "--times 2",
     footprint: "--rotations 1",
     growth: "--quick",

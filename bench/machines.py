@@ -1,14 +1,15 @@
-"""Machines in virtual time: a rebuild, writes with more groups, and leaders that are killed.
+"""Machines in virtual time: rebuilds, and leaders that are killed.
 
 The figures depend on the model (docs/groups-protocol.md), and not on this computer.
 """
 
 from __future__ import annotations
 
-import argparse
 from pathlib import Path
 
 import plots
+from command_line import Progress, finish, in_virtual_time
+from results import Results
 
 from quorate.simulation.machines import trials
 
@@ -25,18 +26,32 @@ def plot(path: Path) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
+    parser = in_virtual_time(__doc__, seeds=5)
     parser.add_argument("--svg", type=plots.picture, metavar="FILE", help="only plot the kills")
-    if path := parser.parse_args().svg:
-        plot(path)
+    args = parser.parse_args()
+    if args.svg:
+        plot(args.svg)
         return
-    print("| | virtual time |\n|---|---:|")
-    pause_ms, seconds = trials.lose_machine_and_coordinator(1)
-    print(f"| one of 5 machines with 6 groups dies: the longest pause of writes, ms | {pause_ms} |")
-    print(f"| then the coordinator is away for 5 s: all groups are whole, s | {seconds:.1f} |")
-    for targets in (1, 4):
-        print(f"| a rebuild, s; targets: {targets} | {trials.rebuild_seconds(targets):.1f} |")
-    for groups in (1, 4, 16):
-        print(f"| writes per second, groups: {groups} | {trials.writes_per_second(groups):,.0f} |")
+    model = (
+        f"virtual time, {args.seeds} seeds; the election timeout is 150 ms, and `--rebuild-after` "
+        "2 s; in the rebuilds of four groups, each holds about 1 MB, and each machine has 300 kB/s "
+        "in each direction"
+    )
+    results, progress = (
+        Results({"subject": "machines", "model": model}),
+        Progress(args.seeds, 40 * args.seeds),
+    )
+    for seed in range(1, args.seeds + 1):
+        progress.step(f"seed {seed}")
+        pause_ms, seconds = trials.lose_machine_and_coordinator(seed)
+        one, four = (trials.rebuild_seconds(targets, seed=seed) for targets in (1, 4))
+        for title, value in {
+            "one of 5 machines with 6 groups dies: the longest pause of writes, s": pause_ms / 1000,
+            "the coordinator is then away for 5 s: from the death until all are whole, s": seconds,
+            "four groups are rebuilt on one machine, s": one,
+            "on four machines, s": four,
+            "one / four": one / four,
+        }.items():
+            results.add(seed=seed, title=title, value=value)
+    progress.done()
+    finish(args, results)

@@ -1,4 +1,4 @@
-"""Updates docs/performance.md, cores.md, groups.md and README.md from ``bench/results``.
+"""Updates the figures of the manual and of README.md from ``bench/results``.
 
     python bench page
 
@@ -22,7 +22,10 @@ from systems import ROOT, SYSTEMS
 
 PAGES = (
     ROOT / "README.md",
-    *(ROOT / "docs" / f"{name}.md" for name in ("performance", "cores", "groups")),
+    *(
+        ROOT / "docs" / f"{name}.md"
+        for name in ("performance", "cores", "groups", "groups-protocol")
+    ),
 )
 IMAGES = ROOT / "docs" / "images"
 NO_RESULTS = "No results are saved."

@@ -148,6 +148,39 @@ LAYOUTS = {
             Column("runs", "value", "d", len),
         ),
     ),
+    "scaling": Layout(
+        "Simulated groups whose leaders are saturated",
+        {"groups": "groups"},
+        (
+            Column("writes/s", "rate", ",.0f"),
+            Column("min", "rate", ",.0f", min),
+            Column("max", "rate", ",.0f", max),
+            Column("times one group", "factor", ".1f"),
+            Column("the least busy leader", "busy", ".0%", min),
+        ),
+    ),
+    "group_cpu": Layout(
+        "For each group of three real nodes; setData of {value_bytes} B in bursts of {burst}",
+        {"groups": "groups"},
+        (
+            Column("writes/s", "rate", ",.0f"),
+            Column("CPU µs/write", "write_us", ",.0f"),
+            Column("min", "write_us", ",.0f", min),
+            Column("max", "write_us", ",.0f", max),
+            Column("of a core", "loaded", ".0%"),
+            Column("when idle", "idle", ".1%"),
+            Column("MiB", "memory_mib", ",.0f"),
+        ),
+    ),
+    "machines": Layout(
+        "Simulated machines",
+        {"title": ""},
+        (
+            Column("median", "value", ",.2f"),
+            Column("min", "value", ",.2f", min),
+            Column("max", "value", ",.2f", max),
+        ),
+    ),
     "rebuild": Layout(
         "Machines that lose one, and then the coordinator",
         {"title": ""},
@@ -264,6 +297,8 @@ def paired_ratio(ours: list[Row], theirs: list[Row]) -> str:
 def circumstances(results: Results) -> list[str]:
     """Describe the test conditions: hardware, versions and background load."""
     head = results.head
+    if "model" in head:
+        return [head["model"]]
     before, others = head.get("busy_before", 0.0), median(results.rows, "noise")
     busy = [before] if math.isnan(others) else [before, others]
     parts = [

@@ -1,4 +1,4 @@
-"""Tables that are computed from results: ratios, projections, and goals with their verdicts."""
+"""Tables that are computed from results: ratios, and goals with their verdicts."""
 
 from __future__ import annotations
 
@@ -35,7 +35,6 @@ GROUP_GOALS = {
     "move errors": 0,
 }
 """Upper bounds on the medians of ``groups``, by kind of row."""
-PROJECTED_WRITES_S = 10_000
 
 
 class Goal(NamedTuple):
@@ -259,28 +258,8 @@ def growth(results: Results) -> list[Summary]:
     return [(title, ["", "", *loads], rows, 2)]
 
 
-def cores(results: Results) -> list[Summary]:
-    """What event loops with these costs can do if each has a core."""
-
-    def cost(name: str) -> float:
-        return median(results.where(name=name), "value") / 1e6
-
-    free = 1 - PROJECTED_WRITES_S * cost("apply")
-    per_learner = max(0.0, cost("lead more") - cost("lead")) / results.head["learners"]
-    rows = []
-    for count in (1, 2, 4, 8, 14):
-        rates = [count * free / cost(f"read {load}") for load in ("256x1", "64x16")]
-        rates.append(1 / (cost("lead") + count * per_learner))
-        rows.append([str(count), *(f"{float(f'{rate:.2g}'):,.0f}" for rate in rates)])
-    title = (
-        f"Computed upper bounds; reads are beside {PROJECTED_WRITES_S:,} batched writes a second"
-    )
-    head = ["learners", "reads/s, one at a time", "reads/s, pipelined", "writes/s without reads"]
-    return [(title, head, rows, 1)]
-
-
 Summaries = dict[str, Callable[[Results], list[Summary]]]
-SUMMARIES: Summaries = {"tenfold": tenfold, "growth": growth, "cores": cores, "tree": large_tree}
+SUMMARIES: Summaries = {"tenfold": tenfold, "growth": growth, "tree": large_tree}
 GOAL_TABLES: Summaries = {
     "compare": goals,
     "goals": goals,

@@ -71,6 +71,12 @@ def test_the_large_tree_is_deleted_to_the_last_znode(tmp_path: Path) -> None:
     assert run(line, tmp_path).values("left") == [2_500, 250, 0]
 
 
+def test_the_cpu_of_a_write_is_measured_for_each_number_of_groups(tmp_path: Path) -> None:
+    """Each has taken writes, and its nodes have worked for them."""
+    results = run("group-cpu --rotations 1 --seconds 0.3", tmp_path)
+    assert [row["groups"] for row in results.rows if row["write_us"] > 0] == [1, 2, 4]
+
+
 def test_groups_are_measured_in_every_respect(tmp_path: Path) -> None:
     """The killed client has left a lock, and each of four groups holds a part of a spread path."""
     results = run("groups --rotations 1 --seconds 0.05 --keys 5000", tmp_path)

@@ -568,6 +568,12 @@ def test_the_simulator_compares_engines_and_lists_its_parts(quorate: Installatio
         assert quorate(*arguments) == from_sources(*arguments)
 
 
+@runs("simulate machines")
+def test_machines_are_simulated(quorate: Installation) -> None:
+    """A seed of their faults runs to its end, and breaks no property."""
+    assert quorate.json("simulate", "machines")["violations"] == {}
+
+
 @runs("simulate mutants", "learn")
 def test_commands_that_remove_rules_fall_back_to_the_sources(quorate: Installation) -> None:
     """Compiled code cannot be patched, yet a mutant is caught and a lesson shows its breakage."""

@@ -1,12 +1,19 @@
 """Machines and their coordinator, over real clusters in virtual time."""
 
+from dataclasses import replace
+from functools import partial
 from statistics import mean
 
 import pytest
 
+from quorate.client.core import requests
+from quorate.client.core.routing.procedure import Role, Send
+from quorate.client.errors import NoAuth
+from quorate.client.values import OPEN_ACL
+from quorate.errors import QuorateError
 from quorate.machines.agent import Agent, Key
 from quorate.machines.coordinator import Coordinator
-from quorate.machines.records import Stage, Verb, Wish
+from quorate.machines.records import PLAN, Replica, Report, Stage, Verb, Wish, encode
 from quorate.machines.rounds import Rounds
 from quorate.simulation.faults.draft import SECOND
 from quorate.simulation.machines import trials
@@ -19,13 +26,8 @@ pytestmark = pytest.mark.long
 
 def settled(zones="abcd", groups=2, rebuild_after_ms=1_000, **options):
     fleet = Fleet(1, zones, groups, rebuild_after_ms=rebuild_after_ms, **options)
-    assert fleet.run_until(lambda: is_serving(fleet), 50), fleet.flaws()
+    assert fleet.run_until(lambda: not fleet.flaws(), 50), fleet.flaws()
     return fleet
-
-
-def is_serving(fleet):
-    stages = {group.stage for group in fleet.plan.groups.values()}
-    return stages == {Stage.SERVING} and not fleet.flaws()
 
 
 def is_rebuilding(fleet):
@@ -53,6 +55,10 @@ def deletes_what_is_not_wanted(patches):
     original = patches.put(Agent, "placed", placed)
 
 
+def follows_any_plan(patches):
+    patches.put(Rounds, "_is_by_a_machine", lambda *_: True)
+
+
 def writes_without_its_term(patches):
     original = patches.put(Rounds, "_write", lambda *arguments: original(*arguments)[1:])
 
@@ -76,8 +82,12 @@ def test_rc_4_a_rebuild_is_faster_on_more_machines():
 
 
 def test_writes_grow_with_groups():
-    """With a core for each replica, 16 groups take at least 12 times the writes of one."""
-    assert trials.writes_per_second(16) >= 12 * trials.writes_per_second(1)
+    """Saturated, with a core for each replica, 16 groups take 12 times the writes of one."""
+    one, many = trials.saturate(1, seconds=4), trials.saturate(16, seconds=1)
+    for found in (one, many):
+        assert found.busy > 0.9
+        assert min(found.halves) > 0.9 * max(found.halves)
+    assert many.rate >= 12 * one.rate
 
 
 def test_sp_11_a_soft_kill_costs_less_than_a_hard_one():
@@ -157,6 +167,49 @@ def test_a_deposed_coordinator_changes_nothing(monkeypatch):
     assert fleet.plan.version == written
 
 
+@catches(follows_any_plan)
+def test_a_plan_of_someone_else_is_refused():
+    """A client without the secret cannot change the plan, and one that it creates is ignored."""
+    fleet = settled(groups=1)
+    forged, answers = replace(fleet.plan, version=1_000, drained=["m1"]), []
+    path = PLAN.encode()
+
+    def send(request, _router):
+        answers.extend((yield [Send(1, Role.MAIN, request)]))
+
+    def ask(request, **who):
+        fleet.client(f"client {len(answers)}", partial(send, request), **who)
+        fleet.world.run(2 * SECOND)
+        return answers[-1]
+
+    assert isinstance(ask(requests.set_data(path, PLAN, encode(forged), None)), NoAuth)
+    assert isinstance(ask(requests.delete(path, PLAN, None)), NoAuth)
+    # Anyone may create the records before the machines do. Here a machine's client makes room.
+    copied = ask(requests.get_acl(path, PLAN)).entries
+    part = requests.create_part(path, encode(forged), (*copied, *OPEN_ACL))
+    swap = requests.Multi([requests.delete(path, PLAN, None), requests.create(part, path, PLAN)])
+    assert not isinstance(ask(swap, is_machine=True), QuorateError)
+    assert fleet.plan.version < forged.version
+    assert "not written by a machine with this secret" in fleet.said[-1]
+    assert not fleet.flaws()
+
+
+def test_a_leader_stays_while_it_sends_a_snapshot():
+    """The coordinator wants another leader, but that one would begin the copy again."""
+    fleet = settled(groups=1)
+    fleet.world.run(4 * SECOND)
+    machine, launch = fleet.placed[fleet.leader(1)]
+    agent, asked = machine.agent, []
+    machine.ask = lambda _key, request: asked.append(request["ask"])
+    lead = machine.lead(launch.key)
+    agent.plan.groups[1].leader = launch.key.node % 3 + 1
+    agent.plan.groups[1].wanted[4], agent.plan.groups[1].last_node = "m4-0", 4
+    for caught_up, expected in (([1, 2, 3], []), ([1, 2, 3, 4], ["transfer"])):
+        now = replace(lead, learners=[4], answering=[1, 2, 3, 4], caught_up=caught_up)
+        agent.steer(Report(machine.machine, {1: Replica(launch.key.node, "", now)}), 1 << 40)
+        assert asked == expected
+
+
 def test_a_restart_of_all_machines_replaces_nothing():
     """After a long outage of all machines, each replica is where it was."""
     fleet = settled()
@@ -209,7 +262,7 @@ def test_a_founder_that_was_given_up_gets_a_new_replica():
     fleet = Fleet(1, "abc", 1, dead="m3", rebuild_after_ms=5_000)
     assert fleet.run_until(lambda: fleet.coordinator, 40)
     fleet.machines["m3"].boot()
-    assert fleet.run_until(lambda: is_serving(fleet), 20), fleet.flaws()
+    assert fleet.run_until(lambda: not fleet.flaws(), 20), fleet.flaws()
     assert set(fleet.machines["m3"].hosts) == {Key(1, 4)}
 
 
@@ -218,7 +271,7 @@ def test_a_late_founder_takes_its_place():
     fleet = Fleet(1, "abcd", 2, dead="m4", rebuild_after_ms=60_000)
     assert fleet.run_until(lambda: fleet.plan.groups[2].stage is Stage.SERVING, 10)
     fleet.machines["m4"].boot(fleet.plan)
-    assert fleet.run_until(lambda: is_serving(fleet), 10), fleet.flaws()
+    assert fleet.run_until(lambda: not fleet.flaws(), 10), fleet.flaws()
     fleet.world.run(SECOND)
     assert [(each.last_node, each.late) for each in fleet.plan.groups.values()] == [(3, [])] * 2
 
@@ -241,7 +294,7 @@ def test_a_group_is_added_and_removed():
         return fleet.clusters[1].living()[0].core.service.tree.state.group
 
     trials.ask(fleet, Wish(Verb.ADD))
-    assert fleet.run_until(lambda: 3 in fleet.plan.groups and is_serving(fleet), 20), fleet.said
+    assert fleet.run_until(lambda: 3 in fleet.plan.groups and not fleet.flaws(), 20), fleet.said
     fleet.world.run(SECOND)
     assert root().shards.groups == [1, 2, 3]
     assert root().directory[3].hosts == fleet.plan.servers(3)

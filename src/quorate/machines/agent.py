@@ -262,6 +262,8 @@ class Agent:
             if self._led_since.get(number, (0, 0))[0] != lead.epoch:
                 self._led_since[number] = (lead.epoch, now_ms)
             may_go = lead.is_settled and now_ms - self._led_since[number][1] >= LEAD_MS_MIN
+            # Another leader would send its own snapshot, from the start.
+            may_go &= not ({*lead.learners} & {*lead.answering}) - {*lead.caught_up}
             if may_go and leader != key.node and leader in lead.caught_up:
                 self._installation.ask(key, {"ask": "transfer", "to": leader})
             elif change := next_change(self.plan, number, lead):

@@ -8,7 +8,7 @@ its coordinator's term exists.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from hashlib import sha256
 from typing import Any, Final, NamedTuple
@@ -222,13 +222,16 @@ class Rounds:
         znode: Znode
         reads = _read(requests.get, PLAN) + _read(requests.get_acl, PLAN)
         znode, acl = yield from _ask(self._context, *reads)
-        # Any client may create a znode below /zookeeper, but only a machine knows these hashes.
-        password = _password(self._secret)
-        own = [AclEntry.digest(_USER, password, algorithm=name) for name in _ALGORITHMS]
-        if acl is None or not any(entry in acl.entries for entry in own):
+        if acl is None or not self._is_by_a_machine(acl.entries):
             raise NoAuth(f"{PLAN} was not written by a machine with this secret; delete it", PLAN)
         self._agent.adopt(decode(Plan, znode.data))
         self._plan_zxid, self._plan_version = znode.stat.mzxid, znode.stat.version
+
+    def _is_by_a_machine(self, entries: Collection[AclEntry]) -> bool:
+        """Any client may create a znode below /zookeeper, but only a machine knows these hashes."""
+        password = _password(self._secret)
+        own = [AclEntry.digest(_USER, password, algorithm=name) for name in _ALGORITHMS]
+        return any(entry in entries for entry in own)
 
     def _coordinate(self, term: Stat) -> Procedure[None]:
         context, plan = self._context, self._agent.plan

@@ -53,12 +53,3 @@ def test_only_the_overlap_with_a_gap_is_the_disks() -> None:
     disk = [(0.9, 1.19), (3.0, 4.0)]
     assert own_ms([[1.0, 1.2]], disk) == pytest.approx(10)
     assert own_ms([[1.0, 1.2], [1.3, 1.36]], disk) == pytest.approx(60)
-
-
-def test_learners_add_reads_and_cost_the_leader_writes() -> None:
-    """Applying takes a tenth of each learner here, and each learner 1 µs of the leader."""
-    results = Results({"learners": 2})
-    costs = {"apply": 10, "lead": 6, "lead more": 8, "read 256x1": 10, "read 64x16": 1}
-    for name, value in costs.items():
-        results.add(name=name, value=value)
-    assert ["4", "360,000", "3,600,000", "100,000"] in summaries.cores(results)[0][2]

@@ -2,6 +2,7 @@
 
     run                   run.py
     replay, shrink        scenarios.py
+    machines              machines.py
     mutants               mutants.py
     compare               compare.py
     properties, faults    lists.py
@@ -14,7 +15,7 @@ from __future__ import annotations
 import click
 
 from quorate.cli.options import InOrder
-from quorate.cli.simulate import compare, lists, mutants, run, scenarios
+from quorate.cli.simulate import compare, lists, machines, mutants, run, scenarios
 
 _HELP = """Run quorate's own code on simulated clusters under faults, from seeds.
 
@@ -38,6 +39,7 @@ def command() -> None:
 command.add_command(run.command)
 command.add_command(scenarios.replay)
 command.add_command(scenarios.shrink)
+command.add_command(machines.command)
 command.add_command(mutants.command)
 command.add_command(compare.command)
 command.add_command(lists.properties)

@@ -18,7 +18,7 @@ from quorate.cluster.addresses import cluster_text
 from quorate.consensus.member_change import MemberRole
 from quorate.machines.agent import TICK_MS, Agent, Key, Launch, Memory
 from quorate.machines.placement import first_plan
-from quorate.machines.records import Lead, Machine, Plan, encode
+from quorate.machines.records import Lead, Machine, Plan, Stage, encode
 from quorate.machines.rounds import PATIENCE_MS, Rounds, credentials
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.checks.machines import MachineChecker
@@ -290,6 +290,12 @@ class Fleet:
         host = cluster.hosts.get(cluster.checkers.engine.latest_leader)
         return host if host and host.alive and host.replica.leadership.established else None
 
+    def tree(self, group: int) -> Any:
+        """That of a group's leader."""
+        leader = self.leader(group)
+        assert leader is not None
+        return leader.core.service.tree
+
     def run_until(self, condition: Callable[[], object], seconds: float) -> bool:
         """Let time pass until a condition holds; False if it does not in time."""
         end_us = self.world.now_us + seconds * 1e6
@@ -299,7 +305,8 @@ class Fleet:
 
     def flaws(self) -> list[str]:
         """What keeps a group from being as planned, on running machines and over their zones."""
-        plan, found = self.plan, []
+        plan = self.plan
+        found = [f"{plan.to_add} groups are to be added"] if plan.to_add else []
         up = [each.machine for each in self.machines.values() if each.agent]
         usable = {each.id: each.zone for each in up if each.name not in plan.drained}
         for number, group in plan.groups.items():
@@ -308,6 +315,7 @@ class Fleet:
             if (
                 not lead
                 or group.leaving
+                or group.stage is not Stage.SERVING
                 or not lead.voters == lead.caught_up == sorted(group.wanted)
             ):
                 found.append(f"group {number} has {lead}, and is to be {group}")
