@@ -128,7 +128,7 @@ def admit_acls(group: Group, parts: list[Part], others: int) -> None:
 def regroup(state: State, group: Group, txn: Transaction, part: Regroup) -> None:
     """Apply a change that was admitted. Only a group that joins lacks any shell."""
     shards, acls = _read(part.roster)
-    group.adopt(shards.with_groups(list({*shards.groups} ^ {part.group})))
+    group.adopt(shards.with_groups(sorted({*shards.groups} ^ {part.group})))
     for path in group.shells:
         if path not in state.znodes:
             acl = state.acls.find(acls[path]) if path in acls else OPEN_ACL
