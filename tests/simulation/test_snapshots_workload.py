@@ -92,10 +92,11 @@ def test_a_cut_far_outside_its_window_still_has_no_half_transfer():
 
 
 def test_the_stat_of_a_spread_path_leaves_out_what_a_move_has_staged():
-    """Or has not yet swept. In this run a snapshot reads it at such a moment."""
-    assert run_seed(6, ScenarioOptions(workload="audits", duration_us=3_000_000)).figures[
-        "reshards"
-    ]
+    """Or has not yet swept. The cuts are at all stages of a move to its owner, and away."""
+    moves = "; ".join(f"1 1s move cells {group} {third}" for group in (1, 2) for third in (3, 1))
+    story = Story("; ".join(["workload audits", moves, *["2 1s snapshot cells"] * 15])).play()
+    assert [each.text for each in story.answers[2]] == [TOTAL] * 15
+    assert story.counts["reshards"] > 3
 
 
 @pytest.mark.parametrize("workload", ["snapshots", "audits"])

@@ -10,11 +10,12 @@ from quorate.client.core.requests import Request
 from quorate.client.core.routing.cutter import Cutter
 from quorate.client.core.routing.listing import await_map
 from quorate.client.core.routing.messages import owner_of
-from quorate.client.core.routing.procedure import Context, Procedure, Role, Send
+from quorate.client.core.routing.procedure import Context, Procedure, Role, Send, Step
 from quorate.client.core.routing.procedures import Procedures
-from quorate.client.errors import Moved, SnapshotLost
+from quorate.client.errors import Moved, SnapshotLost, where_of
 from quorate.errors import QuorateError
 from quorate.protocol.cut_turns import ASK
+from quorate.protocol.shards import OWN_GROUP
 
 
 class _Then:
@@ -48,6 +49,7 @@ class Snapshots:
         while not caller.is_settled:
             try:
                 step = procedure.send(answers)
+                self._require_groups(read, step)
             except StopIteration as stop:
                 return stop.value
             except SnapshotLost:
@@ -57,6 +59,13 @@ class Snapshots:
                 step = [each._replace(request=cuts.in_view(cut, each.request)) for each in step]
             answers = yield step
         return None
+
+    def _require_groups(self, read: Request[Any], step: Step) -> None:
+        groups = (OWN_GROUP, *self._context.shards.groups)
+        for group, _, _ in step if isinstance(step, list) else ():
+            if group not in groups:
+                reason = f"group {group} was removed since; take another snapshot"
+                raise SnapshotLost(f"{where_of(read.name, read.path)}: {reason}")
 
 
 def _at_owner(then: Context, read: Request[Any]) -> Procedure[Any]:

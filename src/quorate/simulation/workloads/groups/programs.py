@@ -331,7 +331,8 @@ class Program:
         returned = self._ledger.now()
         space.cuts.add(cut.number)
         yield from self.think()
-        self._options, reads = {}, {}  # or it would think again between its reads
+        self._options = {}  # or it would think again between its reads
+        reads: dict[str, str] = {}
         for parent in parents:
             reads |= yield from self._list_at(cut, parent)
         paths = [*space.first_data, *(p for it in parents for p in space.children_of(it).values())]

@@ -45,9 +45,12 @@ class SnapshotPlan(_Plan):
 
     def _late_cut(self, at_us: int) -> None:
         """Let cuts reach the first group early, while their client writes to each in turn."""
-        client = self._client()
-        self._add(at_us, client, f"straggle for={self._rng.between(3, 15)}ms")
-        self._add(at_us, client, "snapshot")
+        rng, (one, other) = self._rng, self._two_clients()
+        is_far = rng.chance(0.25)  # so late that a whole transfer fits in
+        self._add(at_us, one, f"straggle for={rng.between(3, 15) + 50 * is_far}ms")
+        self._add(at_us, one, "snapshot")
+        for number in range(4 * is_far):
+            self._add(at_us + 20 * MS * number, other, self._calls("transfer")[0])
 
     def _cut_in_commit(self, at_us: int) -> None:
         """Cut while a transfer stands between its groups; perhaps the cut reaches only some."""
