@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from hashlib import sha256
 from itertools import chain
 from pathlib import Path
 
@@ -105,11 +106,13 @@ def restore_member(file: Path, group: int, data: Path, node_id: int, cluster: st
         TransactionId(group, session, number): Committed(0, bytes(others), mark)
         for session, number, others, mark in manifest["groups"][group]["forgotten"]
     }
-    revive(tree, bytes.fromhex(manifest["key"]), list(manifest["groups"]), forgotten)
+    key = bytes.fromhex(manifest["key"])
+    revive(tree, key, list(manifest["groups"]), forgotten)
     header = encode_header(state, applied)
     incarnation = before_era_after(newest_in_snapshot([header]))
     revived = chain([header], tree.snapshot())
-    source = Source(bytes.fromhex(manifest["key"]), head.meta, revived, incarnation=incarnation)
+    origin = sha256(key + bytes([group])).digest()[:16]  # peers refuse one with another group's
+    source = Source(origin, head.meta, revived, incarnation=incarnation)
     make_directory(data, describe_member(node_id, cluster), source)
     return head
 
