@@ -4,11 +4,17 @@ import itertools
 import json
 import shutil
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 
 import pytest
 
 import quorate
+from quorate.cli.cluster.api import Cluster
+from quorate.cli.snapshot import bundle, save_groups, sources
+from quorate.replication.snapshots import split_header
+from quorate.tree.tree import Tree
 from support import shop
 from support.groups import Groups
 from support.harness import HOST, PATIENCE, run_quorate, wait_until
@@ -143,6 +149,57 @@ def test_objects_acls_quotas_and_ephemerals_are_restored_without_a_removed_group
             with pytest.raises(quorate.QuotaExceeded):
                 client.create("/one/more")
             wait_until(lambda: not client.exists("/shop/mine"), PATIENCE, "its session expires")
+
+
+def test_a_run_does_not_take_the_cut_of_another_for_its_own(tmp_path, monkeypatch):
+    """While it arms group 1, another run cuts group 2, and a client writes to both in turn."""
+    step, file = sources.Node.step, tmp_path / "backup"
+    monkeypatch.setattr(save_groups, "_WINDOW_SECONDS", 1.0)
+    with Groups(tmp_path / "groups") as groups:
+        groups.start()
+        with quorate.connect_sync(groups.servers) as client:
+            client.create("/a")
+            client.place("/b", group=2)
+            nodes = sources.find_nodes(Cluster(admin_of(groups.nodes)))
+            first, second = sorted(nodes, key=lambda node: node.status["group"]["number"])
+            other = save_groups.number_above(nodes)
+
+            def slow(node, name, number):
+                if node is first:
+                    monkeypatch.setattr(sources.Node, "step", step)
+                    time.sleep(0.3)
+                    for each in ("arm", "cut"):
+                        step(second, each, other)
+                    client.set("/b", b"earlier")
+                    client.set("/a", b"later")
+                return step(node, name, number)
+
+            monkeypatch.setattr(sources.Node, "step", slow)
+            save_groups.save_groups(nodes, file, datetime.now(UTC), PATIENCE, stale=False)
+    tree = Tree()
+    with bundle.read_group(file, 2) as (_, chunks):
+        tree.restore(split_header(chunks)[2])
+    assert tree.znodes[b"/b"].data == b"earlier"
+
+
+def test_a_cluster_that_is_to_become_group_1_is_saved_as_before(tmp_path):
+    """It serves as a single cluster until all its members can found the group."""
+    file = tmp_path / "backup"
+    with Groups(tmp_path, size=2) as groups:
+        cluster = groups[1]
+        for node in cluster.nodes.values():
+            node.options = [*node.options[len(groups.flags(1)) :], "--feature-level-max", "1"]
+        cluster.start()
+        with quorate.connect_sync(cluster.servers) as client:
+            client.create("/kept")
+        node = cluster.nodes[1]
+        node.kill()
+        node.options = list(cluster.options)
+        cluster.start()
+        saved = run_quorate("snapshot", "save", str(file), "--admin", admin_of(groups.nodes))
+        assert saved.returncode == 0, saved.stderr
+    status = json.loads(run_quorate("snapshot", "status", str(file), "--json").stdout)
+    assert (status["freshness"], status["znodes"]) == ("fresh", len(Tree().znodes) + 1)
 
 
 def test_machines_are_saved_and_restored_onto_new_ones(tmp_path):

@@ -64,7 +64,8 @@ def create_with(file: Path, write: Callable[[BinaryIO], int]) -> int:
             size = write(out)
             out.flush()
             sync(descriptor)
-        verify(part)
+        if group := verify(part):  # it was founded a moment ago
+            raise BadInput(str(file), 0, f"the cluster has become group {group}; save again")
         try:
             os.link(part, file)  # unlike a rename, it fails if the name is taken
         except OSError:

@@ -19,6 +19,7 @@ from quorate.cli.snapshot.save_groups import save_groups
 from quorate.cli.snapshot.sources import Node, Replaced, confirmed_index, find_nodes
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import BadInput, CorruptData, DidNotHappen, UsageError
+from quorate.protocol.shards import ROOT_GROUP
 from quorate.storage.backup import FRESH, STALE, BackupHead
 
 _TRIES = 3
@@ -59,7 +60,9 @@ def command(file: Path, admin: str, keep: int | None, stale: bool, wait_seconds:
     _check_target(file, keep)
     began = datetime.now(UTC)
     nodes = find_nodes(Cluster(admin))
-    if any("group" in node.status for node in nodes):
+    if single := _not_yet_group(nodes):
+        nodes = single
+    elif any("group" in node.status for node in nodes):
         _save_groups(nodes, file, began, keep, wait_seconds, stale=stale)
         return
     for node in nodes:
@@ -86,6 +89,15 @@ def command(file: Path, admin: str, keep: int | None, stale: bool, wait_seconds:
         return
     failures = "; ".join(f"{node.address}: {node.failure}" for node in nodes)
     raise DidNotHappen(f"nothing is saved. {failures}")
+
+
+def _not_yet_group(nodes: list[Node]) -> list[Node]:
+    """The nodes of a cluster that serves as a single one until it can become the root group."""
+    pages = [(node, node.status.get("group", {})) for node in nodes if node.status]
+    root = [(node, page) for node, page in pages if page.get("number", ROOT_GROUP) == ROOT_GROUP]
+    is_waiting = any(page and node.status["serving"] for node, page in root)
+    is_founded = any(page.get("founded") for _, page in root)
+    return [node for node, _ in root] if is_waiting and not is_founded else []
 
 
 def _save_groups(

@@ -75,12 +75,17 @@ def _choose(nodes: list[Node]) -> dict[int, Node]:
     return dict(sorted(chosen.items()))
 
 
+def number_above(nodes: list[Node]) -> int:
+    """For a new cut."""
+    mark: int = max(node.status["group"]["mark"] for node in nodes)
+    return mark + _HEADROOM + secrets.randbelow(_SPREAD)
+
+
 def _attempt(
     chosen: dict[int, Node], target: Path, began: datetime, deadline: float, *, stale: bool
 ) -> tuple[Path, BackupHead]:
     nodes, taken_at = list(chosen.values()), began.isoformat(timespec="seconds")
-    number = max(node.status["group"]["mark"] for node in nodes) + _HEADROOM
-    number += secrets.randbelow(_SPREAD)
+    number = number_above(nodes)
     freshness = STALE if stale else FRESH
     with ThreadPoolExecutor(len(nodes)) as pool, ExitStack() as stack:
         list(pool.map(lambda node: node.step("arm", number), nodes))
