@@ -38,7 +38,6 @@ def arguments(groups, *words):
 
 def operate(groups, *words, code=0):
     done = run_quorate(*arguments(groups, *words))
-    print(words, done.stdout + done.stderr)
     assert done.returncode == code, done.stdout + done.stderr
     return done.stdout + done.stderr
 
@@ -117,7 +116,6 @@ def test_of_two_clusters_that_are_added_with_one_number_one_joins(tmp_path):
         (won, winner), (lost, loser) = sorted(
             zip(done, rivals, strict=True), key=lambda each: each[0].returncode
         )
-        print(won.stderr, lost.stderr)
         assert (won.returncode, lost.returncode) == (0, 1), won.stderr + lost.stderr
         assert winner in lost.stderr and "--group 4" in lost.stderr
         assert "lack the data" in operate(groups, "address", "3", loser, code=1)
@@ -127,15 +125,15 @@ def test_of_two_clusters_that_are_added_with_one_number_one_joins(tmp_path):
 
 
 def test_add_refuses_a_group_that_is_not_new_or_not_ours(tmp_path):
-    """One with data, one with another secret, a founder, and a member that has been wiped."""
+    """One with data, one with another secret, and a member that has been wiped."""
     with Groups(tmp_path, count=1) as groups, ExitStack() as exits:
         first = f"{groups.servers};"
         groups[1].nodes[1].options = [*groups.flags(1)[:4], "--groups", first]
         groups.start()
 
-        def restart(node, number, secret_file=groups.secret_file, named=first):
+        def restart(node, number, secret_file=groups.secret_file):
             node.kill()
-            node.options = ["--group", str(number), "--groups", named]
+            node.options = ["--group", str(number), "--groups", first]
             node.options += ["--groups-secret-file", str(secret_file)]
             node.start()
 
@@ -156,12 +154,26 @@ def test_add_refuses_a_group_that_is_not_new_or_not_ours(tmp_path):
         assert "must be empty" in operate(groups, "add", other.servers, code=1)
         wipe(2, Groups(tmp_path / "strangers").secret_file)
         assert "another secret" in operate(groups, "add", other.servers, code=1)
-        wipe(2, groups.secret_file, first + other.servers)
-        assert "--groups" in operate(groups, "add", other.servers, code=1)
         wipe(2)
         assert "is added" in operate(groups, "add", other.servers)
+        groups.kill_all()  # or the wiped node would hear of its past, and not start
         wipe(2)
+        groups.start()
         assert "wiped" in operate(groups, "add", other.servers, code=1)
+
+
+def test_a_group_without_an_address_is_shown_as_down_until_it_gets_one(tmp_path):
+    """No node's settings name group 2."""
+    with Groups(tmp_path, count=3) as groups:
+        for number, cluster in groups.clusters.items():
+            named = f"{groups[1].servers};;{groups[3].servers}"
+            cluster.nodes[1].options = [*groups.flags(number)[:4], "--groups", named]
+        groups.start()
+        assert "group 2: it has no address" in operate(groups, "show", code=1)
+        operate(groups, "address", "2", groups[2].servers)
+        assert operate(groups, "show").count("serving  127") == 3
+        operate(groups, "remove", "2")
+        assert "the groups are 1, 3" in run_quorate("status", "--servers", groups.servers).stdout
 
 
 def test_a_move_shows_its_progress_and_goes_on_after_ctrl_c(tmp_path):

@@ -26,6 +26,7 @@ _STATE = {
     "quorate.group": "zk_quorate_group",
     "quorate.group.refused": "zk_quorate_group_refused",
     "quorate.groups": "zk_quorate_groups",
+    "quorate.groups.numbers": "zk_quorate_groups_numbers",
     "quorate.role": "zk_quorate_role",
     "quorate.leader": "zk_quorate_leader",
     "quorate.voters": "zk_quorate_voters",

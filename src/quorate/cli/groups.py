@@ -78,12 +78,15 @@ class _Group:
 
     @property
     def znodes(self) -> int:
-        return max(server.znodes for server in self.status.servers)
+        return max((server.znodes for server in self.status.servers), default=0)
 
 
 async def _ask(
     number: int, servers: str, auth: tuple[str, str] | None, tls: TlsFiles, given: str
 ) -> _Group:
+    if not servers:
+        note = f"it has no address; give it one with `quorate groups address {number} HOST:PORT`"
+        return _Group(number, servers, ClusterStatus([], None, None, None), notes=[note])
     status = await asyncio.to_thread(ask_all, servers, status_context(given, tls))
     group = _Group(number, servers, status)
     if not status.has_quorum:
@@ -277,7 +280,8 @@ def show(
 
     async def ask() -> list[_Group]:
         user = auth or read_hosts(servers).auth
-        numbered = [each for each in enumerate(first.groups, 1) if each[1]]
+        hosts = dict(enumerate(first.groups, 1))
+        numbered = [(number, hosts.get(number, "")) for number in first.numbers]
         return await asyncio.gather(*(_ask(*each, user, tls, servers) for each in numbered))
 
     groups = asyncio.run(ask())

@@ -56,7 +56,10 @@ def ask_all(hosts: str, context: ssl.SSLContext | None) -> ClusterStatus:
 def _show(status: ClusterStatus) -> None:
     print_table(("server", "state", *_NUMBERS), map(_row, status.servers), _NUMBERS)
     if status.group:
-        click.echo(f"group {status.group} of {len(status.groups)}; `quorate groups show` shows all")
+        among = f"of {len(status.numbers)}"
+        if status.numbers != [*range(1, max(status.group, len(status.numbers)) + 1)]:
+            among = f"(the groups are {', '.join(map(str, status.numbers))})"
+        click.echo(f"group {status.group} {among}; `quorate groups show` shows all")
     click.echo(status.verdict)
     for note in status.notes:
         click.echo(f"  {note}")

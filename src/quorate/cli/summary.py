@@ -15,6 +15,7 @@ from quorate.cli import messages
 _LEADING = ("leader", "standalone")
 _FOLLOWING = ("follower", "observer")
 _TOLERATES = "zk_quorate_tolerates"
+_NUMBERS = "zk_quorate_groups_numbers"
 _GROUP = "zk_quorate_group"
 SILENT = ("not serving", "no answer")
 
@@ -53,7 +54,8 @@ class ClusterStatus:
     many failures, writes go on; None without a leader. ``voters`` likewise. ``notes``: warnings.
     ``tolerated_when_whole``: how many are tolerated when all is well.
     ``why_no_leader``: the verdict without a leader.
-    ``group``: the one that the verdict is about, or 0. ``groups``: the client addresses of each.
+    ``group``: the one that the verdict is about, or 0. ``groups``: the client addresses of each,
+    by position. ``numbers``: of the groups that there are, with or without an address.
     """
 
     servers: list[ServerStatus]
@@ -65,6 +67,7 @@ class ClusterStatus:
     why_no_leader: str = ""
     group: int = 0
     groups: list[str] = field(default_factory=list)
+    numbers: list[int] = field(default_factory=list)
 
     @property
     def has_quorum(self) -> bool:
@@ -113,8 +116,11 @@ def summarise(
         return _judge(servers, answers)
     own = [at for at, number in enumerate(numbers) if number in (group, 0)]
     status = _judge([servers[at] for at in own], [answers[at] for at in own])
-    groups = (answers[numbers.index(group)][1] or {}).get("zk_quorate_groups", "").split(";")
-    return replace(status, servers=servers, group=group, groups=groups)
+    told = answers[numbers.index(group)][1] or {}
+    groups = told.get("zk_quorate_groups", "").split(";")
+    members = {number for number, hosts in enumerate(groups, 1) if hosts}
+    members.update(map(int, filter(str.isdecimal, told.get(_NUMBERS, "").split(","))))
+    return replace(status, servers=servers, group=group, groups=groups, numbers=sorted(members))
 
 
 def _judge(servers: list[ServerStatus], answers: list[tuple[str, Metrics | None]]) -> ClusterStatus:
