@@ -23,7 +23,7 @@ from support.groups import Groups
 COUNTS = (1, 2, 4)
 CLIENTS = 4
 BURST = 16
-PERIOD_SECONDS = 0.032
+PERIOD_SECONDS = 0.064
 
 
 async def write(client: quorate.Client, path: str, delay: float, seconds: float) -> int:

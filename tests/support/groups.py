@@ -76,9 +76,10 @@ class Groups:
 
     def flags(self, group: int) -> list[str]:
         """The settings that put a node in this group."""
+        servers = ";".join(cluster.servers for cluster in self.clusters.values())
         return [
             *("--group", str(group), "--groups-secret-file", str(self.secret_file)),
-            *("--groups", ";".join(cluster.servers for cluster in self.clusters.values())),
+            *("--groups", servers if len(self.clusters) > 1 else f"{servers};"),
         ]
 
     def start(self, seconds: float = PATIENCE) -> None:
