@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
 from quorate.tree.cuts import cut
+from quorate.tree.group import commit
 from quorate.tree.group.backup import Armed, awaits_others
 from quorate.tree.group.moves import IMPORT_IDLE_MS
 from quorate.tree.group.revival import revive
@@ -23,7 +26,10 @@ from support.group_trees import (
     prepare,
     reshard,
 )
+from support.mutants import must_fail
 from support.tree_mover import TreeMover
+
+pytestmark = pytest.mark.long
 
 CUT = 1_000
 KEPT = [b"/p", b"/p/0", b"/p/1", b"/p/0/x"]
@@ -106,3 +112,13 @@ def test_a_move_ends_after_a_restore(lags):
         assert target.znodes[b"/p/t"].data == trees[3].znodes[b"/q"].data
         assert target.expire_session(target.znodes[b"/p/e"].ephemeral_owner)
         assert b"/p/e" not in target.znodes
+
+
+def hand_over_finished_first(patches):
+    patches.put(commit, "_seal_awaits_transactions", lambda _group: False)
+
+
+def test_a_source_that_finishes_the_hand_over_first_stops():
+    """The test above can fail."""
+    scenario = partial(test_a_move_ends_after_a_restore, (0, 12, 12))
+    must_fail(hand_over_finished_first, scenario, "a prepared transaction was refused")

@@ -18,6 +18,8 @@ from quorate.tree.tree import Tree
 from support.group_trees import Namespace, Waits, page, reshard
 from support.views import cut, in_view
 
+pytestmark = pytest.mark.long
+
 TOPS = [b"/a", b"/a/b", b"/a/b/c"]
 PATHS = [*TOPS, *[b"%b/%d" % (top, number) for top in TOPS for number in range(5)], b"/a/b/0/x"]
 
@@ -79,7 +81,7 @@ def check(space, number, model, between):
         assert sum(counts) == len([each for each in model if is_within(each, path)]) - 1
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(20))
 def test_a_view_outlasts_moves(seed, monkeypatch):
     """Owners, data, listings of several pages and counts are as of the cut, after any sweep."""
     monkeypatch.setattr(listings, "PAGE_BYTES", 10)
