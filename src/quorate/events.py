@@ -639,6 +639,20 @@ MACHINE_WAITS = Event(
     "waiting: {reason}",
     "a machine lacks a founder or group 1, or the coordinator cannot place a replica",
 )
+MACHINE_OF_OTHERS = Event(
+    "machine_of_others",
+    ERROR,
+    "machine {name} at {address} has this secret, but another namespace: were the founders wiped, "
+    "and have they founded anew? Stop the machines of one of the two",
+    "founders have started on empty directories while all other machines were away",
+    key="name",
+)
+MACHINE_OPTION_IGNORED = Event(
+    "machine_option_ignored",
+    WARNING,
+    "{words}",
+    "`--groups` or `--replicas` has changed; they count only at the first start",
+)
 REPLICA_STARTED = Event(
     "replica_started",
     INFO,

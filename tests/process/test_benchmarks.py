@@ -82,3 +82,10 @@ def test_groups_are_measured_in_every_respect(tmp_path: Path) -> None:
     results = run("groups --rotations 1 --seconds 0.05 --keys 5000", tmp_path)
     assert {"ready", "idle", "share", "cpu", "commit", "freed"} <= set(results.values("kind"))
     assert 20 < results.where(kind="share")[0]["value"] < 30
+
+
+@pytest.mark.alone
+def test_a_rebuild_is_timed(tmp_path: Path) -> None:
+    """Both deaths and the rebuild have a figure, and no znode is lost."""
+    results = run("rebuild --rotations 1 --machines 4 --groups 2 --keys 200", tmp_path)
+    assert len(results.values("title")) == 3

@@ -296,7 +296,7 @@ def test_a_machine_runs_its_replicas(quorate: Installation, tmp_path: Path) -> N
     address, own = f"{HOST}:{free_ports(300)[0]}", ("--secret-file", secret)
     founding = ("--cluster", f"a={address}", "--replicas", 1)
     machine = quorate.spawn("machine", "--name", "a", "--data", "a", *founding, *own)
-    quorate.wait_for(machine, "connected to")
+    quorate.wait_for(machine, "started node")
     wait_until(lambda: '"serving"' in (tmp_path / "a/plan.json").read_text(), PATIENCE, "a plan")
     assert "may hold" in quorate("groups", "drain", "a", "--undo", "--servers", address, *own)
     machine.terminate()

@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from quorate import connect_sync
 from support.harness import environment, is_alive, quorate_command, run_quorate, wait_until
 from support.kazoo_client import client
-from support.ports import HOST, free_base_port
+from support.ports import HOST, free_base_port, free_ports
 
 pytestmark = pytest.mark.process
 SECONDS = 45.0
@@ -23,9 +24,14 @@ class Up:
     """A running ``quorate up`` and what it has printed."""
 
     def __init__(
-        self, directory: Path, base_port: int, *, prefix: list[str] | None = None, **environ: str
+        self,
+        directory: Path,
+        base_port: int,
+        *flags: str,
+        prefix: list[str] | None = None,
+        **environ: str,
     ) -> None:
-        arguments = ("up", "--dir", str(directory), "--base-port", str(base_port))
+        arguments = ("up", "--dir", str(directory), "--base-port", str(base_port), *flags)
         self.process = subprocess.Popen(
             [*(prefix or []), *quorate_command(*arguments)],
             env=environment() | environ,
@@ -64,8 +70,8 @@ class Up:
 
 
 @contextlib.contextmanager
-def running(directory: Path, base_port: int, **environ: str) -> Iterator[Up]:
-    up = Up(directory, base_port, **environ)
+def running(directory: Path, base_port: int, *flags: str, **environ: str) -> Iterator[Up]:
+    up = Up(directory, base_port, *flags, **environ)
     try:
         yield up
     finally:
@@ -176,3 +182,17 @@ def test_up_starts_groups_and_continues_with_their_data(tmp_path: Path) -> None:
             up.process.terminate()
             assert up.process.wait(SECONDS) == 0
     assert len(secrets) == 1
+
+
+def test_machines_start_again_on_their_directory(tmp_path: Path) -> None:
+    """The data is kept; a start without machines is refused."""
+    port = free_ports(300)[0]
+    for count in (1, 2):
+        with running(tmp_path, port, "--nodes", "1", "--machines", "1") as up:
+            with connect_sync(up.wait_for("ready: ").rpartition(" ")[2]) as connected:
+                connected.create(f"/run-{count}")
+                assert connected.exists("/run-1")
+            up.process.terminate()
+            assert up.process.wait(SECONDS) == 0
+    again = ("up", "--dir", str(tmp_path), "--base-port", str(port), "--nodes", "1")
+    assert "holds machines" in run_quorate(*again).stderr

@@ -20,7 +20,7 @@ STEADY = ("--election-timeout", "2s", "--tick", "4s")
 
 
 class Machines:
-    """Machines m1 to mN, all of them founders; leaving the block kills them."""
+    """Machines m1 to mN, the founders; leaving the block kills them."""
 
     def __init__(
         self,
@@ -37,7 +37,8 @@ class Machines:
         self.secret.touch(0o600)
         self.secret.write_text(secrets.token_hex(32))
         founders = ",".join(f"{name}={host}:{self.port}" for name, host in self.hosts.items())
-        self._flags = ["--cluster", founders, "--groups", str(groups), *flags, "--", *timing]
+        self.flags = ["--groups", str(groups), *flags, "--", *timing]
+        self._places = {name: ["--cluster", founders] for name in self.hosts}
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         self.environ = environment()
 
@@ -48,8 +49,18 @@ class Machines:
         self.kill(*self.running)
 
     def arguments(self, name: str, *more: str) -> list[str]:
-        own = ("--name", name, "--data", str(self.directory / name))
-        return ["machine", *own, "--secret-file", str(self.secret), *more, *self._flags]
+        own = ("--name", name, "--data", str(self.directory / name), *self._places[name])
+        return ["machine", *own, "--secret-file", str(self.secret), *more, *self.flags]
+
+    def join(self, name: str) -> None:
+        """Start one more machine, which is no founder."""
+        host = self.hosts[name] = f"127.0.0.{len(self.hosts) + 1}"
+        self._places[name] = ["--address", f"{host}:{self.port}", "--join", self.servers]
+        self.servers += f",{host}:{self.port}"
+        self.start(name)
+
+    def log(self, name: str) -> str:
+        return (self.directory / f"{name}.log").read_text()
 
     def start(self, *names: str) -> None:
         for name in names or self.hosts:

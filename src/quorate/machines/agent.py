@@ -144,8 +144,9 @@ class Agent:
         """
         if self.plan is not None and plan.origin != self.plan.origin:
             raise WrongDirectory(
-                "this data directory belongs to another set of machines than the one that "
-                "answers: check --data, --cluster and --join"
+                "group 1 belongs to another namespace than this data directory, which is left as "
+                "it is. If the founders were wiped and have founded anew, stop them, empty their "
+                "directories, and start this machine before them; otherwise check --data"
             )
         if self.plan is None or plan.version > self.plan.version:
             self._remember(Memory(plan, self._memory.begun))
@@ -224,19 +225,21 @@ class Agent:
     def _start(self, plan: Plan, key: Key, process: _Process, now_ms: int) -> None:
         number, group = key.group, plan.groups[key.group]
         founders = group.founders if key.node in group.founders else {}
-        if founders and not self._installation.has_data(key):
-            if not self._may_found(group, key):
-                process.failure, process.due_ms = "its data is lost", now_ms + BACKOFF_MS_MAX
-                return
-            # Nodes that choose the id themselves need every founder, and one may be dead.
-            cluster_id = sha256(f"{plan.origin} {number}".encode()).digest()[:16]
-            self._installation.found(key, founders, cluster_id)
-        self._note_data(key)
         others = [
             plan.machines[at].peer_address(number)
             for at in (*group.wanted.values(), *group.leaving.values())
         ]  # the dead last
         join = [each for each in dict.fromkeys(others) if each != self.machine.peer_address(number)]
+        may_begin = self._may_found(group, key) if founders else bool(join)
+        is_empty = not self._installation.has_data(key)
+        if is_empty and not may_begin:
+            process.failure, process.due_ms = "its data is lost", now_ms + BACKOFF_MS_MAX
+            return
+        if is_empty and founders:
+            # Nodes that choose the id themselves need every founder, and one may be dead.
+            cluster_id = sha256(f"{plan.origin} {number}".encode()).digest()[:16]
+            self._installation.found(key, founders, cluster_id)
+        self._note_data(key)
         servers = {each: plan.servers(each) for each in plan.groups}
         self._installation.start(Launch(key, founders, join, servers, number in plan.first_groups))
         process.is_running, process.due_ms = True, now_ms

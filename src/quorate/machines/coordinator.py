@@ -26,6 +26,7 @@ STEP_MS_MAX: Final = 1_000
 """Of a longer time between two steps the coordinator has seen nothing."""
 
 LEAVING_MAX: Final = 16
+"""Beyond so many in a group, the oldest that is lost and no member is dropped from the plan."""
 
 
 def leads_in(reports: Mapping[str, Report]) -> dict[int, Lead]:
@@ -72,6 +73,7 @@ class Coordinator:
         self.removed: set[int] = set()
         self._rebuild_after_ms = rebuild_after_ms
         self._silent_ms: dict[tuple[int, int], int] = {}
+        self._present_ms: dict[str, int] = {}  # by machine
         self._stepped_ms: int | None = None
         self._elapsed_ms = 0
         self._reports: Mapping[str, Report] = {}
@@ -90,6 +92,8 @@ class Coordinator:
         self._arrived = reports.keys() - self._reports.keys()
         self._reports, plan.waits = reports, []
         self._elapsed_ms = self._seen_ms(now_ms)
+        present = self._present_ms
+        self._present_ms = {at: present.get(at, 0) + self._elapsed_ms for at in reports}
         plan.machines |= {at: report.machine for at, report in sorted(reports.items())}
         for wish in wishes:
             if not objection(plan, reports, wish):
@@ -189,6 +193,11 @@ class Coordinator:
             for node in group.leaving:
                 self._silent_ms.pop((number, node), None)
             group.leaving, group.taken_back = {}, {}
+        if lead is not None and lead.is_settled and len(group.leaving) >= LEAVING_MAX:
+            outside = group.leaving.keys() - {*lead.voters, *lead.learners}
+            if oldest := min((n for n in outside if self._is_lost(plan, number, n)), default=0):
+                del group.leaving[oldest]
+                self._silent_ms.pop((number, oldest), None)
         if number in self.removed:
             del plan.groups[number]
         elif self._is_stillborn(plan, number):
@@ -240,7 +249,9 @@ class Coordinator:
                 if not self._is_lost(plan, number, each)
             ]
             free = [each for each in usable if each not in working]
-            free = [each for each in free if each != at] or free
+            # A machine that is just back reports before its nodes answer, and their data is good.
+            has_failed = self._present_ms.get(at, 0) >= self._rebuild_after_ms
+            free = [each for each in free if each != at] or (free if has_failed else [])
             beside = [where for each, where in group.wanted.items() if each != node]
             best = choose(plan, beside, free, _rebuilds(plan))
             if best is not None and len(group.leaving) < LEAVING_MAX:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
+from hashlib import sha256
 
 from quorate.errors import SettingsError
 from quorate.machines.records import GroupPlan, Machine, Plan
@@ -19,7 +20,8 @@ def first_plan(founders: Sequence[Machine], groups: Sequence[int], replicas: int
         SettingsError: the founders are too few.
     """
     machines = {each.id: each for each in sorted(founders, key=lambda each: each.name)}
-    plan = Plan(min(machines), replicas, machines, {}, sorted(groups), max(groups))
+    origin = sha256(" ".join(machines).encode()).hexdigest()[:16]
+    plan = Plan(origin, replicas, machines, {}, sorted(groups), max(groups))
     if not all(place_group(plan, number, machines) for number in plan.first_groups):
         raise SettingsError(
             f"{replicas} replicas of a group need {replicas} machines at different addresses: "

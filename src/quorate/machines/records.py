@@ -102,6 +102,7 @@ class Plan:
         drained: names of machines that are to hold nothing.
         forgotten: ids of machines that an operator has declared gone.
         waits: what the coordinator cannot do now, in words.
+        backup: tells the file that the first groups were restored from; empty if they began empty.
     """
 
     origin: str
@@ -115,6 +116,7 @@ class Plan:
     drained: list[str] = field(default_factory=list)
     forgotten: list[str] = field(default_factory=list)
     waits: list[str] = field(default_factory=list)
+    backup: str = ""
 
     def servers(self, number: int) -> str:
         """The client addresses of a group."""

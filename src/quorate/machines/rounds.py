@@ -217,6 +217,12 @@ class Rounds:
             with suppress(NodeExists):
                 first = _create(PLAN, encode(plan))
                 yield from _ask(self._context, Multi([*parts, first]))
+        reads = _read(requests.sync, TOP) + _read(requests.exists, PLAN)
+        if (yield from _ask(self._context, *reads))[1] is None:
+            raise UsageError(
+                f"it has no {PLAN}, so nothing is rebuilt. If a client has made {TOP}, delete "
+                "that; if the plan was deleted, save a backup and restore it with --restore"
+            )
 
     def _read_plan(self) -> Procedure[None]:
         znode: Znode

@@ -52,6 +52,11 @@ def _is_supervisor(password: bytes) -> bool:
 SUPERVISOR_SESSIONS: Final = 8
 """Above ``sessions_max``, for each group. A supervisor needs two, and may leave some to expire."""
 
+MACHINES_MAX: Final = 1_000
+"""So many registered machines each add the session that they keep."""
+
+_LIVE_MACHINES: Final = b"/zookeeper/machines/live"
+
 
 class Handshakes:
     """Accepts or refuses the handshakes of one node.
@@ -175,7 +180,8 @@ class Handshakes:
             return excess < 0
         newest = islice(reversed(sessions.values()), excess)
         used = sum([each.password.endswith(_SUPERVISOR_SUFFIX) for each in newest])
-        return used < SUPERVISOR_SESSIONS * len(self._group.directory())
+        machines = len(list(islice(self._tree.state.children_of(_LIVE_MACHINES), MACHINES_MAX)))
+        return used < SUPERVISOR_SESSIONS * len(self._group.directory()) + machines
 
     def _submit_handshake(self, client: Client, request: ConnectRequest) -> None:
         identities = self._authenticator.introduce(client.credentials, client.address)

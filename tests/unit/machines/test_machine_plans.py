@@ -7,7 +7,7 @@ import pytest
 
 from quorate.errors import RemoteProtocolError
 from quorate.machines import agent
-from quorate.machines.coordinator import Coordinator
+from quorate.machines.coordinator import LEAVING_MAX, Coordinator
 from quorate.machines.placement import first_plan, loads
 from quorate.machines.records import Lead, Machine, Plan, Replica, Report, decode, encode
 from quorate.protocol.shards import first_map
@@ -157,3 +157,45 @@ def test_records_are_read_back_or_refused(data):
     assert decode(Plan, encode(plan)) == plan
     with pytest.raises(RemoteProtocolError):
         decode(Plan, data)
+
+
+def run_for(seconds, coordinator, plan, seen, start_ms=0):
+    """Steps in which the reports are ``seen(plan)``."""
+    for now_ms in range(start_ms, start_ms + 1_000 * seconds, 1_000):
+        plan = coordinator.step(plan, seen(plan), [], first_map(1), now_ms)
+    return plan
+
+
+def without_node_3(alive, failure=""):
+    """Nodes 1 and 2 run; the other machines that are alive have a process that does not answer."""
+
+    def seen(plan):
+        group, found = plan.groups[1], {each.id: Report(each, {}) for each in alive}
+        voters = [1, 2, 3] if 3 in group.wanted else [1, 2]
+        for node, at in group.wanted.items():
+            lead = Lead(1, voters, [], True, [1, 2], [1, 2]) if node == 1 else None
+            if at in found:
+                found[at].replicas[1] = Replica(node, failure if node > 2 else "", lead)
+        return found
+
+    return seen
+
+
+def test_a_machine_that_returns_before_it_is_replaced_keeps_its_replicas():
+    """They get time to start, although it reports first; if they do not, they are replaced."""
+    plan, coordinator = first_plan(machines("abc"), [1], 3), Coordinator(5_000)
+    plan = run_for(20, coordinator, plan, without_node_3(machines("ab")))
+    plan = run_for(4, coordinator, plan, without_node_3(machines("abc")), 20_000)
+    assert not plan.groups[1].leaving
+    plan = run_for(4, coordinator, plan, without_node_3(machines("abc")), 24_000)
+    assert plan.groups[1].leaving == {3: "m3"}
+
+
+def test_a_group_is_rebuilt_after_any_number_of_failed_attempts():
+    """A machine's nodes have failed to start for long; a new machine still gets the replica."""
+    plan, coordinator = first_plan(machines("abc"), [1], 3), Coordinator(2_000)
+    plan = run_for(200, coordinator, plan, without_node_3(machines("abc"), "port in use"))
+    assert len(plan.groups[1].leaving) <= LEAVING_MAX
+    alive = [*machines("ab"), machines("abcd")[3]]
+    plan = run_for(10, coordinator, plan, without_node_3(alive), 200_000)
+    assert "m4" in plan.groups[1].wanted.values()

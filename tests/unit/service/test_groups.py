@@ -6,6 +6,7 @@ from collections import deque
 
 import pytest
 
+from quorate.machines.records import LIVE, TOP
 from quorate.protocol import zookeeper_client as zk
 from quorate.protocol.directory import from_settings
 from quorate.protocol.extensions import (
@@ -351,6 +352,17 @@ def test_supervisors_have_a_reserve_of_sessions():
     assert [client.timeout_ms for client in clients] == [0] + [3_000] * reserve + [0]
     assert is_own_session(clients[1].password)
     assert error_of(clients[1], OUTCOME) == ErrorCode.NO_AUTH
+
+
+def test_machines_leave_the_reserve_of_sessions_to_the_supervisors():
+    """Each registered machine keeps a session, and adds one to the reserve."""
+    group, reserve = Group(sessions_max=1), SUPERVISOR_SESSIONS * len(SERVERS)
+    group.do(zk.create(TOP.encode(), b""), zk.create(LIVE.encode(), b""))
+    group.do(*(zk.create(f"{LIVE}/{number}".encode(), b"") for number in range(20)))
+    clients = [group.client(2) for _ in range(20 + reserve + 1)]
+    for client in clients:
+        client.connect(password=OWN_SUPERVISOR, timeout_ms=3_000)
+    assert [client.timeout_ms for client in clients] == [3_000] * (20 + reserve) + [0]
 
 
 # ---- the end of a session ------------------------------------------------------------------------

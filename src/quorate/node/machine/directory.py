@@ -59,6 +59,8 @@ class MachineDirectory:
                 f"{path} holds {[*foreign, _MEMORY][0]}, but no {_IDENTITY}: it is not a machine's "
                 "directory, or not all of one. Choose another --data, or empty it"
             )
+        if _IDENTITY not in names and settings.values.get("empty_data") == "refuse":
+            raise WrongDirectory(f"{path} is empty, and empty_data is refuse: is its disk mounted?")
         self._disk = RealDisk(path)
         address, fingerprint = settings.address, settings.secret.fingerprint
         own = _Identity(secrets.token_hex(8), settings.name, str(address), fingerprint)

@@ -1,37 +1,31 @@
-"""How a machine gets a plan without the root group: it asks other machines.
+"""How machines exchange plans without the root group; ``machines/meeting.py`` decides.
 
-Invariants:
-    * the first plan is made only after every founder has answered that it has none. So a wiped
-      founder gets the others' plan, which does not know its new id, and founds nothing
-    * an answer counts only if it is signed with the secret
+A request and its answer each carry a card, which counts only if it is signed with the secret.
 """
 
 from __future__ import annotations
 
 import asyncio
+import base64
 import hmac
-from collections.abc import Iterable
-from dataclasses import dataclass
+import zlib
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Final
 
 from quorate import events
+from quorate.client.clock import now_ms
 from quorate.cluster.addresses import Address
 from quorate.errors import QuorateError, SettingsError
 from quorate.machines.agent import Agent
-from quorate.machines.placement import first_plan
-from quorate.machines.records import Machine, Plan, decode, encode
+from quorate.machines.meeting import GREET_MS, LISTEN_MS, Card, choose_plan
+from quorate.machines.records import Plan, decode, encode
 from quorate.node.machine.nodes import Ask
 from quorate.node.machine.settings import OWN_PEER_OFFSET, MachineSettings, shifted
 from quorate.node.peers.requests import Request
 
 _PAUSE_SECONDS: Final = 0.2
-
-
-@dataclass(frozen=True, slots=True)
-class _Card:
-    machine: Machine
-    founding: str  # the options on which founders must agree
-    plan: Plan | None
+_SILENT_MS: Final = 2 * LISTEN_MS  # founders rarely start at the same instant
 
 
 class Meeting:
@@ -39,61 +33,72 @@ class Meeting:
 
     def __init__(self, settings: MachineSettings, agent: Agent, ask: Ask) -> None:
         self._settings, self._agent, self._ask = settings, agent, ask
-        founders = ",".join(f"{name}={at}" for name, at in sorted(settings.founders.items()))
-        self._founding = (
-            f"--cluster {founders} --groups {settings.groups} --replicas {settings.replicas}"
-        )
-        if settings.backup:
-            self._founding += f" --restore (the backup {settings.backup.name})"
-        self.named = [*settings.founders.values(), *settings.join]
+        self._named = [*settings.founders.values(), *settings.join]
+        self._shown: dict[str, Card] = {}  # those with a plan that were not looked at yet, by name
+        self._has_listened = False
+        self._strangers: set[str] = set()
         self.waits_for = "it has not met other machines yet"
 
     async def answer(self, request: Request) -> Request:
         """Answer on the machine's own peer port."""
         if request.get("ask") != "machine":
             return {"code": 400, "words": "this is the port of a machine, not of a node"}
-        card = encode(_Card(self._agent.machine, self._founding, self._agent.plan)).decode()
-        return {"code": 200, "words": "a machine", "card": card, "proof": self._proof(card)}
+        with suppress(QuorateError):
+            self._note(self._read(request, "the caller"))
+        return {"code": 200, "words": "a machine", **self._signed()}
 
     async def first_plan(self) -> Plan:
         """Wait until another machine has a plan, or all founders are there to make it.
 
         Raises:
-            SettingsError: the secret, the name or the founders' options do not fit the others'.
+            SettingsError: the secret or the name does not fit the others'.
         """
-        settings, said = self._settings, ""
+        settings, said, began_ms = self._settings, "", now_ms()
         while True:
-            cards, failures = await self._cards(self.named)
-            if plans := [card.plan for card in cards.values() if card.plan is not None]:
-                plan = max(plans, key=lambda plan: plan.version)
-                await self._check_name(plan)
-                return plan
+            self._has_listened = now_ms() - began_ms >= LISTEN_MS
+            cards, failures = await self._cards(self._named)
+            others = [*cards.values(), *self._shown.values()]
+            if isinstance(found := choose_plan(self._card(), others), Plan):
+                await self._check_name(found)
+                return found
+            if len({card.plan.origin for card in self._shown.values() if card.plan}) > 1:
+                self._shown, began_ms = {}, now_ms()  # to notice when some have been stopped
             refusals = [each for each in failures if isinstance(each, SettingsError)]
             if refusals and not cards and settings.name not in settings.founders:
                 raise refusals[0]  # among founders nobody knows whose secret is the wrong one
-            reasons = [*map(str, failures)]
-            reasons += [
-                f"{card.machine.name} has {card.founding}, but this machine {self._founding}"
-                for card in cards.values()
-                if settings.name in settings.founders and card.founding != self._founding
-            ]
-            if settings.name in settings.founders and not reasons:
-                met = [card.machine for card in cards.values()]
-                groups = (
-                    settings.backup.groups if settings.backup else range(1, settings.groups + 1)
-                )
-                return first_plan([self._agent.machine, *met], groups, settings.replicas)
-            self.waits_for = "; ".join(reasons) or "the founders have not met yet"
-            if self.waits_for != said:
+            self.waits_for = "; ".join([found, *map(str, failures)])
+            if self.waits_for != said and now_ms() - began_ms >= _SILENT_MS:
                 events.MACHINE_WAITS.log(reason=(said := self.waits_for))
             await asyncio.sleep(_PAUSE_SECONDS)
 
-    async def refresh(self, addresses: Iterable[Address]) -> None:
-        """Take a newer plan from any machine: the root may have moved since."""
-        own = self._agent.plan
-        for card in (await self._cards(addresses))[0].values():
-            if own and card.plan and card.plan.origin == own.origin:
-                self._agent.adopt(card.plan)
+    async def greet(self, is_up: Callable[[str], bool]) -> None:
+        """Keep exchanging plans with the machines whose ids are not known to be up.
+
+        So wiped founders learn that the namespace exists, and this machine where the root is now.
+        """
+        calls: dict[Address, asyncio.Task[object]] = {}  # a silent host must not delay the others
+        try:
+            while (plan := self._agent.plan) is not None:
+                shown, self._shown = self._shown, {}
+                for card in shown.values():
+                    self._follow(card, plan.origin)
+                calls = {at: call for at, call in calls.items() if not call.done()}
+                away = [each for at, each in plan.machines.items() if not is_up(at)]
+                named = [] if is_up(self._agent.machine.id) else self._named
+                for at in {*named, *(Address(each.host, each.port) for each in away)} - {*calls}:
+                    calls[at] = asyncio.create_task(self._cards([at]))
+                await asyncio.sleep(GREET_MS / 1000)
+        finally:
+            for call in calls.values():
+                call.cancel()
+
+    def _follow(self, card: Card, origin: str) -> None:
+        assert card.plan is not None
+        if card.plan.origin == origin:
+            self._agent.adopt(card.plan)
+        elif card.machine.id not in self._strangers:
+            self._strangers.add(card.machine.id)
+            events.MACHINE_OF_OTHERS.log(name=card.machine.name, address=card.machine.address(1))
 
     async def _check_name(self, plan: Plan) -> None:
         name = self._settings.name
@@ -101,29 +106,45 @@ class Meeting:
             Address(each.host, each.port) for each in plan.machines.values() if each.name == name
         ]
         for address, card in (await self._cards(same))[0].items():
-            if card.machine.name == name:
+            if card.machine.name == name and card.machine.id != self._agent.machine.id:
                 raise SettingsError(f"a machine {name} runs at {address}; choose another --name")
 
     async def _cards(
         self, addresses: Iterable[Address]
-    ) -> tuple[dict[Address, _Card], list[QuorateError]]:
-        cards: dict[Address, _Card] = {}
+    ) -> tuple[dict[Address, Card], list[QuorateError]]:
+        cards: dict[Address, Card] = {}
         failures: list[QuorateError] = []
 
         async def fetch(address: Address) -> None:
+            request = {"ask": "machine", **self._signed()}
             try:
-                answer = await self._ask(shifted(address, OWN_PEER_OFFSET), {"ask": "machine"})
-                card, proof = str(answer.get("card")), ascii(answer.get("proof"))
-                if not hmac.compare_digest(proof, ascii(self._proof(card))):
-                    raise SettingsError(
-                        f"{address} is not a machine with this secret: check --secret-file"
-                    )
-                cards[address] = decode(_Card, card.encode())
+                answer = await self._ask(shifted(address, OWN_PEER_OFFSET), request)
+                cards[address] = self._read(answer, str(address))
+                self._note(cards[address])
             except QuorateError as error:
                 failures.append(error)
 
         await asyncio.gather(*map(fetch, {*addresses} - {self._settings.address}))
         return cards, sorted(failures, key=str)
+
+    def _note(self, card: Card) -> None:
+        if card.plan is not None:
+            self._shown[card.machine.name] = card
+
+    def _card(self) -> Card:
+        agent, has_listened = self._agent, self._has_listened and not self._shown
+        return Card(agent.machine, self._settings.founding, agent.plan, has_listened)
+
+    def _signed(self) -> Request:
+        """Compressed, since a large plan would not fit into a request."""
+        card = base64.b64encode(zlib.compress(encode(self._card()))).decode()
+        return {"card": card, "proof": self._proof(card)}
+
+    def _read(self, message: Request, sender: str) -> Card:
+        card, proof = str(message.get("card")), ascii(message.get("proof"))
+        if not hmac.compare_digest(proof, ascii(self._proof(card))):
+            raise SettingsError(f"{sender} is not a machine with this secret: check --secret-file")
+        return decode(Card, zlib.decompress(base64.b64decode(card)))
 
     def _proof(self, card: str) -> str:
         text = b"machine card " + card.encode(errors="replace")

@@ -105,7 +105,7 @@ class Nodes:
         flags["groups"] = "".join(f"{launch.servers.get(number, '')};" for number in first)
         if launch.founders:
             flags["cluster"] = cluster_text(launch.founders)
-        else:
+        elif launch.join:  # a group's only replica has nobody to name
             flags |= {"join": ",".join(launch.join), "join_as": "learner"}
         node = self.nodes[key] = Node()
         node.task = asyncio.create_task(self._begin(launch, node, settings.arguments(flags)))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import secrets
 import signal
@@ -14,11 +15,14 @@ from typing import Any, Final
 
 from quorate import __version__, events
 from quorate.client.clock import now_ms
+from quorate.client.log import logger
 from quorate.cluster.addresses import Address
 from quorate.cluster.seats import NO_ID
 from quorate.errors import QuorateError, StorageError, WrongDirectory
 from quorate.machines.agent import TICK_MS, Agent, Key
 from quorate.machines.description import describe
+from quorate.machines.meeting import GREET_MS, check_options
+from quorate.machines.records import Plan
 from quorate.machines.rounds import Rounds, overview
 from quorate.node.admin.gate import gate_of
 from quorate.node.admin.live_page import html_page
@@ -52,6 +56,8 @@ def run_machine(settings: MachineSettings, *, stop_with_stdin: bool = False) -> 
     """Run a machine until it stops; returns the exit code."""
     own = settings.load_own()
     log = MachineLog(settings.name, own)
+    if own.log_level != "debug":  # each session reports each retry; the machine says what lasts
+        logger.setLevel(logging.CRITICAL)
     try:
         asyncio.run(_Machine(settings, own, log).run(stop_with_stdin))
     except (QuorateError, OSError) as error:
@@ -66,7 +72,8 @@ class _Machine:
         self._security = Security(own.tls, 0, own.dialled_address)
         check_certificate_for_auto_id(self._security)
         directory = MachineDirectory(settings)
-        self._hello = Hello("", NO_ID, directory.machine.id, 1, secrets.randbits(63))
+        address = str(own.dialled_address)  # with TLS, the certificate must name its host
+        self._hello = Hello("", NO_ID, directory.machine.id, 1, secrets.randbits(63), address)
         stop_seconds = own.drain_timeout_ms / 1000 + _KILL_SECONDS
         self._nodes = Nodes(settings, directory, self._ask, log.pass_on, stop_seconds)
         self._agent = Agent(directory.machine, self._nodes, directory.memory)
@@ -81,6 +88,13 @@ class _Machine:
         }
         self._seen_ms: int | None = None
         self._why_no_root = "it is connecting"
+        if self._agent.plan is not None:
+            self._check_options(self._agent.plan)
+
+    def _check_options(self, plan: Plan) -> None:
+        machine, founding = self._agent.machine, self._settings.founding
+        for words in check_options(plan, machine, founding, self._nodes.has_data):
+            events.MACHINE_OPTION_IGNORED.log(words=words)
 
     async def run(self, stop_with_stdin: bool) -> None:
         loop, stop, own = asyncio.get_running_loop(), asyncio.Event(), self._own
@@ -121,8 +135,13 @@ class _Machine:
                 security.start()
                 self._manager.ready()
                 events.MACHINE_STARTED.log(address=self._settings.address, admin=admin)
-                loops = [asyncio.create_task(each) for each in (self._tick(), self._attend())]
+                loops = [asyncio.create_task(self._tick())]
                 try:
+                    if self._agent.plan is None:
+                        self._check_options(plan := await self._meeting.first_plan())
+                        self._agent.adopt(plan)
+                    greeting = self._meeting.greet(self._is_up)
+                    loops += [asyncio.create_task(each) for each in (greeting, self._attend())]
                     await asyncio.gather(*loops)
                 finally:
                     for each in loops:
@@ -150,10 +169,8 @@ class _Machine:
             await asyncio.sleep(TICK_MS / 1000)
 
     async def _attend(self) -> None:
-        """Get a plan, and then keep a client of the root group."""
+        """Keep a client of the root group."""
         agent, settings, secret = self._agent, self._settings, self._settings.secret.secret
-        if agent.plan is None:
-            agent.adopt(await self._meeting.first_plan())
         while (plan := agent.plan) is not None:
             servers = plan.servers(1)
             try:
@@ -169,8 +186,6 @@ class _Machine:
             except (QuorateError, OSError) as error:
                 self._why_no_root = str(error)
                 events.MACHINE_WAITS.log(reason=f"group 1 gives no session: {error}")
-            known = [Address(each.host, each.port) for each in plan.machines.values()]
-            await self._meeting.refresh([*known, *self._meeting.named])
             await asyncio.sleep(_LOOK_SECONDS)
 
     def _tls(self, servers: str) -> ssl.SSLContext | None:
@@ -188,6 +203,11 @@ class _Machine:
 
     def _is_current(self) -> bool:
         return self._seen_ms is not None and now_ms() - self._seen_ms < _CURRENT_MS
+
+    def _is_up(self, machine_id: str) -> bool:
+        is_fresh = self._seen_ms is not None and now_ms() - self._seen_ms < 2 * GREET_MS
+        up = [each["id"] for each in self._seen["machines"] if each["is_up"]]
+        return is_fresh and machine_id in up
 
     def _why_not_ready(self) -> str:
         if self._agent.plan is None:

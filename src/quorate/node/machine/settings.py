@@ -13,11 +13,13 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from quorate.cluster.addresses import Address, parse_address
 from quorate.errors import SettingsError
+from quorate.machines.meeting import Founding
 from quorate.machines.records import GROUP_PORTS
 from quorate.node.settings.group_settings import GroupsSecret
 from quorate.node.settings.node_settings import BY_KEY, NodeSettings
@@ -34,7 +36,7 @@ _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _PER_NODE: Final = (
     *("id", "data", "listen", "peer_listen", "peer_address", "admin_listen", "client_address"),
     *("client_tls_listen", "cluster", "join", "join_as", "other_members", "rejoin_ticket"),
-    *("group", "groups", "groups_secret_file", "empty_data", "engine"),
+    *("group", "groups", "groups_secret_file", "engine"),
 )
 _OUTPUTS: Final = ("audit_log", "record", "profile")
 
@@ -103,7 +105,7 @@ class Backup:
     groups: tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class MachineSettings:
     """What ``quorate machine`` was told; its options have the meanings.
 
@@ -129,6 +131,18 @@ class MachineSettings:
     environ: Mapping[str, str]
     backup: Backup | None = None
 
+    @cached_property
+    def founding(self) -> Founding:
+        """The options that count only at the first start."""
+        founders, backup = {name: str(at) for name, at in self.founders.items()}, self.backup
+        groups = list(backup.groups if backup else range(1, self.groups + 1))
+        return Founding(founders, groups, self.replicas, backup.name if backup else "")
+
+    @cached_property
+    def values(self) -> Mapping[str, Any]:
+        """The nodes' settings as they were at the machine's start."""
+        return gather(self.flags, self.environ, self.config).values
+
     def load_own(self) -> NodeSettings:
         """The nodes' settings with the machine's own ports: for its TLS, admin rule and log.
 
@@ -150,13 +164,14 @@ class MachineSettings:
 
     def node_flags(self, group: int, node_id: int, data: Path) -> dict[str, str]:
         """A node's flags by key, except for those that name other nodes."""
-        values, at = gather(self.flags, self.environ, self.config).values, (group - 1) % GROUP_PORTS
+        values, at = self.values, (group - 1) % GROUP_PORTS
         has_tls = any(values.get(key) for key in ("tls_cert", "client_tls_cert"))
         return {
             **self.flags,
             **{key: f"{values[key]}.group-{group}" for key in _OUTPUTS if values.get(key)},
             "id": str(node_id),
             "data": str(data),
+            "empty_data": "begin",  # the setting is about the machine's directory
             "listen": "none",
             "client_tls_listen" if has_tls else "listen": self._bound(at),
             "client_address": str(shifted(self.address, at)),

@@ -1,0 +1,104 @@
+"""Where a machine with an empty directory gets its first plan: from another, or by founding.
+
+Invariants:
+    * a plan that any machine shows is followed. It does not know the new id of a wiped founder,
+      which therefore founds nothing
+    * the first plan is made only when every founder, with equal options, has listened in vain
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from quorate.errors import SettingsError
+from quorate.machines.agent import Key
+from quorate.machines.placement import first_plan
+from quorate.machines.records import Machine, Plan, Stage
+
+GREET_MS: Final = 500
+"""So often a machine shows its plan to those that it does not know to be up."""
+
+LISTEN_MS: Final = 4 * GREET_MS
+
+
+@dataclass(frozen=True, slots=True)
+class Founding:
+    """The options on which founders must agree.
+
+    Attributes:
+        founders: the address of each, by name.
+        backup: tells the file that they restore from others; empty if there is none.
+    """
+
+    founders: dict[str, str]
+    groups: list[int]
+    replicas: int
+    backup: str = ""
+
+    def __str__(self) -> str:
+        cluster = ",".join(f"{name}={at}" for name, at in sorted(self.founders.items()))
+        groups = f"--restore (the backup {self.backup})" if self.backup else ""
+        groups = groups or f"--groups {len(self.groups)}"
+        return f"--cluster {cluster} {groups} --replicas {self.replicas}"
+
+
+@dataclass(frozen=True, slots=True)
+class Card:
+    """What machines show each other; ``has_listened``: for ``LISTEN_MS``, and heard of no plan."""
+
+    machine: Machine
+    founding: Founding
+    plan: Plan | None
+    has_listened: bool
+
+
+def choose_plan(own: Card, others: Collection[Card]) -> Plan | str:
+    """The plan to follow, given the cards of those who answered or called; or why there is none."""
+    if plans := {card.machine.name: card.plan for card in others if card.plan is not None}:
+        if len({plan.origin for plan in plans.values()}) > 1:
+            return f"{', '.join(sorted(plans))} are not of one namespace; stop those of the other"
+        return max(plans.values(), key=lambda plan: plan.version)
+    founding, met = own.founding, {card.machine.name: card for card in (*others, own)}
+    if own.machine.name not in founding.founders:
+        return "the founders have not met yet"
+    if missing := [name for name in founding.founders if name not in met]:
+        return f"the founders {', '.join(missing)} are missing"
+    cards = [met[name] for name in founding.founders]
+    for card in cards:
+        if card.founding != founding:
+            return f"{card.machine.name} has {card.founding}, but this machine {founding}"
+    if not all(card.has_listened for card in cards):
+        return "the founders listen for machines of an earlier namespace"
+    plan = first_plan([card.machine for card in cards], founding.groups, founding.replicas)
+    return replace(plan, backup=founding.backup)
+
+
+def check_options(
+    plan: Plan, machine: Machine, founding: Founding, has_data: Callable[[Key], bool]
+) -> Sequence[str]:
+    """What a founder's options ask for in vain, now that there is a plan.
+
+    Raises:
+        SettingsError: it would serve other data than ``--restore``, or its absence, says.
+    """
+    if founding.backup and founding.backup != plan.backup:
+        raise SettingsError(
+            "--restore: these machines have a namespace that is not from this backup. To restore, "
+            "stop all machines, not only the founders, and empty their directories; to go on with "
+            "the namespace, leave --restore out"
+        )
+    for number in plan.first_groups if plan.backup and not founding.backup else ():
+        if (group := plan.groups.get(number)) is None:
+            continue
+        for node in group.founders if group.stage is Stage.FOUNDING else group.late:
+            if group.wanted.get(node) == machine.id and not has_data(Key(number, node)):
+                raise SettingsError(f"group {number} is not restored yet: give --restore again")
+    ignored = []
+    if machine.name in founding.founders and founding.replicas != plan.replicas:
+        ignored.append(f"--replicas {founding.replicas} is ignored: it stays {plan.replicas}")
+    counts = (len(plan.first_groups), len(plan.groups))
+    if machine.name in founding.founders and len(founding.groups) not in counts:
+        ignored.append(f"--groups {len(founding.groups)} is ignored: see `quorate groups add`")
+    return ignored

@@ -1,0 +1,170 @@
+"""``quorate machine`` as its manual describes it, and with its operators' mistakes."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import socket
+import sys
+import time
+from pathlib import Path
+
+import pytest
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from quorate import connect_sync
+from quorate.cli.dev_authority import DevAuthority
+from support.harness import PATIENCE, run_quorate, wait_until
+from support.machines import Machines
+
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.skipif(sys.platform != "linux", reason="needs several loopback hosts"),
+]
+
+
+def drain(machines: Machines, *words: str) -> str:
+    options = ("--servers", machines.servers, "--secret-file", str(machines.secret))
+    done = run_quorate("groups", "drain", *options, *words)
+    return done.stdout + done.stderr
+
+
+def wait_logged(machines: Machines, name: str, text: str) -> None:
+    wait_until(lambda: text in machines.log(name), PATIENCE, f"{name} to log {text!r}")
+
+
+def pids(machines: Machines, name: str) -> list[int]:
+    return [node["pid"] for node in machines.status(name)["nodes"]]
+
+
+def hand_all_to_m2(machines: Machines) -> None:
+    machines.start()
+    machines.wait_whole()
+    with connect_sync(machines.servers) as client:
+        client.create("/kept")
+    machines.join("m2")
+    machines.wait_whole()
+    assert "m1 holds no replica" in drain(machines, "m1")
+
+
+def is_kept(servers: str) -> bool:
+    with connect_sync(servers) as client:
+        return bool(client.exists("/kept"))
+
+
+def test_a_machine_joins_and_the_founder_is_retired(tmp_path: Path) -> None:
+    """A drain is undone and repeated; the only replicas start again; a wrong secret is refused."""
+    with Machines(tmp_path, 1, 2, "--replicas", "1") as machines:
+        hand_all_to_m2(machines)
+        assert "may hold replicas again" in drain(machines, "m1", "--undo")
+        wait_until(lambda: machines.status("m2")["machines"][0]["groups"], PATIENCE, "its share")
+        assert "is running" in drain(machines, "m1", "--forget")
+        assert "m1 holds no replica" in drain(machines, "m1")
+        machines.running["m1"].terminate()
+        assert machines.running["m1"].wait(PATIENCE) == 0
+        machines.kill("m1")
+        assert "m1 holds no replica" in drain(machines, "m1", "--forget")
+        machines.kill("m2")
+        machines.start("m2")
+        assert [each["name"] for each in machines.wait_whole()["machines"]] == ["m2"]
+        assert is_kept(machines.servers)
+
+        machines.secret.write_text("another-secret-" * 3)
+        assert "secret" in (said := drain(machines, "m2")), said
+        machines.join("m3")
+        assert machines.running["m3"].wait(PATIENCE) == 2
+        assert "check --secret-file" in machines.log("m3")
+
+
+def test_wiped_founders_found_nothing_beside_a_survivor(tmp_path: Path) -> None:
+    """They join it. If it is away meanwhile, it then refuses with the cause and keeps its data."""
+    with Machines(tmp_path, 1, 2, "--replicas", "1") as machines:
+        machines.start()
+        machines.wait_whole()
+        machines.join("m2")
+        wait_until(lambda: machines.replicas_on_disk("m2"), PATIENCE, "its share")
+        machines.wait_whole()
+        held = machines.replicas_on_disk("m2")
+
+        def origin(name: str) -> str:
+            file = tmp_path / name / "plan.json"
+            wait_until(file.exists, PATIENCE, "a plan")
+            return str(json.loads(file.read_text())["plan"]["origin"])
+
+        machines.wipe("m1")
+        machines.start("m1")
+        assert origin("m1") == origin("m2")
+
+        machines.kill("m2")
+        machines.wipe("m1")
+        machines.start("m1")
+        machines.wait_whole()
+        machines.start("m2")
+        for name in machines.hosts:
+            wait_logged(machines, name, "founded anew")
+        assert machines.replicas_on_disk("m2") == held
+
+
+def test_a_broken_settings_file_stops_no_running_node(tmp_path: Path) -> None:
+    """Only the node that is to start fails, until the file is mended; other mistakes are named."""
+    (config := tmp_path / "nodes.toml").write_text("")
+    with Machines(tmp_path, 1, 2, "--replicas", "1", "--config", str(config)) as machines:
+        machines.start()
+        machines.wait_whole()
+        root, other = pids(machines, "m1")
+        config.write_text("a typing error")
+        os.kill(other, signal.SIGKILL)
+        wait_logged(machines, "m1", "exit code 2")
+        config.write_text("")
+        machines.wait_whole()
+        assert pids(machines, "m1")[0] == root
+
+        machines.kill("m1")
+        machines.flags[1] = "5"
+        machines.start()
+        assert len(machines.wait_whole()["groups"]) == 2
+        assert "--groups 5 is ignored" in machines.log("m1")
+
+        machines.wipe("m1")
+        unmounted = run_quorate(*machines.arguments("m1"), QUORATE_EMPTY_DATA="refuse")
+        assert (unmounted.returncode, "mounted?" in unmounted.stderr) == (5, True)
+
+
+def test_a_machine_runs_under_systemd_with_tls_and_json_logs(tmp_path: Path) -> None:
+    """It notifies, passes SIGHUP on, writes only JSON, and is joined and drained over TLS."""
+    authority = DevAuthority(tmp_path / "certs")
+    usages = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
+    own = authority.issue("machines", [], ["127.0.0.1", "127.0.0.2"], usages, 1)
+    client, ca = authority.client(), str(authority.own.cert)
+    with (
+        Machines(tmp_path, 1, 2, "--replicas", "1") as machines,
+        socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager,
+    ):
+        manager.bind(name := f"\0quorate-test-{os.getpid()}")
+        manager.settimeout(PATIENCE)
+        machines.flags += ["--tls-ca", ca, "--tls-cert", str(own.cert), "--tls-key", str(own.key)]
+        plain = machines.environ | {"QUORATE_LOG_FORMAT": "json"}
+        machines.environ = plain | {"NOTIFY_SOCKET": f"@{name[1:]}", "WATCHDOG_USEC": "9000000"}
+        machines.start()
+        machines.environ = plain
+        heard: set[bytes] = set()
+        due = time.monotonic() + PATIENCE
+        while not heard >= {b"READY=1", b"WATCHDOG=1", b"STATUS=ready"}:
+            heard.add(manager.recv(1000))
+            assert time.monotonic() < due, heard
+            if b"READY=1" in heard and len(heard) < 5:
+                machines.running["m1"].send_signal(signal.SIGHUP)
+        machines.join("m2")
+        wait_logged(machines, "m2", "replica_started")
+        tls = ("--tls-ca", ca, "--tls-cert", str(client.cert), "--tls-key", str(client.key))
+        assert "m2 holds no replica" in drain(machines, "m2", *tls)
+        machines.running["m1"].send_signal(signal.SIGHUP)
+        wait_logged(machines, "m1", "reload")
+        machines.running["m1"].terminate()
+        assert machines.running["m1"].wait(PATIENCE) == 0
+    lines = [
+        json.loads(line) for name in machines.hosts for line in machines.log(name).splitlines()
+    ]
+    assert {line.get("group") for line in lines} == {None, 1, 2}
+    assert not [line for line in lines if line["event"] in ("other", "replica_ended")]
