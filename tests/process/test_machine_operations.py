@@ -71,7 +71,7 @@ def test_a_machine_joins_and_the_founder_is_retired(tmp_path: Path) -> None:
         assert is_kept(machines.servers)
 
         machines.secret.write_text("another-secret-" * 3)
-        assert "secret" in (said := drain(machines, "m2")), said
+        assert "check --secret-file" in drain(machines, "m2")
         machines.join("m3")
         assert machines.running["m3"].wait(PATIENCE) == 2
         assert "check --secret-file" in machines.log("m3")

@@ -213,6 +213,20 @@ def test_a_leader_stays_while_it_sends_a_snapshot():
         assert asked == expected
 
 
+def test_machines_say_that_the_plan_is_gone_and_keep_their_replicas():
+    """A super user can delete it; nobody stores an old one in its place."""
+    fleet = settled(groups=1)
+    held = [list(each.hosts) for each in fleet.machines.values()]
+
+    def delete(_router):
+        yield [Send(1, Role.MAIN, requests.delete(PLAN.encode(), PLAN, None))]
+
+    fleet.client("super", delete, is_machine=True)
+    assert fleet.run_until(lambda: f"it has no {PLAN}" in "".join(fleet.said), 5)
+    fleet.world.run(3 * SECOND)
+    assert held == [list(each.hosts) for each in fleet.machines.values()]
+
+
 def test_a_restart_of_all_machines_replaces_nothing():
     """After a long outage of all machines, each replica is where it was."""
     fleet = settled()

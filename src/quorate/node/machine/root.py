@@ -14,6 +14,7 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.routing.procedure import Procedure
 from quorate.client.core.routing.router import Router
 from quorate.client.engine import Engine
+from quorate.client.errors import AuthFailed
 from quorate.errors import UsageError
 from quorate.machines.rounds import credentials
 
@@ -76,6 +77,8 @@ async def root_client(
     try:
         await client.start()
         yield client
+    except AuthFailed:
+        raise AuthFailed("the groups have another secret: check --secret-file") from None
     finally:
         with suppress(TimeoutError):
             await asyncio.wait_for(client.stop(), _CLOSE_SECONDS)
