@@ -50,8 +50,9 @@ def test_place_and_its_refusals(groups):
     """A refusal has words and an exit code, and `quorate status` names the group."""
     assert ask(groups, "groups", "place", "/c", "--to", "2").stdout == "/c is in group 2\n"
     assert ask(groups, "shell", "create", "/c/child").returncode == 0
-    full = ask(groups, "groups", "place", "/c", "--to", "1")
-    assert (full.returncode, "children" in full.stderr) == (1, True)
+    assert ask(groups, "groups", "place", "/c", "--to", "1").stdout == "/c is in group 1\n"
+    missing = ask(groups, "groups", "move", "/missing", "--to", "2")
+    assert (missing.returncode, "no such znode" in missing.stderr) == (1, True)
     assert ask(groups, "groups", "place", "/d", "--to", "3").returncode == 2
     assert "group 2 of 2" in ask(groups[2], "status").stdout
 
