@@ -166,17 +166,25 @@ class RegroupingWorkload(MovesWorkload, SnapshotsWorkload):
         space.founders = min([space.groups, *(group - 1 for group in added if group > 1)])
         self._operators = [Operator(count + n, space, scenario.duration_us) for n in range(count)]
         self._clients += self._operators
+        # A command must not wait behind its client's steps, which may not end within the run.
+        for step, parsed in zip(scenario.steps, steps, strict=True):
+            if parsed.verb in COMMANDS:
+                stage.world.at(step.at_us, partial(self._order, step.client, parsed))
+
+    def _order(self, client: int, step: GroupStep) -> None:
+        if self._early is not None:
+            self._early.append(partial(self._order, client, step))
+        else:
+            self._operators[client].order(step._replace(names=(str(self._group_in(step)),)))
 
     def _group_in(self, step: GroupStep) -> int:
         return group_among(int(step.names[0]), self._space.groups)
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
-        if self._early is not None or step.words[0] not in COMMANDS:
+        if step.words[0] in COMMANDS:
+            done()
+        else:
             super().begin(step, done)
-            return
-        parsed = parse_step(step.words)
-        self._operators[step.client].order(parsed._replace(names=(str(self._group_in(parsed)),)))
-        done()
 
     def on_turn(self, host: Host, turn: Any) -> None:
         if (group := host.core.service.tree.state.group) is not None:
