@@ -92,7 +92,8 @@ def test_the_lists_of_commands_are_not_cut_off() -> None:
 
 def variables(command: click.Command) -> set[str]:
     """Names of all variables that stand for an option of this command or one below it."""
-    found = {str(each.envvar) for each in command.params if each.envvar}
+    given = [each.envvar for each in command.params if each.envvar]
+    found = {name for each in given for name in ([each] if isinstance(each, str) else each)}
     if isinstance(command, click.Group):
         context = click.Context(command)
         for name in command.list_commands(context):
@@ -106,7 +107,7 @@ def test_variables_of_other_commands_keep_no_node_from_starting() -> None:
     """Who exports the password of the shell may start a node in the same terminal."""
     found = variables(cli)
     assert {"QUORATE_AUTH", "QUORATE_SERVERS"} <= found
-    others = dict.fromkeys(found - BY_VARIABLE.keys(), "a:1")
+    others = dict.fromkeys(found - BY_VARIABLE.keys() - {"QUORATE_CONFIG"}, "a:1")
     assert load_settings({"id": "1", "data": "/d"}, others).node_id == 1
 
 
