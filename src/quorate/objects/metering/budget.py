@@ -24,7 +24,7 @@ from quorate.objects.metering.kinds import (
 )
 
 STEPS_MAX: Final = 1_500_000
-"""About 0.1 s, or 100 MB."""
+"""0.1 to 0.3 s, or 100 MB."""
 
 _TEXTS: Final = (str, bytes, bytearray)
 
