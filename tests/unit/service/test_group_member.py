@@ -85,7 +85,7 @@ def test_a_single_cluster_has_no_group_in_its_status():
     server = trio.servers[trio.leader()]
     assert "group" not in server.status()
     assert not server.has_supervisor_work()
-    assert server.pending() == ([], {})
+    assert not any(server.pending())
 
 
 def test_a_transaction_becomes_overdue_on_an_idle_leader():
