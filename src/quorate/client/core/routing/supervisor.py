@@ -132,7 +132,7 @@ class Supervisor:
         return "completed"
 
 
-def _ask(group: int, request: Request[Any], role: Role = Role.COMMIT) -> Procedure[Any]:
-    (answer,) = yield [Send(group, role, request)]
+def _ask(group: int, request: Request[Any]) -> Procedure[Any]:
+    (answer,) = yield [Send(group, Role.COMMIT, request)]
     raise_if_failed(group, answer)
     return answer
