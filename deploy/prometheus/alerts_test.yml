@@ -230,6 +230,7 @@ tests:
   - name: a group that stays short of replicas is a page, and one that is rebuilt is not
     interval: 1m
     input_series:
+      - {series: 'quorate_serving{cluster="c-1"}', values: '1x30'}
       - {series: 'quorate_group_replicas_wanted{cluster="c",group="1"}', values: '3x30'}
       - {series: 'quorate_group_replicas_up{cluster="c",group="1"}', values: '2x5 3x24'}
       - {series: 'quorate_group_replicas_wanted{cluster="c",group="2"}', values: '3x30'}

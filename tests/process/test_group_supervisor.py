@@ -143,7 +143,9 @@ def test_a_deposed_supervisor_ends_and_leaves_no_cycles(tmp_path):
             listen=(),
         )
         work = Pending([OpenTransaction(TransactionId(2, 1, 1), 9_999, b"", 1)], {})
-        post = SimpleNamespace(work=work, is_wanted=True, settings=lambda: settings)
+        post = SimpleNamespace(
+            work=work, hosts=groups[1].servers, is_wanted=True, settings=lambda: settings
+        )
 
         async def lead_briefly():
             task = asyncio.create_task(supervisor_client.supervise(post))

@@ -90,7 +90,8 @@ def reshard(
     # This checks the rights, and cancels another move; a program's ``place`` must spare a spread.
     if step is None and asked.group != SPREAD and not (is_spread and caller.name == "place"):
         step = (asked.group, asked)
-    may_happen, pause_ms, seen = False, _POLL_MS_MIN, None
+    may_happen = is_recorded = False
+    pause_ms, seen = _POLL_MS_MIN, None
     try:
         while step is not None:
             source, part = step
