@@ -5,7 +5,7 @@ a limit needs it, and the calls since the last *base* are kept for a rebuild. Wh
 its own affair, because a base is exact.
 
     record   RECORD_MARK | shape i64 | version u32 | counted u32 | flags u8 | name size u16 |
-             name | base
+             name | clock offset i64, if a flag says so | base
 
 Invariants:
     * the living object equals the base after the calls, and can be saved
@@ -54,6 +54,8 @@ BYTES_PER_STEP: Final = 4
 
 _TOO_LARGE: Final = "the object would have more than 1 MiB; use several objects"
 _HEAD: Final = Struct(">8sqIIBH")
+_OFFSET: Final = Struct(">q")
+_HAS_OFFSET: Final = 4
 _CALLS_MIN: Final = 128
 _GROWTH_BYTES: Final = 16
 _RESULT_TAG: Final = RESULT[0]
@@ -65,6 +67,8 @@ class Instance:
 
     Attributes:
         counted: the size that quotas count: that of the base at the last ``recount``.
+        clock_offset_ms: its ``monotonic_ms()`` less the log's time. Each group has its own time,
+            so a move changes this.
         is_lost: the living object could not be saved or rebuilt, so this copy is wrong.
         error: the exception behind the latest answer that had one.
         retry_ms: after PARKED, when to try again without a change; None: never.
@@ -84,7 +88,7 @@ class Instance:
         self._is_blind = self._was_blind = False
         self.error: BaseException | None = None
         self.retry_ms: int | None = None
-        self.refused_bytes = self.steps = self.making_steps = 0
+        self.refused_bytes = self.steps = self.making_steps = self.clock_offset_ms = 0
         self._it: Any = None
         self._tracker: Any = None
         self._size_bound = self._replay_steps_left = 0
@@ -159,9 +163,10 @@ class Instance:
     def record(self) -> bytes:
         """All replicated state, for snapshots and audits."""
         base, history = self.base(), self.history
-        flags = self._is_blind | self._was_blind << 1
+        offset = _OFFSET.pack(self.clock_offset_ms) if self.clock_offset_ms else b""
+        flags = self._is_blind | self._was_blind << 1 | (_HAS_OFFSET if offset else 0)
         sizes = (history.shape, history.version, self.counted, flags, len(self.name))
-        return _HEAD.pack(RECORD_MARK, *sizes) + self.name + base
+        return _HEAD.pack(RECORD_MARK, *sizes) + self.name + offset + base
 
     @classmethod
     def load(cls, record: bytes, path: bytes, classes: dict[bytes, ActiveClass]) -> Instance:
@@ -172,8 +177,11 @@ class Instance:
         """
         _, shape, version, counted, flags, size = _HEAD.unpack_from(record)
         name, base = record[_HEAD.size : _HEAD.size + size], record[_HEAD.size + size :]
+        offset_ms = 0
+        if flags & _HAS_OFFSET:
+            (offset_ms,), base = _OFFSET.unpack_from(base), base[_OFFSET.size :]
         instance = cls(classes[name], path, History(None, base, [], shape, version))
-        instance.counted = counted
+        instance.counted, instance.clock_offset_ms = counted, offset_ms
         instance._is_blind, instance._was_blind = bool(flags & 1), bool(flags & 2)
         return instance
 
@@ -218,6 +226,7 @@ class Instance:
         layout, base = active.code().layout, self.base()
         *_, shape, version = self.history
         _, time_ms, date_ms, seed = unpack_call(active.since)
+        time_ms += self.clock_offset_ms
         call = pack_call(b"", time_ms, date_ms, (seed << 32 ^ crc32(self.path)) & (2**64 - 1))
 
         def convert() -> Any:
@@ -225,7 +234,9 @@ class Instance:
                 return layout.load(base)[0]
             return layout.convert(base, shape, version, active.lineage)
 
-        return self.made(active, self.path, call, convert, max(STATE_BYTES_MAX, len(base)))
+        new = self.made(active, self.path, call, convert, max(STATE_BYTES_MAX, len(base)))
+        new.clock_offset_ms = self.clock_offset_ms
+        return new
 
     def living(self) -> Any:
         """The object itself, unless it is outdated; do not change it.
@@ -274,6 +285,8 @@ class Instance:
     def command(self, call: bytes, size_max: int = STATE_BYTES_MAX, steps_used: int = 0) -> bytes:
         """Run a command with the rest of a budget; the state may not grow beyond ``size_max``."""
         self.refused_bytes = 0
+        if self.clock_offset_ms:
+            call = self._in_own_time(call)
         meter = Meter(STEPS_MAX - steps_used if steps_used < STEPS_MAX else 0)
         answer = self._run(call, meter, False)
         if not self.has_changed:
@@ -289,10 +302,14 @@ class Instance:
     def query(self, call: bytes) -> bytes:
         """Run a query, and undo whatever it has changed."""
         meter = Meter(STEPS_MAX)
-        answer = self._run(call, meter, True)
+        answer = self._run(self._in_own_time(call) if self.clock_offset_ms else call, meter, True)
         if self.has_changed:
             self._undo(meter)
         return failed("a query cannot wait; make it a command") if answer == PARKED else answer
+
+    def _in_own_time(self, call: bytes) -> bytes:
+        asked, time_ms, date_ms, seed = unpack_call(call)
+        return pack_call(asked, time_ms + self.clock_offset_ms, date_ms, seed)
 
     def _run(self, call: bytes, meter: Meter, is_query: bool) -> bytes:
         kind: ObjectClass = self.active.kind or self.active.code()

@@ -336,7 +336,8 @@ class State:
 
     def _replace_object(self, path: bytes, znode: ObjectZnode, data: bytes, date_ms: int) -> bytes:
         active: ActiveClass = znode.instance.active
-        call = pack_call(b"set ", self.time_ms, date_ms, self.zxid)
+        offset_ms: int = znode.instance.clock_offset_ms if znode.instance.is_audited else 0
+        call = pack_call(b"set ", self.time_ms + offset_ms, date_ms, self.zxid)
         try:
             new = active.instance_type().of_data(active, path, data, call)
         except (MemoryError, ClassMissing):
@@ -344,6 +345,8 @@ class State:
         except Exception as error:  # the class cannot decode it
             self.host.report("call_failed", znode.instance, path, call, error=str(error)[:500])
             raise Refused(ErrorCode.BAD_ARGUMENTS) from None
+        if offset_ms:  # the data has its deadlines in the object's time
+            new.clock_offset_ms = offset_ms
         base: bytes = new.history.base
         self.host.replay_bytes += len(base)
         if self.quotas is not None:

@@ -9,6 +9,7 @@ import pytest
 from quorate.client.core import calls
 from quorate.client.core.routing.mover import SLICE_BYTES
 from quorate.objects.classes import register
+from quorate.objects.wire import PARKED, RESULT
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.groups import SPREAD, read_page
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
@@ -244,6 +245,27 @@ def test_an_object_moves_with_its_state_and_its_parked_call(space: Namespace) ->
     target.do(call(b"/p/o", "grow", 1))
 
 
+@pytest.mark.parametrize("target_ms", [1_000, 900_000])
+@pytest.mark.parametrize("is_set", [False, True])
+def test_an_object_takes_its_clock_along(space: Namespace, target_ms: int, is_set: bool) -> None:
+    """Its deadline is neither early nor late after two moves, a restart, and a ``set``."""
+    for number, time_ms in ((1, 50_000), (2, 7_000), (3, target_ms)):
+        activate(space.trees[number])
+        space.trees[number].begin_batch(time_ms, 2)
+    space.clients[1].do(call(b"/p/o", "grow", 1))
+    space.reshard(b"/p", 2)
+    space.trees[2].begin_batch(7_100, 2)
+    space.reshard(b"/p", 3)
+    target = space.clients[3]
+    target.tree.restore(list(target.tree.snapshot()))
+    target.tree.bind_classes()
+    target.tree.begin_batch(target_ms + 20, 2)
+    if is_set:
+        target.do(wire.set_data(b"/p/o", Reader(target.get(b"/p/o").body).string()))
+    answers = [target.do(call(b"/p/o", "until", due_ms)).body[:1] for due_ms in (50_120, 50_121)]
+    assert answers == [RESULT, PARKED]
+
+
 def test_a_stray_object_that_becomes_a_shell_leaves_digests_equal(space: Namespace) -> None:
     """Its parked call counted for nothing in the digest, and does from then on."""
     source = space.clients[1]
@@ -295,12 +317,6 @@ def lacks_the_class(space: Namespace) -> None:
     space.clients[1].do(call(b"/p/o", "grow", 1))
 
 
-def has_another_time(space: Namespace) -> None:
-    lacks_the_class(space)
-    activate(space.trees[2])
-    space.trees[2].begin_batch(60_000, 2)
-
-
 def cannot_be_saved(space: Namespace) -> None:
     lacks_the_class(space)
     activate(space.trees[2])
@@ -323,7 +339,6 @@ def is_frozen(space: Namespace) -> None:
     ("obstacle", "reason"),
     [
         (lacks_the_class, "group 2 lacks that class"),
-        (has_another_time, "differs by 59,000 ms"),
         (is_frozen, "is being repaired"),
         (is_of_level_1, "is being converted"),
         (cannot_be_saved, "is being repaired"),

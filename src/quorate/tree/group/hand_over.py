@@ -104,7 +104,6 @@ def begin(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
         _drop(group, path)
         return True, b""
     moves.number, moves.outgoing = move.number, Shard(move, group.shards)
-    moves.clock_lag_ms = txn.time_ms - state.time_ms
     moves.progress[path] = Progress(path, request.group)
     return True, encode_move(move)
 

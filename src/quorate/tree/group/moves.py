@@ -68,7 +68,6 @@ class Moves:
         progress: of those, and of the last that were withdrawn.
         number: of this group's last move.
         outgoing: that move, until it is over.
-        clock_lag_ms: by how much the log's time was behind the date when it began.
         fences: by source, the number of the newest move to this group.
         incoming: what is being staged; ``staged_ms`` is the log's time of its last piece.
         pieces: of its unfinished slice.
@@ -82,7 +81,7 @@ class Moves:
     def __init__(self) -> None:
         self.requests: dict[bytes, Reshard] = {}
         self.progress: dict[bytes, Progress] = {}
-        self.number = self.clock_lag_ms = self.staged_ms = self.serial = 0
+        self.number = self.staged_ms = self.serial = 0
         self.outgoing: Shard | None = None
         self.fences: dict[int, int] = {}
         self.incoming: Shard | None = None
@@ -112,7 +111,7 @@ class Moves:
 
     def rows(self, *, for_digest: bool = False) -> list[bytes]:
         """For a snapshot, or with checksums in place of the pieces."""
-        numbers = (self.number, self.clock_lag_ms, self.staged_ms, self.serial)
+        numbers = (self.number, self.staged_ms, self.serial)
         rows = [LONG.pack(number) for number in numbers]
         shards = (self.outgoing, self.incoming, self.sealed)
         rows += [b"\0" if each is None else b"\1" + encode_move(each.move) for each in shards]
@@ -131,8 +130,7 @@ class Moves:
 
     def read(self, reader: Reader, shards: ShardMap) -> None:
         """Add what ``rows`` made; raises ``RemoteProtocolError`` if it is malformed."""
-        self.number, self.clock_lag_ms = reader.int64(), reader.int64()
-        self.staged_ms, self.serial = reader.int64(), reader.int64()
+        self.number, self.staged_ms, self.serial = reader.int64(), reader.int64(), reader.int64()
         self.outgoing, self.incoming, self.sealed = [
             Shard(read_move(reader), shards) if reader.boolean() else None for _ in range(3)
         ]

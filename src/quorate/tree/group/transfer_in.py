@@ -3,6 +3,7 @@
 Invariants:
     * only the newest move of a source is staged, and only paths of its shard
     * the zxid is above the source's as of the last slice, so fences rise across the move
+    * TTLs and objects' clocks stand still while their slice is under way, so nothing ends early
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from quorate.tree.restore import Damaged, read_znode
 from quorate.tree.state import State, Transaction
 from quorate.tree.znode import (
     OBJECT_OWNER,
+    ObjectZnode,
     Stored,
     Znode,
     czxid_of,
@@ -34,8 +36,7 @@ from quorate.tree.znode import (
 )
 
 PIECES_BYTES_MAX: Final = 128 << 20
-CLOCKS_APART_MS_MAX: Final = 1_000
-"""Objects keep deadlines in their log's time, which stands still while a whole group is down."""
+_TIME_MS_END: Final = 1 << 48
 
 
 def stage(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
@@ -103,9 +104,8 @@ def is_fenced(group: Group, move: Move) -> bool:
 
 
 def _import(state: State, group: Group, txn: Transaction, shard: Shard, data: bytes) -> None:
-    zxid, time_ms, clock_lag_ms, is_forced = HEAD.unpack_from(data)
+    zxid, time_ms = HEAD.unpack_from(data)
     hand_over.raise_zxid(txn, zxid)
-    apart_ms = 0 if is_forced else abs(txn.time_ms - state.time_ms - clock_lag_ms)
     _add_ancestors(state, group, txn, shard.top if shard.move.ranges else parent_of(shard.top))
     reader = Reader(data, HEAD.size)
     while reader.at < len(data):
@@ -116,7 +116,7 @@ def _import(state: State, group: Group, txn: Transaction, shard: Shard, data: by
             _remove(state, group, path)
             continue
         if int.from_bytes(record[72:80], signed=True) == OBJECT_OWNER:
-            _require_class(state, group, path, more, apart_ms)
+            _require_class(state, group, path, more)
         named, znode, end = read_znode(state, record, 0)
         zxids = (znode.czxid, znode.mzxid, znode.pzxid)
         if named != path or end != len(record) or min(zxids) < 0 or max(zxids) > zxid:
@@ -126,8 +126,13 @@ def _import(state: State, group: Group, txn: Transaction, shard: Shard, data: by
                 state, group, txn, shard.move.number, more
             )
         elif has_ttl(znode.ephemeral_owner):
-            age_ms = min(max(0, time_ms - znode.since_ms), 1 << 48)
+            age_ms = min(max(0, time_ms - znode.since_ms), _TIME_MS_END)
             znode.since_ms = state.time_ms - age_ms
+        elif isinstance(znode, ObjectZnode):
+            offset_ms: int = znode.instance.clock_offset_ms + time_ms - state.time_ms
+            if not 0 <= state.time_ms + offset_ms < _TIME_MS_END:
+                raise RemoteProtocolError("an object's time is impossible")
+            znode.instance.clock_offset_ms = offset_ms
         _put(state, group, path, record if is_plain(znode) else znode)
 
 
@@ -137,17 +142,12 @@ def _add_ancestors(state: State, group: Group, txn: Transaction, path: bytes) ->
         strays.blank(state, group, txn, path)
 
 
-def _require_class(state: State, group: Group, path: bytes, wanted: bytes, apart_ms: int) -> None:
+def _require_class(state: State, group: Group, path: bytes, wanted: bytes) -> None:
     name = Reader(wanted).string()
     active, where = state.classes.get(name), f"{path.decode()} is a {name.decode()}"
     if active is None or not active.lineage or describe_class(active) != wanted:
         has = "lacks that class" if active is None else "runs another version of that class"
         raise Immovable(f"{where}, and group {group.number} {has}; give all groups the same code")
-    if apart_ms > CLOCKS_APART_MS_MAX:
-        raise Immovable(
-            f"{where}, and monotonic_ms() differs by {apart_ms:,} ms in group {group.number}, "
-            "which would shift its leases and delays by as much; force the move if that is harmless"
-        )
 
 
 def _remove(state: State, group: Group, path: bytes) -> None:

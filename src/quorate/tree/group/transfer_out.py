@@ -3,7 +3,7 @@
 All of this is soft state of the node that the mover reads from. On another connection it gets
 BAD_VERSION and starts again, since its last slice may be another node's in place of a lost one.
 
-    data    long zxid | long time | long clock lag | boolean force | row ...
+    data    long zxid | long time | row ...
     row     string path | buffer record | buffer owner or class          no record: it is gone
 
 Invariant: applied in order, the rows create parents before their children, remove them after their
@@ -32,7 +32,7 @@ from quorate.tree.sessions import Owner, Session
 from quorate.tree.state import State
 from quorate.tree.znode import ObjectZnode, Stored, Znode, encode_record
 
-HEAD: Final = Struct(">qqq?")
+HEAD: Final = Struct(">qq")
 CHANGED_SPARE: Final = 1_000_000
 """With so many more changed paths than znodes the mover must be gone, and the notes are dropped."""
 
@@ -109,17 +109,16 @@ def export(state: State, group: Group, session: Session, reader: Reader) -> byte
     if shard is None or shard.move != move:
         raise Refused(ErrorCode.BAD_VERSION)
     copying = _continued(state, group, shard, session.owner, position)
-    is_forced = moves.requests[move.path].is_forced
     try:
         if reason := hand_over.why_not(state, group, move):
             raise Immovable(reason)
-        rows = copying.next_rows(room, is_forced)
+        rows = copying.next_rows(room, moves.requests[move.path].is_forced)
     except Immovable as refusal:
         state.stop_listening(copying)
         return encode_slice(Slice(str(refusal), False, 0, False, 0, b"", 0, b""))
     is_drained = copying.is_walked and not copying.changed
     is_final = is_drained and seal in group.ledger.prepared and is_quiet(group, shard)
-    head = HEAD.pack(state.zxid, state.time_ms, moves.clock_lag_ms, is_forced)
+    head = HEAD.pack(state.zxid, max(state.time_ms, state.host.time_ms))
     top = hand_over.encode_top(hand_over.existing(state, move.path))
     status = (copying.is_walked, len(copying.changed), is_final, group.shards.version)
     return encode_slice(Slice("", *status, top, len(rows), head + b"".join(rows)))
