@@ -20,7 +20,16 @@ from typing import Any, Final, TypeVar
 from quorate.client.core.requests import Kind, Request
 from quorate.client.core.routing import messages
 from quorate.client.core.routing.commit import is_in_doubt
-from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send, SessionIn
+from quorate.client.core.routing.procedure import (
+    Context,
+    Pause,
+    Procedure,
+    Role,
+    Send,
+    SessionIn,
+    ask,
+    raise_if_failed,
+)
 from quorate.client.errors import BadVersion, ClientClosed, Conflict, QuotaExceeded
 from quorate.errors import QuorateError
 from quorate.protocol import moves
@@ -274,16 +283,7 @@ class Mover:
             raise ClientClosed("the supervisor is stopping")
         request = _request(opcode, body, read, kind)
         request.due_ms = self._due_ms
-        (answer,) = yield [Send(group, Role.MAIN, request)]
-        raise_if_failed(group, answer)
-        found: T = answer
-        return found
-
-
-def raise_if_failed(group: int, answer: object) -> None:
-    """Raise an answer that is an error, and say from which group it is."""
-    if isinstance(answer, QuorateError):
-        raise type(answer)(f"group {group}: {answer}")
+        return (yield from ask(group, Role.MAIN, request))
 
 
 def _request(opcode: int, body: bytes, read: Callable[[Reader], T], kind: Kind) -> Request[T]:

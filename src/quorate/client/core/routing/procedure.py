@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from quorate.client.core.host_selector import Rng
 from quorate.client.core.requests import Request
+from quorate.errors import QuorateError
 from quorate.protocol.directory import Directory
 from quorate.protocol.shards import ShardMap
 
@@ -123,3 +124,17 @@ class Context(Protocol):
 
     def spawn(self, procedure: Procedure[None]) -> None:
         """Run a procedure that no caller waits for. Closing waits for it, briefly."""
+
+
+def ask(group: int, role: Role, request: Request[T]) -> Procedure[T]:
+    """Send one request; return its value, or raise its error."""
+    (answer,) = yield [Send(group, role, request)]
+    raise_if_failed(group, answer)
+    value: T = answer
+    return value
+
+
+def raise_if_failed(group: int, answer: object) -> None:
+    """Raise an answer that is an error, and say from which group it is."""
+    if isinstance(answer, QuorateError):
+        raise type(answer)(f"group {group}: {answer}")

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from quorate.client.core.requests import Kind, Request
 from quorate.client.core.routing import messages, reshard
 from quorate.client.core.routing.commit import Committer, Part
-from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send
+from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send, ask
 from quorate.client.core.routing.siblings import nodes_in
 from quorate.client.errors import ClientClosed, Conflict, TimedOut, as_unknown
 from quorate.errors import QuorateError, Refused, UsageError
@@ -109,7 +109,8 @@ def _claim(context: Context, number: int, hosts: str) -> Procedure[None]:
             )
         body = encode_directory({number: Servers(known.version + 1, hosts)}) + INT.pack(number)
         due_ms = context.now_ms + STEP_MS
-        yield from _ask(ROOT_GROUP, _request("add", OpCode.PUBLISH, body, Kind.WRITE, due_ms))
+        request = _request("add", OpCode.PUBLISH, body, Kind.WRITE, due_ms)
+        yield from ask(ROOT_GROUP, Role.MAIN, request)
 
 
 def _overlap(hosts: str, others: str) -> bool:
@@ -178,7 +179,7 @@ def _await_finish(context: Context, number: int) -> Procedure[None]:
     while True:
         request = messages.pending()
         request.due_ms = due_ms
-        transactions = (yield from _ask(ROOT_GROUP, request)).transactions
+        transactions = (yield from ask(ROOT_GROUP, Role.MAIN, request)).transactions
         still_open = {each.txn for each in transactions if number in each.others}
         if not (awaited := still_open if awaited is None else awaited & still_open):
             return
@@ -192,9 +193,9 @@ def _await_finish(context: Context, number: int) -> Procedure[None]:
 
 def _roster_of(context: Context, group: int) -> Procedure[tuple[ShardMap, bytes]]:
     due_ms = context.now_ms + STEP_MS
-    yield from _ask(group, reshard.barrier(due_ms))
+    yield from ask(group, Role.MAIN, reshard.barrier(due_ms))
     request = _request("groups", OpCode.ROSTER, b"", Kind.READ, due_ms)
-    roster = Reader((yield from _ask(group, request))).string()
+    roster = Reader((yield from ask(group, Role.MAIN, request))).string()
     return read_map(Reader(roster)), roster
 
 
@@ -211,10 +212,3 @@ def _request(name: str, opcode: int, body: bytes, kind: Kind, due_ms: int | None
     request = Request(name, "", (opcode, body), lambda frame, at: frame[at:], kind)
     request.due_ms = due_ms
     return request
-
-
-def _ask(group: int, request: Request[Any]) -> Procedure[Any]:
-    (answer,) = yield [Send(group, Role.MAIN, request)]
-    if isinstance(answer, QuorateError):
-        raise answer
-    return answer

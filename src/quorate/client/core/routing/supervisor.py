@@ -12,12 +12,19 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
-from quorate.client.core.requests import Request
 from quorate.client.core.routing import commit, messages
-from quorate.client.core.routing.mover import SLICE_BYTES, Mover, raise_if_failed
-from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send
+from quorate.client.core.routing.mover import SLICE_BYTES, Mover
+from quorate.client.core.routing.procedure import (
+    Context,
+    Pause,
+    Procedure,
+    Role,
+    Send,
+    ask,
+    raise_if_failed,
+)
 from quorate.errors import QuorateError
 from quorate.protocol.groups import (
     TRANSACTION_AGE_MS_MAX,
@@ -111,13 +118,12 @@ class Supervisor:
         """Finish a transaction that is prepared here."""
         is_committed, mark = yield from self._outcome(txn)
         request = messages.finish(txn, (), self._due_ms, commit=is_committed, mark=mark)
-        yield from _ask(self._group, request)
+        yield from ask(self._group, Role.COMMIT, request)
         return "committed" if is_committed else "aborted"
 
     def _outcome(self, txn: TransactionId) -> Procedure[tuple[bool, int]]:
         """Only the home knows, however long it takes to answer."""
-        is_committed, mark = yield from _ask(txn.home, messages.outcome(txn, self._due_ms))
-        return is_committed, mark
+        return ask(txn.home, Role.COMMIT, messages.outcome(txn, self._due_ms))
 
     def _complete(self, txn: TransactionId, others: bytes, mark: int) -> Procedure[str]:
         """Finish a transaction that was committed here in all other groups, then forget it."""
@@ -128,11 +134,6 @@ class Supervisor:
         if not commit.are_all_finished(answers):
             for group, answer in zip(others, answers, strict=True):
                 raise_if_failed(group, answer)
-        yield from _ask(self._group, messages.forget(txn.session, [txn.number], self._due_ms))
+        request = messages.forget(txn.session, [txn.number], self._due_ms)
+        yield from ask(self._group, Role.COMMIT, request)
         return "completed"
-
-
-def _ask(group: int, request: Request[Any]) -> Procedure[Any]:
-    (answer,) = yield [Send(group, Role.COMMIT, request)]
-    raise_if_failed(group, answer)
-    return answer
