@@ -34,8 +34,8 @@ def main() -> None:
         return
     model = (
         f"virtual time, {args.seeds} seeds; the election timeout is 150 ms, and `--rebuild-after` "
-        "2 s; in the rebuilds of four groups, each holds about 1 MB, and each machine has 300 kB/s "
-        "in each direction"
+        "2 s; in the rebuilds of four groups it is 10 s, and each machine has 300 kB/s in each "
+        "direction"
     )
     results, progress = (
         Results({"subject": "machines", "model": model}),
@@ -44,14 +44,16 @@ def main() -> None:
     for seed in range(1, args.seeds + 1):
         progress.step(f"seed {seed}")
         pause_ms, seconds = trials.lose_machine_and_coordinator(seed)
-        one, four = (trials.rebuild_seconds(targets, seed=seed) for targets in (1, 4))
-        for title, value in {
+        figures = {
             "one of 5 machines with 6 groups dies: the longest pause of writes, s": pause_ms / 1000,
             "the coordinator is then away for 5 s: from the death until all are whole, s": seconds,
-            "four groups are rebuilt on one machine, s": one,
-            "on four machines, s": four,
-            "one / four": one / four,
-        }.items():
+        }
+        for size_mb in (1, 4):
+            one, four = (trials.rebuild_seconds(each, size_mb * 10**6, seed) for each in (1, 4))
+            figures[f"four groups of {size_mb} MB are rebuilt on one machine, s"] = one
+            figures[f"{size_mb} MB: on four machines, s"] = four
+            figures[f"{size_mb} MB: one / four"] = one / four
+        for title, value in figures.items():
             results.add(seed=seed, title=title, value=value)
     progress.done()
     finish(args, results)

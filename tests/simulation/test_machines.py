@@ -77,11 +77,8 @@ def test_rc_6_a_rebuild_outlives_its_coordinator():
 
 
 def test_rc_4_a_rebuild_is_faster_on_more_machines():
-    """Four machines rebuild faster than one, and keep writes and deletes."""
-    factor = trials.rebuild_seconds(1) / trials.rebuild_seconds(4)
-    assert factor > 1.5
-    if factor < 3:
-        pytest.xfail(f"{factor:.1f} times as fast, not 3: machines that reconnect report 2 s late")
+    """Four machines rebuild three times as fast as one, and keep writes and deletes."""
+    assert trials.rebuild_seconds(1, 2_000_000) >= 3 * trials.rebuild_seconds(4, 2_000_000)
 
 
 def test_writes_grow_with_groups():

@@ -267,9 +267,12 @@ class Agent:
             may_go = lead.is_settled and now_ms - self._led_since[number][1] >= LEAD_MS_MIN
             # Another leader would send its own snapshot, from the start.
             may_go &= not ({*lead.learners} & {*lead.answering}) - {*lead.caught_up}
+            change = next_change(self.plan, number, lead)
+            # Fault tolerance comes before balance, but a leader that is to leave hands over first.
+            may_go &= not change or key.node in change["remove"]
             if may_go and leader != key.node and leader in lead.caught_up:
                 self._installation.ask(key, {"ask": "transfer", "to": leader})
-            elif change := next_change(self.plan, number, lead):
+            elif change:
                 self._installation.ask(key, {"ask": "change", "change": change})
 
 

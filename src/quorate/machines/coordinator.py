@@ -102,6 +102,7 @@ class Coordinator:
         for number, group in list(plan.groups.items()):
             self._count_silence(number, group, leads.get(number))
             self._advance(plan, number, leads.get(number), shards)
+        self._align_silence(plan)
         led = {number: leads[number] for number in plan.groups if number in leads}
         for number in plan.groups:
             if self._may_change(led.get(number)):
@@ -158,6 +159,17 @@ class Coordinator:
             elif lead is not None or group.stage is Stage.FOUNDING:
                 before_ms = self._silent_ms.get((number, node), -self._elapsed_ms)
                 self._silent_ms[number, node] = before_ms + self._elapsed_ms
+
+    def _align_silence(self, plan: Plan) -> None:
+        """Give up a dead machine's replicas together, although their leaders reported in turn."""
+        absent: dict[str, list[tuple[int, int]]] = {}
+        for number, group in plan.groups.items():
+            for node, at in group.wanted.items():
+                is_late = 2 * self._silent_ms.get((number, node), -1) >= self._rebuild_after_ms
+                if is_late and at not in self._reports:
+                    absent.setdefault(at, []).append((number, node))
+        for keys in absent.values():
+            self._silent_ms |= dict.fromkeys(keys, max(self._silent_ms[key] for key in keys))
 
     def _is_gone(self, plan: Plan, at: str) -> bool:
         """Whether a machine is not worth waiting for: forgotten, or back with an empty disk."""

@@ -82,6 +82,20 @@ def test_only_observed_silence_counts():
     assert plan.groups[1].leaving == {1: "m1"}
 
 
+@pytest.mark.parametrize(("led_from_ms", "is_rebuilt"), [(2_000, True), (8_000, False)])
+def test_a_dead_machines_replicas_are_rebuilt_together(led_from_ms, is_rebuilt):
+    """Also that of a group whose leader reported late, but not of one that is only just back."""
+    plan, coordinator = first_plan(machines("abc"), [1, 2], 3), Coordinator(10_000)
+    plan = step(coordinator, plan, machines("abc"), 0)
+    for now_ms in range(0, 11_000, 1_000):
+        assert not plan.groups[1].leaving
+        seen = reports(plan, machines("abcd")[1:])
+        for report in seen.values() if now_ms < led_from_ms else ():
+            report.replicas.pop(2, None)
+        plan = coordinator.step(plan, seen, [], first_map(2), now_ms)
+    assert [bool(group.leaving) for group in plan.groups.values()] == [True, is_rebuilt]
+
+
 @catches(touches_a_group_without_a_leader)
 def test_a_group_without_a_majority_is_left_alone():
     """Not even the replicas of forgotten machines are replaced."""

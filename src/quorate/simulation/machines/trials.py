@@ -226,13 +226,14 @@ def lose_machine_and_coordinator(seed: int) -> tuple[int, float]:
     return pause_ms, seconds
 
 
-def rebuild_seconds(targets: int, group_bytes: int = 1_000_000, seed: int = 1) -> float:
+def rebuild_seconds(targets: int, group_bytes: int, seed: int = 1) -> float:
     """A machine with replicas of 4 groups dies; from the new plan until they are on the targets.
 
     Each machine has 300 kB/s each way. The leaders are on different machines, and only the targets
     may take replicas: the others are in the zones of the replicas that stay.
     """
-    fleet = Fleet(seed, "a" + "bc" * 4 + "a" * targets, 4, founders=9, hardware=Hardware(100_000))
+    zones = "a" + "bc" * 4 + "a" * targets
+    fleet = Fleet(seed, zones, 4, founders=9, rebuild_after_ms=10_000, hardware=Hardware(100_000))
     writers = Writers(fleet, 0, 10_000)
     writers.count_max = group_bytes // 10_000 * 2  # of four writes, two leave a znode
     assert fleet.run_until(
@@ -240,6 +241,7 @@ def rebuild_seconds(targets: int, group_bytes: int = 1_000_000, seed: int = 1) -
     )
     fleet.hardware = Hardware(300)
     fleet.machines["m1"].crash()
+    fleet.world.run(5 * SECOND)  # while it seems alive, new machines would get a share of its load
     for machine in list(fleet.machines.values())[9:]:
         machine.boot()
     assert fleet.run_until(lambda: any(each.leaving for each in fleet.plan.groups.values()), 20)
