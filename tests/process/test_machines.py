@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 
 from quorate import connect_sync
+from quorate.cli.ask import request
+from quorate.cluster.addresses import parse_address
 from support.harness import PATIENCE, is_alive, run_quorate, wait_until
 from support.machines import Machines
 
@@ -98,6 +100,11 @@ def test_a_group_is_added_and_removed(tmp_path: Path) -> None:
         assert "group 3 is removed" in run_quorate("groups", "remove", "3", *options).stdout
         wait_until(lambda: len(machines.replicas_on_disk("m1")) == 2, PATIENCE, "deletion")
         assert b'quorate_group_replicas_up{group="2"} 1' in machines.page("m1", "/metrics")
+        targets = json.loads(machines.page("m1", "/metrics/targets"))
+        assert [each["labels"]["cluster"] for each in targets] == ["group-1", "group-2"]
+        for each in targets:
+            (address,) = map(parse_address, each["targets"])
+            assert b"quorate_serving 1" in request(address, "GET", "/metrics", PATIENCE)[1]
 
 
 @pytest.mark.alone

@@ -31,7 +31,7 @@ class Kind(StrEnum):
 
 _PAGES = {
     Kind.HEALTH: "/live /livez /ready /readyz",
-    Kind.METRICS: "/metrics /metrics/zookeeper",
+    Kind.METRICS: "/metrics /metrics/zookeeper /metrics/targets",
     Kind.STATUS: "/ /status /cluster",
     Kind.DATA: "/locks /jobs /shards",
 }

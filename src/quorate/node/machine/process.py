@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 import os
 import secrets
@@ -28,6 +29,7 @@ from quorate.node.admin.gate import gate_of
 from quorate.node.admin.live_page import html_page
 from quorate.node.admin.metric_catalogue import MACHINE_METRICS
 from quorate.node.admin.metrics import render
+from quorate.node.admin.request import AdminRequest, Answer
 from quorate.node.admin.server import AdminPages
 from quorate.node.bootstrap import check_certificate_for_auto_id
 from quorate.node.exit_codes import EXIT_CLEAN, EXIT_SETTINGS, exit_code
@@ -123,6 +125,7 @@ class _Machine:
     async def _serve(self, own: NodeSettings) -> None:
         pages = AdminPages(self._status, self._why_not_ready, self._metrics, None, gate_of(own))
         pages.more["/"] = html_page("machine_page")
+        pages.more["/metrics/targets"] = self._targets
         security, admin = self._security, own.admin_listen
         assert admin is not None
         connect = security.admin.secure(pages.connect) if security.admin else pages.connect
@@ -233,7 +236,7 @@ class _Machine:
         return "no leader"
 
     def _status(self) -> dict[str, Any]:
-        plan, machine = self._agent.plan, self._agent.machine
+        machine = self._agent.machine
         nodes = [
             {
                 "group": key.group,
@@ -245,11 +248,6 @@ class _Machine:
             }
             for key, node in sorted(self._nodes.nodes.items())
         ]
-        admins = plan and [
-            plan.machines[at].address(number, ADMIN_OFFSET)
-            for number, group in plan.groups.items()
-            for at in group.replicas.values()
-        ]
         return self._seen | {
             "machine": machine.name,
             "id": machine.id,
@@ -257,8 +255,27 @@ class _Machine:
             "is_current": self._is_current(),
             "why_not_ready": self._why_not_ready(),
             "nodes": nodes,
-            "replica_admins": admins or [],
+            "replica_admins": [each for admins in self._admins().values() for each in admins],
         }
+
+    def _admins(self) -> dict[int, list[str]]:
+        """The admin addresses of each group's replicas."""
+        if (plan := self._agent.plan) is None:
+            return {}
+        return {
+            number: [
+                plan.machines[at].address(number, ADMIN_OFFSET) for at in group.replicas.values()
+            ]
+            for number, group in plan.groups.items()
+        }
+
+    def _targets(self, _request: AdminRequest) -> Answer:
+        """For the HTTP service discovery of Prometheus, since replicas move."""
+        found = [
+            {"targets": admins, "labels": {"cluster": f"group-{number}"}}
+            for number, admins in self._admins().items()
+        ]
+        return 200, "application/json", json.dumps(found).encode()
 
     def _metrics(self) -> str:
         return render(MACHINE_METRICS, self._status())
