@@ -36,7 +36,7 @@ def finish_after_cut(patches: Patches) -> None:
 @GROUP.mutant(_SOURCE)
 def mark_not_carried(patches: Patches) -> None:
     """A decide and a finish raise the mark, so a transaction is in a view in all groups or none."""
-    patches.put(cuts, "carry_mark", lambda _state, _mark: None)
+    patches.put(cuts, "carry_mark", lambda *_: None)
     trust_no_clock(patches)  # within the window, commit wait hides the lack of this rule
 
 

@@ -45,9 +45,6 @@ VIEWS_BYTES_MAX: Final = 64 << 20
 VIEWS_MAX: Final = 2_000
 """The same for their number, since a read looks through all later ones; unread ones are fewer."""
 
-MARK_STEP_MAX: Final = 1 << 32
-"""One request raises a mark by no more, so that none can use up the numbers."""
-
 _CUT: Final = Struct(">qi")
 _ANSWER: Final = Struct(">?qi")
 

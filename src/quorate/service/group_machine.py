@@ -65,14 +65,15 @@ class GroupMachine:
             client = sender if isinstance(sender, GroupClient) else None
         owner = (context.node, context.incarnation, number)
         self._apply(group, session_id, owner, frames, date_ms, client)
-        while group.released:
-            adopted = group.released.pop()
-            self._tracker.attached(adopted.session_id, adopted.timeout_ms)
         while group.is_freed:
             group.is_freed = False
             self._connections.lock_waits.wake_reads(self._handler)
             for freed_id in group.parking.freed(group.locks):
                 self._resume(group, freed_id, date_ms)
+        while group.released:
+            adopted = group.released.pop()
+            if adopted.session_id in self._tree.sessions:  # or a freed write has claimed it
+                self._tracker.attached(adopted.session_id, adopted.timeout_ms)
 
     def _apply(
         self,

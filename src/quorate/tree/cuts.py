@@ -16,7 +16,6 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.cuts import (
     GAP_FACTOR,
     GAP_MS_MIN,
-    MARK_STEP_MAX,
     WAIT_MS_MAX,
     CutAnswer,
     encode_answer,
@@ -29,6 +28,8 @@ from quorate.tree.sessions import Owner
 from quorate.tree.state import State, Transaction
 from quorate.tree.views import View
 
+_MARKS_AT_FIRST: Final = 1 << 48
+_MARKS_PER_MS: Final = 1 << 16
 _MARK_MAX: Final = 1 << 61
 
 
@@ -58,9 +59,9 @@ def cut(
     state: State, number: int, wait_ms: int, date_ms: int, asker: Owner | None = None, xid: int = 0
 ) -> bool:
     """Open a view and begin the commit wait, if ``number`` can become the mark."""
-    if number <= state.mark or _raise_mark(state, number) != number:
+    if not state.mark < number <= _mark_max(date_ms):
         return False
-    group = state.group
+    state.mark, group = number, state.group
     wait_ms = 0 if group is None else wait_ms
     state.cut_due_ms = state.time_ms + max(GAP_MS_MIN, GAP_FACTOR * wait_ms)
     state.views.add(View(number, None if group is None else group.shards, state.time_ms, date_ms))
@@ -69,16 +70,19 @@ def cut(
     return True
 
 
-def carry_mark(state: State, mark: int) -> None:
+def carry_mark(state: State, mark: int, date_ms: int) -> None:
     """Take on a transaction's mark, so that no view has what follows it here, and lacks it."""
-    _raise_mark(state, mark)
+    state.mark = max(state.mark, min(mark, _mark_max(date_ms)))
     if state.group is not None and state.group.armed is not None:
         state.group.armed.note_mark(mark)
 
 
-def _raise_mark(state: State, mark: int) -> int:
-    state.mark = max(state.mark, min(mark, state.mark + MARK_STEP_MAX, _MARK_MAX))
-    return state.mark
+def _mark_max(date_ms: int) -> int:
+    """Keeps a faulty client from using up the numbers, or from putting one group out of reach.
+
+    The bound rises alike in all groups. Sound clients stay below its first term, whatever the date.
+    """
+    return min(_MARKS_AT_FIRST + max(date_ms, 0) * _MARKS_PER_MS, _MARK_MAX)
 
 
 def sweep_views(state: State, now_ms: int) -> None:

@@ -14,6 +14,7 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.groups import SPREAD, read_page
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.moves import LAST_PIECE, WITHDRAWN, encode_move
+from quorate.protocol.shards import range_of
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.tree import audits
 from quorate.tree.classes import switch_to
@@ -310,6 +311,15 @@ def test_an_object_moves_to_a_group_that_has_missed_edits_of_its_class(space: Na
     space.clients[1].do(call(b"/p/o", "grow", 3))
     space.reshard(b"/p", 2)
     assert space.clients[2].do(call(b"/p/o", "grow", 1)).body[1:] == b"\4"
+
+
+@pytest.mark.parametrize("shift", [0, 1])
+def test_no_range_of_a_held_lock_moves(space: Namespace, shift: int) -> None:
+    """Whichever range has the contender: a spread path could never be locked again."""
+    space.clients[1].do(wire.create(b"/p/lock-0000000001", flags=1))
+    ranges = bytes([range_of(b"lock-0000000001") ^ shift])
+    space.clients[1].do(reshard(b"/p", 2, ranges, force=True))
+    assert "move it as a whole" in space.mover(1).move(b"/p")
 
 
 def lacks_the_class(space: Namespace) -> None:

@@ -9,8 +9,10 @@ from quorate.protocol.groups import SPREAD
 from quorate.protocol.jute import INT, encode_buffer
 from quorate.protocol.shards import RANGES, evened, roster_path
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
+from quorate.tree.group.commit import HANDLERS, TURN_HANDLERS
 from quorate.tree.tree import Tree
 from support.group_trees import (
+    OWNER,
     SUPERVISOR,
     Caller,
     Namespace,
@@ -70,6 +72,7 @@ def test_a_group_joins_with_the_map_its_shells_and_their_acls():
         space.supervisors[1].do(forget(txn))
         assert third.tree.state.group.shards.groups == groups
         assert third.tree.znodes[b"/s"].acl.wire == space.trees[1].znodes[b"/s"].acl.wire
+        assert third.tree.znodes[b"/s"].aversion == 1
     assert space.supervisors[2].send(prepare(*change(space, 3))).error == ErrorCode.BAD_ARGUMENTS
 
 
@@ -204,3 +207,15 @@ def test_evening_out_moves_only_what_a_new_group_gets():
     after = evened(before, [1, 2, 5])
     assert sorted(after.count(group) for group in (1, 2, 5)) == [85, 85, 86]
     assert {new for old, new in zip(before, after, strict=True) if old != new} == {5}
+
+
+@pytest.mark.parametrize("opcode", sorted({*HANDLERS, *TURN_HANDLERS, OpCode.CUT}))
+def test_no_request_of_groups_reads_beyond_its_frame(opcode):
+    """Nodes join parked frames differently, so what follows one must not change its reply."""
+    for size in range(0, 48, 4):
+        frame, replies = wire.Part(opcode, bytes(size)).frame(1), []
+        for frames in (frame, frame + wire.set_data(b"/", b"").frame(2)):
+            caller, out = Namespace(Tree(), Tree()).supervisors[1], []
+            caller.tree.apply_frames(caller.id, OWNER, frames, 1_000, out)
+            replies.append(out[0])
+        assert replies[0] == replies[1]

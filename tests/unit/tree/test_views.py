@@ -8,7 +8,7 @@ import pytest
 
 from quorate.mutants import views as mutants
 from quorate.protocol import zookeeper_client as wire
-from quorate.protocol.cuts import MARK_STEP_MAX, VIEW_IDLE_MS, VIEWS_MAX, CutAnswer
+from quorate.protocol.cuts import VIEW_IDLE_MS, VIEWS_MAX, CutAnswer
 from quorate.protocol.groups import SPREAD, STAT_CURSOR, read_page
 from quorate.protocol.jute import LONG, Reader, encode_buffer
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
@@ -45,8 +45,16 @@ def test_a_cut_is_refused_at_the_mark_and_too_soon(me):
     assert cut(me, 5) == CutAnswer(True, 5, 0)
     assert cut(me, 6, after_ms=5) == CutAnswer(False, 5, 15)
     assert cut(me, 5) == CutAnswer(False, 5, 0)
-    assert cut(me, 2**63 - 1) == CutAnswer(False, 5 + MARK_STEP_MAX, 0)
+    assert cut(me, 2**63 - 1) == CutAnswer(False, 5, 0)
     assert me.tree.zxid == zxid
+
+
+def test_no_client_puts_a_mark_out_of_the_other_groups_reach():
+    """However often it has raised one group's, another accepts a cut at that number."""
+    space, one, two = two_groups()
+    for _ in range(3):
+        one.do(decide(space.new_id(1), [], wire.set_data(b"/a", b""), mark=2**62))
+    assert cut(two, one.tree.state.mark).is_accepted
 
 
 def test_only_a_group_waits_and_then_rests_ten_times_as_long(me):

@@ -168,7 +168,7 @@ def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         if roster.admit(state, group, session, change, group.number)[1:] != sorted(others):
             raise Refused(ErrorCode.BAD_ARGUMENTS)
         roster.regroup(state, group, txn, change)
-        cuts.carry_mark(state, mark)
+        cuts.carry_mark(state, mark, txn.time_ms)
         ledger.committed[txn_id] = Committed(state.time_ms, others, state.mark)
         return True, _HANDED_OVER + encode_mark(state.mark)
     roster.admit_groups(group, [group.number, *others])
@@ -183,7 +183,7 @@ def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if happened:
         group.commits += 1
-        cuts.carry_mark(state, mark)
+        cuts.carry_mark(state, mark, txn.time_ms)
         results += encode_mark(state.mark)
         if others:
             ledger.committed[txn_id] = Committed(state.time_ms, others, state.mark)
@@ -213,7 +213,7 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         group.aborts += 1
         return False, b""
     group.commits += 1
-    cuts.carry_mark(state, mark)
+    cuts.carry_mark(state, mark, txn.time_ms)
     shards = group.shards
     # The parts are in the views above the home's mark, although those were opened before now.
     state.views.begin_finish(max(mark, prepared.mark), prepared.exclusive)
@@ -294,7 +294,7 @@ def _drop_outcomes(group: Group, session_id: int, numbers: list[int]) -> None:
 
 def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     directory = read_directory(reader)
-    claimed = reader.int32() if reader.at < len(reader.data) else 0
+    claimed = reader.int32() if reader.at < reader.end else 0
     roster.publish(group, txn.session, directory, claimed)
     return False, b""
 

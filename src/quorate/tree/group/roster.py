@@ -3,7 +3,7 @@
 That transaction involves the groups of both maps, and the root group is its home. It locks
 ``roster_path(group)`` as a hand-over locks its top, so no other change of the map overlaps it.
 
-    roster   shard map | ACL of each spread path, in the order of the paths
+    roster   shard map | int aversion and ACL of each spread path, in the order of the paths
 
 Invariants:
     * of the clusters that claim one number at once, only the first gets into the directory
@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.directory import GROUP_NUMBER_MAX, NOWHERE, Directory, Servers, is_fit, merged
-from quorate.protocol.jute import Reader
+from quorate.protocol.jute import INT, Reader
 from quorate.protocol.shards import (
     GROUPS_MAX,
     ROOT_GROUP,
@@ -29,9 +29,10 @@ from quorate.protocol.shards import (
 )
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import OPEN_ACL, Entry, read_acl
+from quorate.tree.group import strays
 from quorate.tree.group.group import Group, require_supervisor
 from quorate.tree.multi import Part, Regroup, SetAcl
-from quorate.tree.paths import SYSTEM, is_valid_path, parent_of
+from quorate.tree.paths import SYSTEM, is_valid_path
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, State, Transaction
@@ -61,7 +62,7 @@ def export(state: State, group: Group, session: Session) -> bytes:
     for path in sorted(group.shards.spread):
         znode = state.znodes.shown(path)
         assert znode is not None
-        acls.append(znode.acl.wire)
+        acls.append(INT.pack(znode.aversion) + znode.acl.wire)
     return encode_map(group.shards) + b"".join(acls)
 
 
@@ -131,22 +132,21 @@ def regroup(state: State, group: Group, txn: Transaction, part: Regroup) -> None
     group.adopt(shards.with_groups(sorted({*shards.groups} ^ {part.group})))
     for path in group.shells:
         if path not in state.znodes:
-            acl = state.acls.find(acls[path]) if path in acls else OPEN_ACL
-            parent = state.find(parent_of(path))
-            assert parent is not None
-            state.touch(parent_of(path), parent)
-            state.add_znode(path, Znode(b"", acl, txn.zxid, txn.time_ms, 0), parent)
+            shell = Znode(b"", OPEN_ACL, txn.zxid, txn.time_ms, 0)
+            if path in acls:
+                shell.aversion, shell.acl = acls[path][0], state.acls.find(acls[path][1])
+            strays.add(state, path, shell)
 
 
-def _read(roster: bytes) -> tuple[ShardMap, dict[bytes, tuple[Entry, ...]]]:
+def _read(roster: bytes) -> tuple[ShardMap, dict[bytes, tuple[int, tuple[Entry, ...]]]]:
     reader = Reader(roster)
     shards = read_map(reader)
-    acls: dict[bytes, tuple[Entry, ...]] = {}
+    acls: dict[bytes, tuple[int, tuple[Entry, ...]]] = {}
     for path in sorted(shards.spread):
-        entries = read_acl(reader)
+        aversion, entries = reader.int32(), read_acl(reader)
         if not entries:
             raise RemoteProtocolError("a roster has a spread path without an ACL")
-        acls[path] = entries
+        acls[path] = (aversion, entries)
     if shards.is_blank or not all(_is_top(path) for path in [*shards.placed, *shards.spread]):
         raise RemoteProtocolError("a roster has an impossible map")
     return shards, acls

@@ -75,6 +75,7 @@ class Export(ChangeListener):
         self.before_change(path, None)
 
     def _is_old(self, path: bytes) -> bool:
+        self._require_no_queue(path)  # also in the ranges that stay
         return self.shard.has(path) and not self.changed.get(path, False)
 
     def next_rows(self, room: int, is_forced: bool) -> list[bytes]:
