@@ -67,7 +67,7 @@ def test_a_lock_stays_held_and_its_waiters_keep_their_places(clients):
             for group in ROUTE:
                 bob.move("/held", group=group)
                 ann.transact(lambda change: change.set("/held/data", b"x"), under=hold)
-                until(lambda: ann.ephemerals("/held") == [hold.path], "the hold is claimed")
+                assert ann.ephemerals("/held") == [hold.path]
                 assert (hold.is_sure, granted, ann.children("/held/lock")) == (True, [], queue)
         for each in waits:
             each.result(PATIENCE)
@@ -208,3 +208,21 @@ def test_a_zookeeper_client_cannot_follow(groups, clients):
             ann.move("/theirs", group=2)
         ann.move("/theirs", group=2, force=True)
         assert fired.wait(PATIENCE)
+
+
+@in_a_loop
+async def test_a_setting_is_current_while_its_new_group_connects(groups):
+    """That is no outage, so after ``sync`` it does not give the last known value."""
+    async with quorate.connect(groups.servers) as writer:
+        for path in map("/flag-{}".format, range(5)):
+            await writer.create(path, b"1")
+            async with quorate.connect(groups[1].servers) as reader:
+                setting = reader.follow(path, decode=int, default=0)
+                assert await setting.get() == 1
+                with quorate.connect_sync(
+                    groups.servers
+                ) as other:  # the reader's loop stands still
+                    other.move(path, group=2)
+                    other.set(path, b"2")
+                await reader.sync("/")
+                assert await setting.get(timeout_ms=WAIT_MS) == 2

@@ -85,10 +85,12 @@ def test_the_checks_of_a_listing_go_to_their_groups_with_the_first_pages_pzxid()
     ],
 )
 def test_the_stat_of_a_spread_path_covers_all_groups(read, opcode, head):
-    """The rest of it is the owner's."""
+    """The rest is the owner's. Counts from before and after a move are not added."""
     script = Script()
-    script.on(opcode, 1, head + stat_bytes(mzxid=9, num_children=1, cversion=2**31 - 1, pzxid=10))
-    script.on(LIST, 2, script.page(2, [], mzxid=1, num_children=2, cversion=4, pzxid=20))
+    script.on(opcode, 1, *[head + stat_bytes(mzxid=9)] * 2)
+    script.on(LIST, 1, *[script.page(1, [], num_children=1, cversion=2**31 - 1, pzxid=10)] * 2)
+    moved = script.page(2, [], ranges=bytes(range(256)), num_children=3)
+    script.on(LIST, 2, moved, script.page(2, [], mzxid=1, num_children=2, cversion=4, pzxid=20))
     value = script.call(read(b"/s", "/s"))
     stat = getattr(value, "stat", value)
     assert (stat.mzxid, stat.num_children, stat.cversion, stat.pzxid) == (9, 3, 3 - 2**31, 30)

@@ -511,12 +511,19 @@ class SessionCore:
         if frame[4:8] == _EVENT_XID:
             event_type, path, zxid = decode_event(frame)
             if event_type == LAYOUT_EVENT:
+                self._keep_own_leases()
                 self._take_layout(read_layout(Reader(path, 0)))
                 return
             self.watching.on_event(event_type, path, zxid)
             self.alarms.on_event(event_type, path)
         else:
             self.traffic.receive(frame, self.now_ms)
+
+    def _keep_own_leases(self) -> None:
+        """When a single cluster becomes a group, each hold begins with its session's lease."""
+        if self.layout is None and self.sibling is None:
+            for holder in self.lease_keeper.holders:
+                holder.own_until_ms = self.lease.until_ms
 
     def _take_layout(self, layout: Layout | None) -> None:
         """Note what the node knows of the groups, or leave a node that is not of this one."""
@@ -569,10 +576,7 @@ class SessionCore:
             return
         self.session, self._password = Session(session_id, timeout_ms), password
         self._is_new_session = session_id != known
-        if self.layout is None:  # it may be a group by now, where a handshake renews no hold
-            for holder in self.lease_keeper.holders:
-                if not holder.is_unclaimed:
-                    holder.own_until_ms = self.lease.until_ms
+        self._keep_own_leases()  # it may be a group by now, where a handshake renews no hold
         self.lease.attached(
             self._handshake_ms,
             self.now_ms,

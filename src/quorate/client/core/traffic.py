@@ -62,6 +62,8 @@ _PING_XID: Final = int(Xid.PING)
 _AUTH_XID: Final = int(Xid.AUTH)
 _SET_WATCHES: Final = int(OpCode.SET_WATCHES2)
 _CALL: Final = int(OpCode.CALL)
+_OF_LATER_LEVELS: Final = (int(OpCode.CALL), int(OpCode.CUT))
+"""A cluster that numbers writes may still answer these with UNIMPLEMENTED."""
 _UNIMPLEMENTED: Final = int(ErrorCode.UNIMPLEMENTED)
 _VIEW_MISSING: Final = int(ErrorCode.VIEW_MISSING)
 _ASK_ELSEWHERE: Final = frozenset(
@@ -335,7 +337,7 @@ class Traffic:
         It need not be the oldest request: ZooKeeper's refusal overtakes replies to earlier reads.
         """
         return self.numbering.known is None and any(
-            request.xid == xid and request.serial and request.opcode != OpCode.CALL
+            request.xid == xid and request.serial and request.opcode not in _OF_LATER_LEVELS
             for request in self._sent
         )
 

@@ -44,7 +44,7 @@ class Claims:
         self._sessions, self._running, self._on_moved = sessions, running, on_moved
         self._on_lapse = on_lapse
         self._lapses: dict[int, bytes] = {}  # by group, the last that it has told of
-        self._wanted: dict[int, int] = {}  # by group: how often, since its procedure began
+        self._wanted = sessions.claims
 
     def follow(self, old: ShardMap) -> None:
         """Act on the change from this map to the newest."""
@@ -115,9 +115,11 @@ class Claims:
             wanted, passwords = self._wanted[group], []
             # After a silence, a write may come just before the session's expiry.
             if core.lease.is_fresh(sessions.now_ms):
-                passwords = [each.password for each in sessions.mains.values() if each.session.id]
+                passwords = sessions.passwords
                 for participant in core.participants:
                     participant.is_unclaimed = False
+                assert core.sibling is not None
+                core.sibling.leases.shorten(sessions.now_ms)
             request = claim(sessions.followed.version, passwords, [])
             (answer,) = yield [Send(group, Role.MAIN, request)]
             if isinstance(answer, ClientClosed):

@@ -14,6 +14,7 @@ from typing import Any, Final, TypeAlias
 
 from quorate.client.core import requests
 from quorate.client.core.requests import Kind, Request
+from quorate.client.core.routing.listing import await_map
 from quorate.client.core.routing.messages import owner_of
 from quorate.client.core.routing.procedure import Context, Procedure, Role, Send
 from quorate.client.core.routing.procedures import Procedures
@@ -85,6 +86,7 @@ class Dispatch:
     ) -> None:
         self.anchors: tuple[SessionCore, ...] = ()
         self.is_disturbed = False
+        self._context = context
         self._procedures, self._snapshots = Procedures(context), Snapshots(context)
         self._sessions, self._running, self._watches = sessions, running, watches
         self._timeout_ms = sessions.entry.settings.request_timeout_ms
@@ -188,9 +190,22 @@ class Dispatch:
         core.submit(request, sessions.now_ms)
 
     def _ephemerals(self, wire_path: bytes, request: Request[Any]) -> Procedure[list[str]]:
+        """Between a move and its claim, a znode is in none of the client's sessions."""
+        sessions = self._sessions
+        while True:
+            if not sessions.claims:
+                shards = sessions.followed
+                found = yield from self._list_ephemerals(wire_path, request)
+                if shards is sessions.shards and not sessions.claims:
+                    return found
+            reason = "some may have moved to a group that does not answer"
+            yield from await_map(self._context, request, reason=reason)
+
+    def _list_ephemerals(self, wire_path: bytes, request: Request[Any]) -> Procedure[list[str]]:
         sends = []
         for group, core in self._sessions.mains.items():
-            if not core.is_closing and (core.session.id or len(core.traffic)):
+            is_over = core.is_closing or self._sessions.shards.has_removed(group)
+            if not is_over and (core.session.id or len(core.traffic)):
                 sends.append(Send(group, Role.MAIN, requests.ephemerals(wire_path, request.path)))
                 sends[-1].request.due_ms = request.due_ms
         found: list[str] = []

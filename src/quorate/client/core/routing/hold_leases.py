@@ -42,6 +42,13 @@ class HoldLeases(LeaseKeeper):
             self._earliest_ms = min(holder.own_until_ms for holder in self.holders)
         return self._earliest_ms
 
+    def shorten(self, now_ms: int) -> None:
+        """Let no lease outlast this session's timeout, which another group or node may have cut."""
+        core, self._newest = self._core, None
+        for each in core.participants:
+            if not each.is_unclaimed:
+                each.own_until_ms = min(each.own_until_ms, now_ms + core.lease.span_ms)
+
     def due_ms(self, *, is_connected: bool) -> int:
         """When ``check_lease`` or ``renew`` is due, if there are holders."""
         until_ms = min(self._first_end_ms(), self._core.lease.until_ms)
@@ -101,7 +108,7 @@ class HoldLeases(LeaseKeeper):
         for holder, presence in zip(asked, found, strict=True):
             if presence == Presence.GONE:
                 holder.lose("its znode was deleted")
-            elif presence == Presence.OWN:
+            elif presence == Presence.OWN and holder.core is core:
                 holder.own_until_ms = max(holder.own_until_ms, sent_ms + core.lease.span_ms)
             else:
                 self._rested_ms = core.now_ms + min(RETRY_MS, core.lease.span_ms // 16)

@@ -9,7 +9,7 @@ Invariant: a listing is made of answers that cover each range exactly once.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Any, Final
 
 from quorate.client.core import requests
@@ -34,9 +34,9 @@ def covers_each_range_once(ranges: Iterable[bytes]) -> bool:
 
 
 def sharers(context: Context, wire_path: bytes) -> list[int]:
-    """The groups with a copy of a spread path; its owner first."""
+    """The groups with a copy of a spread path, its owner first; also those without a range now."""
     owner = context.shards.owner_of(wire_path)
-    return [owner, *sorted(set(context.shards.spread[wire_path]) - {owner})]
+    return [owner, *sorted(set(context.shards.groups) - {owner})]
 
 
 def children(context: Context, caller: Request[Any]) -> Procedure[list[str] | Listing]:
@@ -68,7 +68,7 @@ def _list(
     pzxids: dict[int, int] = {}
     while cursors and not caller.is_settled:
         asked = {group: messages.page(caller, wire_path, at) for group, at in cursors.items()}
-        answers = yield from _read(asked)
+        answers = yield from _read(asked.items())
         if answers is None:
             return None
         for group, (page, stat) in zip(asked, answers, strict=True):
@@ -87,10 +87,10 @@ def with_stat(context: Context, caller: Request[Any]) -> Procedure[Any]:
     """``get``, ``exists`` or ``get_acl`` of a spread path."""
     wire_path = messages.path_of(caller)
     while True:
-        owner, *others = sharers(context, wire_path)
-        asked = {group: messages.page(caller, wire_path, STAT_CURSOR) for group in others}
-        answers = yield from _read({owner: messages.copy_of(caller, caller.due_ms), **asked})
-        if answers is not None:
+        groups = sharers(context, wire_path)
+        asked = [(group, messages.page(caller, wire_path, STAT_CURSOR)) for group in groups]
+        answers = yield from _read([(groups[0], messages.copy_of(caller, caller.due_ms)), *asked])
+        if answers is not None and covers_each_range_once(page.ranges for page, _ in answers[1:]):
             break
         yield from await_map(context, caller)
     value, copies = answers[0], [stat for _, stat in answers[1:]]
@@ -100,12 +100,12 @@ def with_stat(context: Context, caller: Request[Any]) -> Procedure[Any]:
 
 
 def summed(stat: Stat, copies: list[Stat]) -> Stat:
-    """The Stat of a spread path, from its owner's and those of the other groups."""
-    cversion = stat.cversion + sum(copy.cversion for copy in copies)
+    """The Stat of a spread path, from its owner's and the counters of all copies."""
+    cversion = sum(copy.cversion for copy in copies)
     return stat._replace(
-        num_children=stat.num_children + sum(copy.num_children for copy in copies),
+        num_children=sum(copy.num_children for copy in copies),
         cversion=(cversion + 2**31) % 2**32 - 2**31,
-        pzxid=stat.pzxid + sum(copy.pzxid for copy in copies),
+        pzxid=sum(copy.pzxid for copy in copies),
     )
 
 
@@ -119,7 +119,7 @@ def pzxids_of(
     """
     owner, *others = sharers(context, wire_path)
     asked = {group: messages.page(caller, wire_path, STAT_CURSOR) for group in others}
-    answers = yield from _read(asked)
+    answers = yield from _read(asked.items())
     if answers is None:
         raise Moved(f"{caller.name}: the shard map is changing")
     pzxids = {group: stat.pzxid for group, (_, stat) in zip(others, answers, strict=True)}
@@ -132,7 +132,7 @@ def count(context: Context, caller: Request[Any]) -> Procedure[int]:
     while True:
         shards = context.shards
         groups = shards.groups_within(wire_path)
-        answers = yield from _read({group: messages.count(caller, wire_path) for group in groups})
+        answers = yield from _read([(group, messages.count(caller, wire_path)) for group in groups])
         if answers is not None and all(version == shards.version for version, _ in answers):
             return sum(number for _, number in answers)
         yield from await_map(context, caller)
@@ -152,11 +152,11 @@ def await_map(
     yield Pause(min(pause_ms, left_ms))
 
 
-def _read(asked: dict[int, Request[Any]]) -> Procedure[list[Any] | None]:
+def _read(asked: Collection[tuple[int, Request[Any]]]) -> Procedure[list[Any] | None]:
     """The answers of these groups; None if one has another map. The first error is raised."""
     if not asked:
         return []
-    answers = yield [Send(group, Role.MAIN, request) for group, request in asked.items()]
+    answers = yield [Send(group, Role.MAIN, request) for group, request in asked]
     for answer in answers:
         if isinstance(answer, Moved):
             return None

@@ -164,8 +164,8 @@ class Procedures:
             return [Part(owner, request, is_guard=True), *others]  # which makes it the home
 
         results = yield from self._committer.commit(request, split)
-        stat, *copies = [value for _, value, _ in results if isinstance(value, Stat)]
-        return listing.summed(stat, copies)
+        copies = [value for _, value, _ in results if isinstance(value, Stat)]
+        return listing.summed(copies[0], copies)
 
 
 def _read_unchanged(part: Request[Any]) -> tuple[bytes, int, int]:

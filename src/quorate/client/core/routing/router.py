@@ -253,6 +253,7 @@ class Router:
             core.sibling.free()
             self.touch(core)
         self._sessions.tick()
+        self._states += self._sessions.report_unreached()
         self._running.tick()
         self._dispatch.tick()
 
@@ -333,7 +334,7 @@ class Router:
     def _follow_map(self) -> None:
         old, self._sessions.followed = self._sessions.followed, self._sessions.shards
         self._claims.follow(old)
-        self._states += self._sessions.follow_map()
+        self._states += self._sessions.follow_map() + self._sessions.report_unreached()
         self._watches.remap(old)
         self._dispatch.release(is_new_map=True)
 

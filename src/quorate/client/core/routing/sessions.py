@@ -7,7 +7,7 @@ from quorate.client.core.routing.siblings import Sibling, Siblings, nodes_in
 from quorate.client.core.session import SessionCore
 from quorate.client.values import State
 from quorate.protocol.directory import NOWHERE
-from quorate.protocol.shards import OWN_GROUP, ROOT_GROUP, Layout
+from quorate.protocol.shards import GROUPS_MAX, OWN_GROUP, ROOT_GROUP, Layout
 
 
 class Sessions(Siblings):
@@ -16,6 +16,7 @@ class Sessions(Siblings):
     Attributes:
         entry: the main session that the client began with; the root's once that group is removed.
         mains: the main sessions, by group.
+        claims: by group, how often a claim was wanted since the unfinished one began.
         state: what callers see.
         is_over: no further session connects.
     """
@@ -32,10 +33,13 @@ class Sessions(Siblings):
         self.mains = {layout.group: entry}
         self.state = entry.state
         self.is_over = False
+        self.claims: dict[int, int] = {}
         self._commits: dict[int, SessionCore] = {}
         self._states = {entry: entry.state}  # of the main sessions that have been connected
         self._reported: State | None = None
         self._retiring: dict[SessionCore, int] = {}  # of removed groups, with when to close them
+        self._retired_passwords: list[bytes] = []  # the latest first
+        self._unreached: dict[SessionCore, int] = {}  # with ephemerals to claim, and since when
         self._cut_off_ms: int | None = None
         Sibling(self, entry, layout.group, Role.MAIN).learn(layout)
         self.touched[entry] = None
@@ -71,6 +75,12 @@ class Sessions(Siblings):
         core.tick(self.now_ms)
         return core
 
+    @property
+    def passwords(self) -> list[bytes]:
+        """Of the sessions whose ephemeral znodes may have moved."""
+        living = [each.password for each in self.mains.values() if each.session.id]
+        return (living + self._retired_passwords)[:GROUPS_MAX]
+
     def share_credentials(self, body: bytes) -> None:
         """Give all sessions an identity that one has been granted."""
         for core in self.cores:
@@ -98,6 +108,8 @@ class Sessions(Siblings):
                 due_ms = self._retiring.setdefault(core, self.now_ms + core.session.timeout_ms)
                 if due_ms <= self.now_ms and not (len(core.traffic) or core.participants):
                     del by_group[group], self._retiring[core]
+                    if core.traffic.has_ephemerals:
+                        self._retired_passwords.insert(0, core.password)
                     core.close(self.now_ms)
         if self.is_over or any(core.state is State.CONNECTED for core in self.cores):
             self._cut_off_ms = None
@@ -131,6 +143,18 @@ class Sessions(Siblings):
             if self.state is not self._reported or state is State.LOST:
                 self._reported = self.state
                 reported.append(self.state)
+        return reported
+
+    def report_unreached(self) -> list[State]:
+        """Warn of a group that has never been reached, before moved ephemerals expire there."""
+        reported = []
+        for core in self.mains.values():
+            if core.traffic.has_ephemerals and core not in self._states and not core.is_closing:
+                waited_ms = self.now_ms - self._unreached.setdefault(core, self.now_ms)
+                is_late = waited_ms >= self.entry.session.timeout_ms // 4
+                if is_late and not self.shards.has_removed(core.group):
+                    self._states[core] = State.SUSPENDED
+                    reported += self.report(core, [State.SUSPENDED])
         return reported
 
     def _worst_state(self) -> State:

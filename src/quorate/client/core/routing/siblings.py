@@ -98,13 +98,13 @@ class Sibling:
     """One session among the others."""
 
     def __init__(self, siblings: Siblings, core: SessionCore, group: int, role: Role) -> None:
-        self.group, self.role = group, role
+        self.group, self.role, self.opened_ms = group, role, siblings.now_ms
         self._siblings, self._core = siblings, core
         self._own_news = self._connected_ms = 0
         self._synced_news = 0  # of the others, when it sent its last sync
         self._hosts: str | None = None
         self._declared = self._declaring = 0  # session ids
-        core.lease_keeper = HoldLeases(core)
+        core.lease_keeper = self.leases = HoldLeases(core)
         core.sibling = core.traffic.sibling = self
 
     def touch(self) -> None:
@@ -169,6 +169,7 @@ class Sibling:
         """Keep the newer map and addresses."""
         siblings, core = self._siblings, self._core
         self._connected_ms = core.now_ms
+        self.leases.shorten(core.now_ms)
         core.last_failure = (
             f"group {self.group}, {core.endpoint}: this call or an earlier one may wait for a "
             "transaction; see quorate groups show"

@@ -105,6 +105,8 @@ class Setting(Changes[T]):
     def _is_reachable(self) -> bool:
         """An outage of another group is no reason to return an old value."""
         core = core_of(self._engine.front, self._wire_path)
+        if core.sibling is not None and now_ms() - core.sibling.opened_ms < REFRESH_TIMEOUT_MS:
+            return True  # the path has moved there, and the session is still connecting
         return core.state_at(now_ms()) is State.CONNECTED
 
     def close(self) -> None:
