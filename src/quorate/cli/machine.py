@@ -29,6 +29,12 @@ from quorate.protocol.shards import GROUPS_MAX
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 _REBUILD_AFTER_MS_MIN = 1_000
+_IMAGE_DEFAULTS = (
+    ("QUORATE_LISTEN", "0.0.0.0:2181"),
+    ("QUORATE_PEER_LISTEN", "0.0.0.0:2281"),
+    ("QUORATE_ADMIN_LISTEN", "0.0.0.0:2381"),
+)
+"""The container image sets these for ``serve``; from an operator they would be a mistake."""
 _HELP = """Run the replicas that are placed on this machine, a process each, until SIGTERM.
 
 \b
@@ -171,6 +177,7 @@ def _settings(given: dict[str, Any], node_options: tuple[str, ...]) -> MachineSe
     if other := [key for key, value in parsed.items() if value and key not in BY_KEY]:
         raise UsageError(f"after -- give only settings of nodes, not {other[0]}")
     own = {parameter.envvar for parameter in command.params}
+    own |= {key for key, text in _IMAGE_DEFAULTS if os.environ.get(key) == text}
     data: Path = given["data"]
     backup = _backup(given["restore"]) if given["restore"] and name in founders else None
     return MachineSettings(

@@ -79,6 +79,32 @@ def test_the_manifest_over_the_released_one(tmp_path: Path) -> None:
         helm_takes_over_and_begins_to_turn_tls_on(site)
 
 
+@isolated
+def test_the_chart_with_machines(tmp_path: Path) -> None:
+    """A rollout, a lost volume, a pod more and less, and a backup; a client stays connected."""
+    with running_site(tmp_path) as site:
+
+        def change(count: int, *values: str) -> None:
+            site.helm(f"replicas={count}", *values)
+            site.wait(lambda: site.has_current(count), f"{count} machines")
+
+        change(3, "machines.enabled=true,machines.groups=2,minReadySeconds=1,backup.enabled=true")
+        names = sorted(map(str, range(20)))
+        with connect(2181, client_context(site)) as client:
+            client.spread("/orders")
+            for name in names:
+                client.create(f"/orders/{name}", ephemeral=True)
+            change(3, "settings.sessions_max=1000000")
+            assert sorted(site.kubelet.stops) == [(f"quorate-{n}", []) for n in range(3)]
+            site.lose_volume(1)
+            change(4)
+            site.execute("groups", "drain", "quorate-3")
+            change(3)
+            assert sorted(client.children("/orders")) == names
+        assert "quorate-2" in site.execute("groups", "show")
+        assert len(site.back_up("first")) == 1
+
+
 def connect(port: int, context: ssl.SSLContext | None, *hosts: str) -> sync.Client:
     servers = ",".join(f"{host}:{port}" for host in hosts or HOSTS[:3])
     return sync.connect(servers, tls=context or False, session_timeout_ms=int(PATIENCE * 1000))

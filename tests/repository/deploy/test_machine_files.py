@@ -50,6 +50,8 @@ def test_every_pod_of_the_chart_is_a_machine(pod, tls, tmp_path, monkeypatch):
     environ = {
         each["name"]: each.get("value", "").replace("$(POD_NAME)", pod) for each in container["env"]
     }
+    image = (ROOT / "deploy/container/Dockerfile").read_text(encoding="utf-8")
+    environ = dict(re.findall(r"^    (QUORATE_\w+)=(\S+)", image, re.MULTILINE)) | environ
     found = settings_from(environ, container["args"][1:], tmp_path, monkeypatch)
     assert (found.name in found.founders, found.groups) == (pod == "quorate-1", 4)
     admin = found.load_own().admin_listen

@@ -72,6 +72,12 @@ class Pod:
         [container] = self.found["spec"]["containers"]
         return container
 
+    @property
+    def names(self) -> str:
+        """Its own, and that of the clients' Service while it is ready."""
+        own, domain = f"{self.name}.{self.found['spec']['subdomain']}", f".{NAMESPACE}.svc"
+        return f"{own} {own}{domain}" + (f" quorate{domain}" if self.is_ready else "")
+
     def passes(self, probe_name: str) -> bool:
         if probe_name not in self.container:
             return True
@@ -138,12 +144,7 @@ class Kubelet(threading.Thread):
             if name not in self.pods:
                 self._admit(found)
             self.pods[name].found = found
-        self._machine.publish(
-            {
-                f"{name}.{pod.found['spec']['subdomain']}": pod.sandbox.address
-                for name, pod in self.nodes().items()
-            }
-        )
+        self._machine.publish({pod.names: pod.sandbox.address for pod in self.nodes().values()})
         for pod in list(self.pods.values()):
             self._tend(pod)
 
@@ -211,8 +212,10 @@ class Kubelet(threading.Thread):
 
         for each in pod.container.get("env", ()):
             if "valueFrom" in each:
-                _, key = each["valueFrom"]["fieldRef"]["fieldPath"].split(".")
-                own[each["name"]] = pod.found["metadata"][key]
+                _, key = each["valueFrom"]["fieldRef"]["fieldPath"].split(".", 1)
+                found = pod.found["metadata"]
+                is_label = key.startswith("labels[")
+                own[each["name"]] = found["labels"].get(key[8:-2], "") if is_label else found[key]
             else:
                 own[each["name"]] = expand(each.get("value", ""))
         api = {"KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": str(PORT)}

@@ -43,19 +43,20 @@ class Site:
         print(f"{time.monotonic() - self._started_at:5.0f} s: {what}")
         return found
 
+    def has_current(self, count: int) -> bool:
+        """Whether there are exactly so many ready pods, all of the latest template."""
+        found = self.plane.get(f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/quorate")
+        counts = ("replicas", "readyReplicas", "updatedReplicas")
+        is_seen = found["status"].get("observedGeneration") == found["metadata"]["generation"]
+        return is_seen and all(found["status"].get(key) == count for key in counts)
+
     def wait_whole(self, count: int) -> None:
-        """Wait for exactly so many ready pods of the latest template, which are all the members."""
-
-        def is_whole() -> bool:
-            found = self.plane.get(f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/quorate")
-            counts = ("replicas", "readyReplicas", "updatedReplicas")
-            return (
-                found["status"].get("observedGeneration") == found["metadata"]["generation"]
-                and all(found["status"].get(key) == count for key in counts)
-                and self.controller_log()[-1:] == [f"{count} pods are current and in step"]
-            )
-
-        self.wait(is_whole, f"{count} current pods")
+        """Wait for so many current pods, which are all the members."""
+        said = [f"{count} pods are current and in step"]
+        self.wait(
+            lambda: self.has_current(count) and self.controller_log()[-1:] == said,
+            f"{count} current pods",
+        )
         assert sorted(self.members()) == HOSTS[:count]
 
     def wait_controller_logs(self, text: str) -> None:
