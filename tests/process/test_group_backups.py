@@ -221,3 +221,7 @@ def test_machines_are_saved_and_restored_onto_new_ones(tmp_path):
         assert [each["id"] for each in new.status("m1")["machines"]] == [new.status("m1")["id"]]
         with quorate.connect_sync(new.servers) as client:
             assert (client.group_of("/shop"), client.get("/shop/order").data) == (2, b"kept")
+            options = ("--servers", new.servers, "--secret-file", str(new.secret))
+            assert "group 3 is added" in run_quorate("groups", "add", *options).stdout
+            client.move("/shop", group=3)
+            assert client.get("/shop/order").data == b"kept"

@@ -322,6 +322,16 @@ def test_no_range_of_a_held_lock_moves(space: Namespace, shift: int) -> None:
     assert "move it as a whole" in space.mover(1).move(b"/p")
 
 
+def test_no_cached_reply_counts_swept_children(space: Namespace) -> None:
+    """A sweep changes no zxid of their parent."""
+    source, mover = space.clients[1], space.mover(1)
+    source.do(reshard(b"/p", 2, bytes(range(128))))
+    mover.move(b"/p")
+    before = source.get(b"/p").body
+    mover.sweep()
+    assert source.get(b"/p").body == before
+
+
 def lacks_the_class(space: Namespace) -> None:
     activate(space.trees[1])
     space.clients[1].do(call(b"/p/o", "grow", 1))

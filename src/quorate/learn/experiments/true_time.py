@@ -126,9 +126,7 @@ def _true_time(_: Progress) -> Result:
         _verdict("commit wait, clocks within 2 ε", wrong_by_timestamps(false_ms, waits=True)),
     ]
     cut = [
-        _verdict(
-            "wait; counts if all took it within W", wrong_by_cut(waits=True, is_measured=True)
-        ),
+        _verdict("wait; counts if all took it in time", wrong_by_cut(waits=True, is_measured=True)),
         _verdict("no wait", wrong_by_cut(waits=False, is_measured=True)),
         _verdict("wait; counts however late", wrong_by_cut(waits=True, is_measured=False)),
     ]

@@ -3,7 +3,7 @@
 That transaction involves the groups of both maps, and the root group is its home. It locks
 ``roster_path(group)`` as a hand-over locks its top, so no other change of the map overlaps it.
 
-    roster   shard map | int aversion and ACL of each spread path, in the order of the paths
+    roster   shard map | buffer namespace | int aversion and ACL of each spread path, in order
 
 Invariants:
     * of the clusters that claim one number at once, only the first gets into the directory
@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.directory import GROUP_NUMBER_MAX, NOWHERE, Directory, Servers, is_fit, merged
-from quorate.protocol.jute import INT, Reader
+from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import (
     GROUPS_MAX,
     ROOT_GROUP,
@@ -63,7 +63,7 @@ def export(state: State, group: Group, session: Session) -> bytes:
         znode = state.znodes.shown(path)
         assert znode is not None
         acls.append(INT.pack(znode.aversion) + znode.acl.wire)
-    return encode_map(group.shards) + b"".join(acls)
+    return encode_map(group.shards) + encode_buffer(group.namespace) + b"".join(acls)
 
 
 def admit(state: State, group: Group, session: Session, part: Regroup, home: int) -> list[int]:
@@ -128,7 +128,9 @@ def admit_acls(group: Group, parts: list[Part], others: int) -> None:
 
 def regroup(state: State, group: Group, txn: Transaction, part: Regroup) -> None:
     """Apply a change that was admitted. Only a group that joins lacks any shell."""
-    shards, acls = _read(part.roster)
+    shards, namespace, acls = _read(part.roster)
+    if is_new(group):  # after a restore, the namespace no longer follows from the secret
+        group.namespace = namespace
     group.adopt(shards.with_groups(sorted({*shards.groups} ^ {part.group})))
     for path in group.shells:
         if path not in state.znodes:
@@ -138,9 +140,9 @@ def regroup(state: State, group: Group, txn: Transaction, part: Regroup) -> None
             strays.add(state, path, shell)
 
 
-def _read(roster: bytes) -> tuple[ShardMap, dict[bytes, tuple[int, tuple[Entry, ...]]]]:
+def _read(roster: bytes) -> tuple[ShardMap, bytes, dict[bytes, tuple[int, tuple[Entry, ...]]]]:
     reader = Reader(roster)
-    shards = read_map(reader)
+    shards, namespace = read_map(reader), reader.string()
     acls: dict[bytes, tuple[int, tuple[Entry, ...]]] = {}
     for path in sorted(shards.spread):
         aversion, entries = reader.int32(), read_acl(reader)
@@ -149,7 +151,7 @@ def _read(roster: bytes) -> tuple[ShardMap, dict[bytes, tuple[int, tuple[Entry, 
         acls[path] = (aversion, entries)
     if shards.is_blank or not all(_is_top(path) for path in [*shards.placed, *shards.spread]):
         raise RemoteProtocolError("a roster has an impossible map")
-    return shards, acls
+    return shards, namespace, acls
 
 
 def _is_top(path: bytes) -> bool:

@@ -21,6 +21,7 @@ from quorate.tree.group.group import Group, require_supervisor
 from quorate.tree.group.listings import all_names
 from quorate.tree.paths import parent_of
 from quorate.tree.refused import Refused
+from quorate.tree.reply_cache import ReplyCache
 from quorate.tree.sessions import Session
 from quorate.tree.state import State, Transaction
 from quorate.tree.table import Table
@@ -227,6 +228,7 @@ def sweep(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
             prune(state, group, above)
             del moves.sweeps[serial]
             moves.walk = None
+            state.replies = ReplyCache()  # it may have a Stat that counts strays
             group.note_moves()
     if moves.is_abandoned(state.time_ms):
         give_up_import(state, group, txn)

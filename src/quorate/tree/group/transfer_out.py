@@ -98,7 +98,7 @@ class Export(ChangeListener):
         if self.shard.move.ranges and path[-10:].isdigit() and parent_of(path) == top:
             znode = self._state.znodes.get(path)
             if isinstance(znode, Znode) and znode.ephemeral_owner > 0:
-                raise Immovable("it is the path of a lock or an election; move it as a whole")
+                raise Immovable("a lock, an election or members use it; move it as a whole")
 
 
 def export(state: State, group: Group, session: Session, reader: Reader) -> bytes:

@@ -156,7 +156,8 @@ class Sibling:
         shards = self._siblings.shards
         if layout is None:
             return "it belongs to a single cluster, not to a group; check --groups"
-        if layout.namespace != self._siblings.namespace:
+        # A group that waits to be added serves only those with its secret, and gets the namespace.
+        if layout.namespace != self._siblings.namespace and not layout.shards.is_blank:
             return "it belongs to groups that were founded with another secret; check --groups"
         if layout.shards.version == shards.version == 0 and layout.shards.groups != shards.groups:
             counts = f"{len(layout.shards.groups)} groups, not {len(shards.groups)}"
