@@ -155,6 +155,8 @@ class Views(ChangeListener):
         history = instance.history._replace(calls=list(instance.history.calls))
         fork = type(instance)(instance.active, path, history)
         fork.is_lost = path in self._host.doubts or (instance.is_audited and instance.is_lost)
+        if instance.is_audited:
+            fork.clock_offset_ms = instance.clock_offset_ms
         return fork
 
     # ---- transactions that finish after a cut, and belong before it ----------------------------

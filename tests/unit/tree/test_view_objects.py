@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate import command, query
+from quorate import command, monotonic_ms, query
 from quorate.client.core import calls
 from quorate.objects.classes import register
 from quorate.protocol import zookeeper_client as wire
@@ -28,6 +28,10 @@ class Tally:
     @query
     def total(self) -> int:
         return sum(self.items)
+
+    @query
+    def time_ms(self) -> int:
+        return monotonic_ms()
 
 
 def test_a_query_sees_the_object_as_it_was_at_the_cut():
@@ -73,3 +77,22 @@ def test_a_view_keeps_an_object_that_has_moved_and_whose_class_is_upgraded():
     assert [me.ask(in_view(1, part)).body for part in reads] == then
     me.tree.switch(switch_to(me.tree.state, register(StockV2, is_checked=False), 1), 1, 0)
     assert methods["total"].read(me.ask(in_view(1, reads[0])).body) == 7 + 1
+
+
+def test_a_view_keeps_the_clock_of_an_object_that_has_moved():
+    """Also once the object has changed, and the view has a copy."""
+    space, kind = Namespace(*[Tree(host=host_with(Tally)) for _ in range(2)]), register(Tally)
+    for tree in space.trees.values():
+        tree.switch(switch_to(tree.state, kind, 1), 1, 0)
+    methods, where = kind.interface.methods, (b"/p/t", "/p/t", kind.name.encode())
+    adding = calls.command(*where, methods["add"].encode((1,), {}), 1, b"")
+    asking = calls.query(*where, methods["time_ms"].encode((), {}))
+    add, ask = (Part(each.opcode, each.body) for each in (adding, asking))
+    space.trees[1].begin_batch(50_000, 2)
+    space.clients[1].do(wire.create(b"/p"), add)
+    space.reshard(b"/p", 2)
+    me = space.clients[2]
+    assert cut(me, 1).is_accepted
+    then = me.ask(ask).body
+    me.do(add)
+    assert me.ask(in_view(1, ask)).body == then
