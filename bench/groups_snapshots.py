@@ -27,6 +27,8 @@ from support.groups import Groups
 from support.harness import Cluster
 
 LOADS = (("set-hot", "1x1"), ("set-hot", "64x16"), ("set", "64x16"))
+TURNS = (True, False, False, True, False, True, True, False)
+"""Of one figure. This order cancels drift, and does not keep step with the log's compaction."""
 COUNTS = (1, 2)
 """Of groups; 1 is a single cluster."""
 
@@ -79,13 +81,15 @@ def measure_snapshots(
         for name, load in LOADS:
             work = WORKS[name]
             title = f"writes lost to snapshots in a loop, %: {where}, {work.title}, {load}"
-            for number in range(args.rotations):
+            for _ in range(args.rotations):
                 progress.step(f"snapshots, {where}, {work.title}, {load}")
-                rates = {}
-                for is_looping in (True, False) if number % 2 else (False, True):
+                rates = {True: 0.0, False: 0.0}
+                for is_looping in TURNS:
                     with snapshots_in_a_loop(servers) if is_looping else nullcontext():
-                        sample = measure(system, work, Load.parse(load), 2 * args.seconds)
-                    rates[is_looping] = sample.ops_s
+                        sample = measure(
+                            system, work, Load.parse(load), 0.6 * args.seconds, 0.1 * args.seconds
+                        )
+                    rates[is_looping] += sample.ops_s
                 if rates[False]:
                     lost = 100 * (1 - rates[True] / rates[False])
                     results.add(kind="snapshots", title=title, value=lost)

@@ -33,7 +33,7 @@ WAIT_MS_MAX: Final = 100
 """The longest commit wait. More is BAD_ARGUMENTS; a single cluster takes any wait for 0."""
 
 GAP_FACTOR: Final = 10
-GAP_MS_MIN: Final = 20
+GAP_MS_MIN: Final = 50
 """After a cut, a group accepts the next in ``GAP_FACTOR`` times its wait, and at least this."""
 
 VIEW_IDLE_MS: Final = 10_000

@@ -43,7 +43,7 @@ def test_a_cut_is_refused_at_the_mark_and_too_soon(me):
     """The answer says whether to raise the number or to wait, and no cut takes a zxid."""
     zxid = me.tree.zxid
     assert cut(me, 5) == CutAnswer(True, 5, 0)
-    assert cut(me, 6, after_ms=5) == CutAnswer(False, 5, 15)
+    assert cut(me, 6, after_ms=5) == CutAnswer(False, 5, 45)
     assert cut(me, 5) == CutAnswer(False, 5, 0)
     assert cut(me, 2**63 - 1) == CutAnswer(False, 5, 0)
     assert me.tree.zxid == zxid
@@ -195,5 +195,5 @@ def test_the_stat_of_a_spread_path_takes_no_walk(monkeypatch):
 def test_empty_views_are_bounded_too(me):
     """A client that keeps reading all its cuts would slow down every read in a view."""
     for number in range(1, VIEWS_MAX + 2):
-        assert cut(me, number, after_ms=20).is_accepted
+        assert cut(me, number, after_ms=50).is_accepted
     assert (data_at(me, 1, b"/a"), data_at(me, 2, b"/a")) == (ErrorCode.VIEW_EXPIRED, b"old")

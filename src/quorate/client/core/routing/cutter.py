@@ -234,7 +234,9 @@ class Cutter:
     def _end_turn(
         self, counted: int, advice_ms: int, wait_ms: int, rest_ms: int
     ) -> Procedure[None]:
-        rest_ms = max(rest_ms, GAP_FACTOR * wait_ms, GAP_MS_MIN) * 11 // 10  # for a slow clock
+        gap_ms = max(rest_ms, GAP_FACTOR * wait_ms, GAP_MS_MIN)
+        # A snapshot's requests cost writers as much again as its wait. A clock may be 10 % slow.
+        rest_ms = 2 * gap_ms if counted else gap_ms * 11 // 10
         yield from self._ask_root(Role.COMMIT, cuts.end_turn(counted, advice_ms, rest_ms))
 
     def _map_at(self, number: int) -> Procedure[ShardMap]:
