@@ -24,7 +24,7 @@ PAGES = (
     ROOT / "README.md",
     *(
         ROOT / "docs" / f"{name}.md"
-        for name in ("performance", "cores", "groups", "groups-protocol")
+        for name in ("performance", "cores", "groups", "groups-protocol", "machines")
     ),
 )
 IMAGES = ROOT / "docs" / "images"

@@ -2,7 +2,7 @@
 
 Each is killed with its nodes. A client writes to every group in turn; the downtime lasts until all
 groups have taken a write. The coordinator's machine is started again at once, as systemd would: a
-group on both dead machines has no majority without it. The first stays dead.
+group on both dead machines has no majority without it, and is timed apart. The first stays dead.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import argparse
 import asyncio
 import tempfile
 import time
+from collections.abc import Collection
 from pathlib import Path
 
 from command_line import Progress, begin, comparison, finish, positive
@@ -25,8 +26,9 @@ REBUILD_AFTER = "3s"
 
 
 async def measure(machines: Machines, args: argparse.Namespace, results: Results) -> None:
-    async def write_everywhere() -> None:
-        await asyncio.gather(*(client.set(path, b"") for path in one_per_group.values()))
+    async def write_everywhere(*, but: Collection[int] = ()) -> None:
+        paths = [path for group, path in one_per_group.items() if group not in but]
+        await asyncio.gather(*(client.set(path, b"") for path in paths))
 
     def note(title: str, since: float) -> None:
         results.add(kind="", title=title, value=time.monotonic() - since)
@@ -44,8 +46,9 @@ async def measure(machines: Machines, args: argparse.Namespace, results: Results
             for each in group["replicas"]
             if each["state"] == "leads" and each["machine"] != seen["coordinator"]
         ]
+        held = {each["name"]: set(each["groups"]) for each in seen["machines"]}
         killed = time.monotonic()
-        machines.kill(max(leaders, key=leaders.count))
+        machines.kill(victim := max(leaders, key=leaders.count))
         await write_everywhere()
         note("from a machine's death until all groups write, s", killed)
         while "rebuilding" not in str(
@@ -57,8 +60,10 @@ async def measure(machines: Machines, args: argparse.Namespace, results: Results
         rebuilding = time.monotonic()
         machines.kill(seen["coordinator"])
         machines.start(seen["coordinator"])
+        await write_everywhere(but=held[victim] & held[seen["coordinator"]])
+        note("from the coordinator's death until the groups with a majority write, s", rebuilding)
         await write_everywhere()
-        note("from the coordinator's death and restart until all groups write, s", rebuilding)
+        note("until those write that were on both machines, and need its restart, s", rebuilding)
         await asyncio.to_thread(machines.wait_whole)
         note("from the start of the rebuild until every group is whole, s", rebuilding)
         assert len(await client.children("/accounts")) == args.keys

@@ -225,3 +225,26 @@ def test_machines_are_saved_and_restored_onto_new_ones(tmp_path):
             assert "group 3 is added" in run_quorate("groups", "add", *options).stdout
             client.move("/shop", group=3)
             assert client.get("/shop/order").data == b"kept"
+
+
+def test_a_lone_group_gets_onto_machines_and_grows(tmp_path):
+    """The way of a single cluster, once it is group 1."""
+    file = tmp_path / "backup"
+    for name in ("old", "new"):
+        (tmp_path / name).mkdir()
+    with Groups(tmp_path / "old", 1, 1) as old:
+        old.start()
+        with quorate.connect_sync(old.servers) as client:
+            client.create("/order", b"kept")
+        admin = f"{HOST}:{old.nodes[0].admin_port}"
+        assert run_quorate("snapshot", "save", str(file), "--admin", admin).returncode == 0
+    with Machines(tmp_path / "new", 1, 2, "--replicas", "1", "--restore", str(file)) as new:
+        new.start()
+        new.wait_whole()
+        options = ("--servers", new.servers, "--secret-file", str(new.secret))
+        assert "group 2 is added" in run_quorate("groups", "add", *options).stdout
+        with quorate.connect_sync(new.servers) as client:
+            client.move("/order", group=2)
+            assert client.get("/order").data == b"kept"
+        status = run_quorate("cluster", "status", "--admin", f"{HOST}:{new.port + 299}")
+        assert "quorate groups show" in status.stderr + status.stdout

@@ -102,7 +102,7 @@ def test_wiped_founders_found_nothing_beside_a_survivor(tmp_path: Path) -> None:
         machines.wait_whole()
         machines.start("m2")
         for name in machines.hosts:
-            wait_logged(machines, name, "founded anew")
+            wait_logged(machines, name, "another namespace")
         assert machines.replicas_on_disk("m2") == held
 
 

@@ -142,7 +142,7 @@ def test_a_group_that_lost_every_disk_is_not_founded_again():
     except Violation as error:
         pytest.fail(str(error))
     assert not fleet.clusters[2].living()
-    assert fleet.plan.waits == ["group 2 has no leader"]
+    assert fleet.plan.waits == ["group 2 has no known leader"]
 
 
 @catches(writes_without_its_term)

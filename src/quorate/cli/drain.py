@@ -49,8 +49,9 @@ def machine_lines(seen: dict[str, Any]) -> list[str]:
             for each in group["replicas"]
             if each["machine_id"] == machine["id"]
         ]
+        groups = ", ".join(dict.fromkeys(held))  # a failing machine may have had several tries
         state = Painted(machine["state"], _COLOURS.get(machine["state"], ""))
-        return [machine["name"], machine["zone"] or "-", machine["address"], state, ", ".join(held)]
+        return [machine["name"], machine["zone"] or "-", machine["address"], state, groups]
 
     headings = ("machine", "zone", "address", "state", "replicas of groups (* leads)")
     doing = [f"  {line}" for line in seen["doing"]]

@@ -202,6 +202,11 @@ def _settings(given: dict[str, Any], node_options: tuple[str, ...]) -> MachineSe
 
 def _backup(file: Path) -> Backup:
     try:
+        if not bundle.is_bundle(file):
+            raise UsageError(
+                f"--restore: {file} is no backup of groups. Make a single cluster group 1 before "
+                "you save it (docs/machines.md)"
+            )
         manifest = bundle.manifest_of(file)
     except OSError as error:
         raise UsageError(f"--restore: cannot read {file}: {error.strerror}") from None

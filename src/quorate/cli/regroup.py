@@ -241,7 +241,10 @@ def _group_at(addresses: str, servers: str, tls: TlsFiles) -> int:
         raise Refused(f"the nodes at {addresses} are of different clusters")
     if not status.has_quorum or not any(each.znodes for each in status.servers):
         reasons = "; ".join([status.verdict, *status.notes])
-        raise Refused(f"group {status.group} does not serve ({reasons}); a new group must be empty")
+        raise Refused(
+            f"group {status.group} does not serve ({reasons}); a new group must be empty. If it "
+            "has just started, try again"
+        )
     return status.group
 
 

@@ -160,7 +160,8 @@ class Watcher:
     "--machines",
     type=click.IntRange(1, _NODES_MAX),
     help="Run so many machines, which place the --groups (at least 2) of --nodes each among "
-    "themselves, and rebuild what a dead one held. Each further machine's ports are 300 higher.",
+    "themselves, and rebuild what a dead one held. Each further machine's ports are 300 higher. "
+    "Not with --tls, --record or --engine.",
 )
 @click.option(
     "--rebuild-after",

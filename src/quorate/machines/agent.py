@@ -145,8 +145,8 @@ class Agent:
         if self.plan is not None and plan.origin != self.plan.origin:
             raise WrongDirectory(
                 "group 1 belongs to another namespace than this data directory, which is left as "
-                "it is. If the founders were wiped and have founded anew, stop them, empty their "
-                "directories, and start this machine before them; otherwise check --data"
+                "it is. If the founders were restored from a backup, move this directory away. "
+                "Otherwise check --data, and see 'all founders are wiped' in docs/machines.md"
             )
         if self.plan is None or plan.version > self.plan.version:
             self._remember(Memory(plan, self._memory.begun))

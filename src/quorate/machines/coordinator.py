@@ -186,7 +186,9 @@ class Coordinator:
     def _why_unled(self, plan: Plan, number: int) -> str:
         group = plan.groups[number]
         away = [plan.machines[at].name for at in group.replicas.values() if at not in self._reports]
-        what = "is not founded yet" if group.stage is Stage.FOUNDING else "has no leader"
+        running = [report.machine.name for report in self._reports.values()]
+        away = [name + " with its former disk" * (name in running) for name in away]
+        what = "is not founded yet" if group.stage is Stage.FOUNDING else "has no known leader"
         return f"group {number} {what}" + (f"; start {', '.join(away)}" if away else "")
 
     # ---- groups --------------------------------------------------------------------------------

@@ -78,11 +78,15 @@ def _state(found: Overview, number: int, node: int, lead: Lead | None) -> str:
 
 def _doing(found: Overview, number: int, group: GroupPlan, lead: Lead | None) -> list[str]:
     def names(nodes: list[int]) -> str:
-        return ", ".join(found.plan.machines[group.replicas[node]].name for node in nodes)
+        return ", ".join(sorted({found.plan.machines[group.replicas[n]].name for n in nodes}))
 
+    lines = [
+        f"the node of group {number} on {report.machine.name}: {own.failure}; see its machine's log"
+        for report in found.reports.values()
+        if (own := report.replicas.get(number)) and own.failure and own.node in group.wanted
+    ]
     if lead is None:
-        return []  # the plan's ``waits`` say why
-    lines = []
+        return lines  # the plan's ``waits`` say why
     if group.stage in (Stage.ADDING, Stage.REMOVING):
         lines.append(f"{group.stage.value} group {number}")
     if group.leaving and (new := [node for node in group.wanted if node not in lead.voters]):

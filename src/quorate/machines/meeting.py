@@ -22,6 +22,8 @@ GREET_MS: Final = 500
 
 LISTEN_MS: Final = 4 * GREET_MS
 
+_UNANSWERED: Final = "no machine answers; check the addresses, and that all or none use TLS"
+
 
 @dataclass(frozen=True, slots=True)
 class Founding:
@@ -62,7 +64,7 @@ def choose_plan(own: Card, others: Collection[Card]) -> Plan | str:
         return max(plans.values(), key=lambda plan: plan.version)
     founding, met = own.founding, {card.machine.name: card for card in (*others, own)}
     if own.machine.name not in founding.founders:
-        return "the founders have not met yet"
+        return "the founders have not met yet" if others else _UNANSWERED
     if missing := [name for name in founding.founders if name not in met]:
         return f"the founders {', '.join(missing)} are missing"
     cards = [met[name] for name in founding.founders]

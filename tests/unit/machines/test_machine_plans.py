@@ -8,8 +8,10 @@ import pytest
 from quorate.errors import RemoteProtocolError
 from quorate.machines import agent
 from quorate.machines.coordinator import LEAVING_MAX, Coordinator
+from quorate.machines.description import describe
 from quorate.machines.placement import first_plan, loads
 from quorate.machines.records import Lead, Machine, Plan, Replica, Report, decode, encode
+from quorate.machines.rounds import Overview
 from quorate.protocol.shards import first_map
 from support.mutants import catches
 
@@ -213,3 +215,13 @@ def test_a_group_is_rebuilt_after_any_number_of_failed_attempts():
     alive = [*machines("ab"), machines("abcd")[3]]
     plan = run_for(10, coordinator, plan, without_node_3(alive), 200_000)
     assert "m4" in plan.groups[1].wanted.values()
+
+
+def test_the_description_says_why_a_node_does_not_run():
+    """And it names a machine once, however often that was tried."""
+    seen = without_node_3(machines("abc"), "ended with exit code 2")
+    plan = run_for(20, Coordinator(2_000), first_plan(machines("abc"), [1], 3), seen)
+    assert describe(Overview(plan, seen(plan), "m1"))["doing"] == [
+        "the node of group 1 on m3: ended with exit code 2; see its machine's log",
+        "rebuilding group 1 on m3, in place of m3",
+    ]

@@ -93,9 +93,10 @@ def recover(
             click.echo("\nNothing was created. To skip the confirmation, pass --yes.", err=True)
             raise
     index = make_directory(target, new, source, CodeFolder(directory))
+    more = f" --group {group} --groups ... --groups-secret-file ..." if group else ""
     click.echo(
         f"{target} holds everything up to entry {last} (the log ends at {index}).\n"
-        f"Start it: quorate serve --id {node_id} --data {target} --cluster {cluster}\n"
+        f"Start it: quorate serve --id {node_id} --data {target} --cluster {cluster}{more}\n"
         "Never start a node of the old cluster again."
     )
 

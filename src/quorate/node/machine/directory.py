@@ -57,7 +57,8 @@ class MachineDirectory:
         if _IDENTITY not in names and (foreign or _MEMORY in names):
             raise WrongDirectory(
                 f"{path} holds {[*foreign, _MEMORY][0]}, but no {_IDENTITY}: it is not a machine's "
-                "directory, or not all of one. Choose another --data, or empty it"
+                "directory, or not all of one. Keep it, and choose another --data; a node's data "
+                "gets onto machines through a backup (docs/machines.md)"
             )
         if _IDENTITY not in names and settings.values.get("empty_data") == "refuse":
             raise WrongDirectory(f"{path} is empty, and empty_data is refuse: is its disk mounted?")
@@ -131,7 +132,8 @@ def _mismatch(known: _Identity, own: _Identity) -> str:
         return "was made with another secret, so for another namespace: check --secret-file"
     if known.address != own.address:
         return (
-            f"was made for the address {known.address}, not {own.address}. An address cannot "
-            "change: drain the machine at the old one, and empty the directory"
+            f"was made for the address {known.address}, not {own.address}. Start it with the "
+            "former (quorate up: with the former --base-port). For another address, add a new "
+            "machine and drain this one"
         )
     return ""

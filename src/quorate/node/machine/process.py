@@ -25,11 +25,12 @@ from quorate.machines.description import describe
 from quorate.machines.meeting import GREET_MS, check_options
 from quorate.machines.records import Plan
 from quorate.machines.rounds import Rounds, overview
+from quorate.node.admin.cluster import OPERATIONS
 from quorate.node.admin.gate import gate_of
 from quorate.node.admin.live_page import html_page
 from quorate.node.admin.metric_catalogue import MACHINE_METRICS
 from quorate.node.admin.metrics import render
-from quorate.node.admin.request import AdminRequest, Answer
+from quorate.node.admin.request import AdminRequest, Answer, json_answer
 from quorate.node.admin.server import AdminPages
 from quorate.node.bootstrap import check_certificate_for_auto_id
 from quorate.node.exit_codes import EXIT_CLEAN, EXIT_SETTINGS, exit_code
@@ -125,6 +126,7 @@ class _Machine:
     async def _serve(self, own: NodeSettings) -> None:
         pages = AdminPages(self._status, self._why_not_ready, self._metrics, None, gate_of(own))
         pages.more["/"] = html_page("machine_page")
+        pages.more |= dict.fromkeys(("/cluster", *OPERATIONS), _not_a_node)
         pages.more["/metrics/targets"] = self._targets
         security, admin = self._security, own.admin_listen
         assert admin is not None
@@ -279,6 +281,10 @@ class _Machine:
 
     def _metrics(self) -> str:
         return render(MACHINE_METRICS, self._status())
+
+
+def _not_a_node(_request: AdminRequest) -> Answer:
+    return json_answer(404, {"words": "this is a machine, not a node; use `quorate groups show`"})
 
 
 def _say(line: str) -> None:
