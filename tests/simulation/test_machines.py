@@ -204,10 +204,13 @@ def test_a_leader_stays_while_it_sends_a_snapshot():
     lead = machine.lead(launch.key)
     agent.plan.groups[1].leader = launch.key.node % 3 + 1
     agent.plan.groups[1].wanted[4], agent.plan.groups[1].last_node = "m4-0", 4
-    for caught_up, expected in (([1, 2, 3], []), ([1, 2, 3, 4], ["transfer"])):
+    for caught_up, expected in (([1, 2, 3], []), ([1, 2, 3, 4], ["change"])):
         now = replace(lead, learners=[4], answering=[1, 2, 3, 4], caught_up=caught_up)
         agent.steer(Report(machine.machine, {1: Replica(launch.key.node, "", now)}), 1 << 40)
         assert asked == expected
+    now = replace(now, voters=[1, 2, 3, 4], learners=[])
+    agent.steer(Report(machine.machine, {1: Replica(launch.key.node, "", now)}), 1 << 40)
+    assert asked == ["change", "transfer"]
 
 
 def test_machines_say_that_the_plan_is_gone_and_keep_their_replicas():

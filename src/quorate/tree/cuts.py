@@ -73,6 +73,8 @@ def cut(
 def carry_mark(state: State, mark: int, date_ms: int) -> None:
     """Take on a transaction's mark, so that no view has what follows it here, and lacks it."""
     state.mark = max(state.mark, min(mark, _mark_max(date_ms)))
+    if mark > state.mark:  # a cut that the home has accepted must now be too late to count
+        state.cut_due_ms = max(state.cut_due_ms, state.time_ms + 2 * WAIT_MS_MAX)
     if state.group is not None and state.group.armed is not None:
         state.group.armed.note_mark(mark)
 

@@ -197,7 +197,7 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
     path, _, name, _, asked = parse_call(frame, at, len(frame))
     host = state.host
     znode: Stored | None = state.znodes.get(path) if then is None else then.znode
-    if asked == DESCRIBE and not name:
+    if not name and asked == DESCRIBE:
         if not isinstance(znode, ObjectZnode):
             return failed("not an object")
         require(znode.acl, READ, session)

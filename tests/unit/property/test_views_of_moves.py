@@ -100,7 +100,7 @@ def test_a_view_outlasts_moves(seed, monkeypatch):
             number = len(models) + 1
             models[number] = dict(model)
             for client in space.clients.values():
-                assert cut(client, number, after_ms=20).is_accepted
+                assert cut(client, number, after_ms=50).is_accepted
 
     for _ in range(4):
         path, shards = rng.choice(TOPS), space.trees[1].state.group.shards

@@ -55,6 +55,8 @@ def test_no_client_puts_a_mark_out_of_the_other_groups_reach():
     for _ in range(3):
         one.do(decide(space.new_id(1), [], wire.set_data(b"/a", b""), mark=2**62))
     assert cut(two, one.tree.state.mark).is_accepted
+    # A mark that was not carried in full could leave half a transaction in the next cut.
+    assert cut(one, 1, after_ms=100).retry_ms
 
 
 def test_only_a_group_waits_and_then_rests_ten_times_as_long(me):

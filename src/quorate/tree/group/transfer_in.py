@@ -130,7 +130,7 @@ def _import(state: State, group: Group, txn: Transaction, shard: Shard, data: by
             znode.since_ms = state.time_ms - age_ms
         elif isinstance(znode, ObjectZnode):
             offset_ms: int = znode.instance.clock_offset_ms + time_ms - state.time_ms
-            if not 0 <= state.time_ms + offset_ms < _TIME_MS_END:
+            if abs(offset_ms) >= _TIME_MS_END:
                 raise RemoteProtocolError("an object's time is impossible")
             znode.instance.clock_offset_ms = offset_ms
         _put(state, group, path, record if is_plain(znode) else znode)

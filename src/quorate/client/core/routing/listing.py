@@ -44,6 +44,8 @@ def children(context: Context, caller: Request[Any]) -> Procedure[list[str] | Li
     wire_path = messages.path_of(caller)
     while True:
         groups = sharers(context, wire_path)
+        if caller.opcode == OpCode.GET_CHILDREN:  # it needs no counters
+            groups = [each for each in groups if each in context.shards.spread[wire_path]]
         listed = yield from _list(caller, wire_path, groups)
         if listed is not None:
             break
