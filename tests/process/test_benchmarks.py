@@ -88,4 +88,4 @@ def test_groups_are_measured_in_every_respect(tmp_path: Path) -> None:
 def test_a_rebuild_is_timed(tmp_path: Path) -> None:
     """Both deaths and the rebuild have a figure, and no znode is lost."""
     results = run("rebuild --rotations 1 --machines 4 --groups 2 --keys 200", tmp_path)
-    assert len(results.values("title")) == 3
+    assert len(results.values("title")) == 4
