@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 import pytest
 
 import quorate
+from quorate.cli import ask
 from quorate.cli.cluster.api import Cluster
 from quorate.cli.snapshot import bundle, save_groups, sources
 from quorate.replication.snapshots import split_header
@@ -180,6 +181,17 @@ def test_a_run_does_not_take_the_cut_of_another_for_its_own(tmp_path, monkeypatc
     with bundle.read_group(file, 2) as (_, chunks):
         tree.restore(split_header(chunks)[2])
     assert tree.znodes[b"/b"].data == b"earlier"
+
+
+def test_slow_connecting_does_not_count_against_the_cut(tmp_path, monkeypatch):
+    """A name lookup and a TLS handshake may together take longer than a cut may."""
+    connect, file = ask.connect, tmp_path / "backup"
+    monkeypatch.setattr(ask, "connect", lambda *given: time.sleep(0.15) or connect(*given))
+    with Groups(tmp_path / "groups") as groups:
+        groups.start()
+        nodes = sources.find_nodes(Cluster(admin_of(groups.nodes)))
+        _, head, _ = save_groups.save_groups(nodes, file, datetime.now(UTC), PATIENCE, stale=False)
+    assert (head.freshness, file.exists()) == ("fresh", True)
 
 
 def test_a_cluster_that_is_to_become_group_1_is_saved_as_before(tmp_path):

@@ -56,9 +56,10 @@ def connect(
         OSError: it cannot be reached, or its certificate is rejected.
     """
     sock = socket.create_connection(address, timeout=timeout_seconds)
-    if context is None:
-        return sock
     try:
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if context is None:
+            return sock
         secured = context.wrap_socket(sock)
         objection = certificate_error(secured.getpeercert(), 0, address.host)
         if objection is not None:
@@ -145,6 +146,14 @@ def status_page(
     return page if "node_id" in page else None
 
 
+def dial(address: Address, timeout_seconds: float, context: ssl.SSLContext | None) -> socket.socket:
+    """Connect for one ``request``; raises ``NotSent`` with the cause."""
+    try:
+        return connect(address, min(timeout_seconds, _CONNECT_SECONDS_MAX), context)
+    except OSError as error:
+        raise NotSent(_error_text(error)) from None
+
+
 def request(
     address: Address,
     method: str,
@@ -154,19 +163,18 @@ def request(
     content: dict[str, Any] | None = None,
     *,
     token: str = "",
+    sock: socket.socket | None = None,
 ) -> tuple[int, bytes]:
     """Send one request to a node's admin port; return the HTTP status and the body.
 
-    No proxy is used and no redirect is followed, so the token goes to this address only.
+    No proxy is used and no redirect is followed, so the token goes to this address only. With a
+    ``sock`` from ``dial``, the request waits for no lookup and no handshake.
 
     Raises:
         NotSent: it cannot be reached.
         OSError: the request may have arrived but was not answered; the message says why.
     """
-    try:
-        sock = connect(address, min(timeout_seconds, _CONNECT_SECONDS_MAX), context)
-    except OSError as error:
-        raise NotSent(_error_text(error)) from None
+    sock = sock or dial(address, timeout_seconds, context)
     sock.settimeout(timeout_seconds)
     connection = http.client.HTTPConnection(*address)
     connection.sock = sock

@@ -5,6 +5,7 @@ Any node forwards requests to the leader, so one reachable node is enough.
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -92,10 +93,19 @@ class Cluster:
         target: str,
         timeout_seconds: float,
         content: dict[str, Any] | None = None,
+        sock: socket.socket | None = None,
     ) -> tuple[int, bytes]:
         """``ask.request`` with this command's credentials."""
-        context, token = self.context, self.token
-        return request(address, method, target, timeout_seconds, context, content, token=token)
+        return request(
+            address,
+            method,
+            target,
+            timeout_seconds,
+            self.context,
+            content,
+            token=self.token,
+            sock=sock,
+        )
 
     def status_page(self, address: Address, timeout_seconds: float) -> dict[str, Any] | None:
         """``ask.status_page`` with this command's credentials."""

@@ -89,6 +89,7 @@ def _attempt(
     freshness = STALE if stale else FRESH
     with ThreadPoolExecutor(len(nodes)) as pool, ExitStack() as stack:
         list(pool.map(lambda node: node.step("arm", number), nodes))
+        list(pool.map(Node.dial, nodes))  # lookups and TLS handshakes would use up the window
         since = time.monotonic()
         cuts = list(pool.map(lambda node: node.step("cut", number), nodes))
         taken = time.monotonic() - since

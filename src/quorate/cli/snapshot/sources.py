@@ -8,13 +8,14 @@ checks that a majority of the voters still follows that leader.
 
 from __future__ import annotations
 
+import socket
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
-from quorate.cli.ask import read_page
+from quorate.cli.ask import NotSent, dial, read_page
 from quorate.cli.cluster.api import Cluster
 from quorate.cluster.addresses import Address, parse_address
 from quorate.consensus.entry import SnapshotMeta
@@ -46,6 +47,7 @@ class Node:
         self.replicas: list[str] = []
         self._cluster = cluster
         self._takes_reports = False
+        self._dialed: socket.socket | None = None
 
     def look(self) -> None:
         """Read the status page."""
@@ -70,6 +72,11 @@ class Node:
         page = read_page(self._ask("POST", "/snapshot?fresh=1" if fresh else "/snapshot"))
         self._takes_reports = page.get("fresh") is True
         return int(page.get("index", 0)), self._takes_reports
+
+    def dial(self) -> None:
+        """Connect ahead of the next request."""
+        with suppress(NotSent):  # the request tries again, and says why it fails
+            self._dialed = dial(self.address, _STATUS_SECONDS, self._cluster.context)
 
     def step(self, name: str, number: int) -> dict[str, Any]:
         """Take a step of a backup of all groups; after a failure of the node, another is used."""
@@ -123,8 +130,9 @@ class Node:
     def _ask(
         self, method: str, target: str, seconds: float = _TIMEOUT_SECONDS, also: int = 0
     ) -> bytes:
+        sock, self._dialed = self._dialed, None
         try:
-            code, body = self._cluster.request(self.address, method, target, seconds)
+            code, body = self._cluster.request(self.address, method, target, seconds, None, sock)
         except OSError as error:
             raise DidNotHappen(f"it does not answer: {error}") from None
         if code < 300 or code == also:
