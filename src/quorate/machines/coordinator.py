@@ -156,9 +156,20 @@ class Coordinator:
             # A machine reports before its nodes answer. One that is leaving may yet be taken back.
             if is_heard or (node in group.leaving and at in self._arrived):
                 self._silent_ms.pop((number, node), None)
+            elif self._was_removed(number, group, node, lead):
+                self._silent_ms[number, node] = self._rebuild_after_ms
             elif lead is not None or group.stage is Stage.FOUNDING:
                 before_ms = self._silent_ms.get((number, node), -self._elapsed_ms)
                 self._silent_ms[number, node] = before_ms + self._elapsed_ms
+
+    def _was_removed(self, number: int, group: GroupPlan, node: int, lead: Lead | None) -> bool:
+        """Whether a node was taken back too late: its substitute has its seat, and it has ended."""
+        report = self._reports.get(group.replicas[node])
+        own = report.replicas.get(number) if report else None
+        if own is None or lead is None or not lead.is_settled or node not in group.taken_back:
+            return False
+        has_substitute = any(each > node for each in lead.voters if each in group.leaving)
+        return has_substitute and node not in lead.voters and own.node == node and bool(own.failure)
 
     def _align_silence(self, plan: Plan) -> None:
         """Give up a dead machine's replicas together, although their leaders reported in turn."""
@@ -265,6 +276,7 @@ class Coordinator:
             free = [each for each in usable if each not in working]
             # A machine that is just back reports before its nodes answer, and their data is good.
             has_failed = self._present_ms.get(at, 0) >= self._rebuild_after_ms
+            has_failed |= self._was_removed(number, group, node, lead)
             free = [each for each in free if each != at] or (free if has_failed else [])
             beside = [where for each, where in group.wanted.items() if each != node]
             best = choose(plan, beside, free, _rebuilds(plan))
