@@ -464,7 +464,7 @@ class SessionCore:
         if self._phase is Phase.HANDSHAKING:
             self._failed_handshakes += 1
         elif self._phase is _READY and (
-            self.traffic.met_cap or self.now_ms - self._ready_ms >= STEADY_MS
+            self.traffic.expects_close or self.now_ms - self._ready_ms >= STEADY_MS
         ):
             self._hosts.succeeded()
         group = f"group {self.group}, " if self.sibling is not None else ""

@@ -95,8 +95,9 @@ class Traffic:
         credentials: bodies of the auth requests to send on every connection.
         numbering: serial numbers of the writes.
         is_congested: the connection's send buffer is full.
-        met_cap: a write on this connection was over a quota or the cap on data. The node may then
-            close it to have that reply confirmed, which is no failure.
+        expects_close: the end of this connection is no failure, so it needs no backoff. The node
+            lacks a view; or a write was over a quota or the cap on data, and the node may close
+            the connection to have that reply confirmed.
         request_bytes_max: the limit of the current or latest node.
         lease: renewed by every successful write.
         out: frames to send.
@@ -108,7 +109,7 @@ class Traffic:
         self.last_zxid = 0
         self.credentials = [wire.auth(*claim).body for claim in settings.credentials]
         self.numbering = Numbering(settings.exactly_once)
-        self.is_congested = self.met_cap = False
+        self.is_congested = self.expects_close = False
         self.out: list[bytes] = []
         self.finished: list[tuple[Request[Any], Any, QuorateError | None]] = []
         self.request_bytes_max = settings.request_bytes_max
@@ -324,6 +325,7 @@ class Traffic:
             if error != _VIEW_MISSING:  # the next handshake tells which
                 raise Reconnect("the session has expired or moved", retry_same_node=False)
             if waiting[0].sendings < VIEW_SENDINGS_MAX and not waiting[0].is_settled:
+                self.expects_close = True
                 raise Reconnect("it lacks the view of a snapshot", retry_same_node=False)
         request = waiting.popleft()
         if request.serial:
@@ -361,7 +363,7 @@ class Traffic:
             # A node with a full disk refuses without looking for the result of an earlier sending.
             refusal = _lost(request, "the service refused it when it was sent again")
         else:
-            self.met_cap |= error == ErrorCode.QUOTA_EXCEEDED
+            self.expects_close |= error == ErrorCode.QUOTA_EXCEEDED
             self.lease.note(request.sent_ms, now_ms)
         self.finish(request, value, refusal, zxid)
 
@@ -373,7 +375,7 @@ class Traffic:
         self._pings = 0
         if self.sibling is not None:
             self.sibling.forget_sync()
-        self.is_congested = self.met_cap = False
+        self.is_congested = self.expects_close = False
         self.numbering.interrupted(self._sent, self._queue)
         # Internal requests are dropped; the next connection creates its own.
         unanswered = (each for each in chain(self._auths, self._sent) if each.then is None)
