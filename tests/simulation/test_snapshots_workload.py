@@ -39,6 +39,15 @@ def test_a_young_cut_serves_another_client():
     assert (counts["snapshots_read"], counts["cuts_used"]) == (3, 2)
 
 
+@pytest.mark.parametrize("resumed_ms", [2_001, 2_004, 2_007])
+def test_a_cut_is_not_young_because_the_roots_leader_was_paused(resumed_ms):
+    """Its first entries afterwards have the time of its last tick. Group 2 has gone on."""
+    script = "2 0s settings timeout=10s; 3 0s settings entry=2; 2 500ms snapshot; 1 1s snapshot; "
+    script += f"at 1050ms group 1 pause 1; at {resumed_ms}ms group 1 resume 1; "
+    story = Story(f"{script}3 1200ms set k2; 2 1500ms snapshot age=300ms").play()
+    assert (story.counts["snapshots_read"], story.counts["cuts_used"]) == (3, 3)
+
+
 def test_the_wait_grows_for_a_slow_group_and_shrinks_again():
     """The time from one snapshot to the next shows it."""
     steps = "; ".join(["1 1s snapshot"] * 25)
@@ -78,6 +87,20 @@ def test_a_read_goes_on_to_a_node_that_has_the_view(lacking, expected):
 
         story.run.world.after(1_400_000, lose_views)
         assert story.play().answers[1][0].text.startswith(expected)
+
+
+def test_the_search_for_a_view_does_not_back_off():
+    """Its pauses would outlast the session, and hold up all other calls."""
+    story = Story("spares 3; 1 1s snapshot think=500ms")
+
+    def lose_views():
+        state = story.run.clusters[1].hosts[1].core.service.tree.state
+        state.views.open.clear()
+        state.views.loaded_mark = state.mark
+
+    story.run.world.after(1_400_000, lose_views)
+    (answer,) = story.play().answers[1]
+    assert (answer.text.partition(":")[0], answer.at_ms < 2_500) == ("SnapshotLost", True)
 
 
 def test_a_cut_far_outside_its_window_still_has_no_half_transfer():

@@ -38,4 +38,4 @@ def shares_an_earlier_cut(patches: Patches) -> None:
         return turn._replace(shared=self._counted) if turn.pause_ms else turn
 
     original = patches.put(CutTurns, "ask", ask)
-    patches.put(cutter._Waiter, "accepts", lambda self, _cut, _since_ms: self.floor is not None)
+    patches.put(cutter._Waiter, "accepts", lambda self, _number, _since_ms: self.floor is not None)

@@ -20,6 +20,7 @@ TURN: Final = Struct(">qqiii")
 END: Final = Struct(">qii")
 
 NO_FLOOR: Final = -1
+AGE_UNKNOWN_MS: Final = 2**31 - 1
 
 
 class Turn(NamedTuple):
@@ -28,7 +29,7 @@ class Turn(NamedTuple):
     Attributes:
         mark: the root's. Any cut above it has all that was visible before the request.
         shared: a cut that has counted and that the caller can use; 0: none.
-        age_ms: of that cut, at most.
+        age_ms: of that cut at the leader's last tick, at most. After a pause that was long ago.
         pause_ms: when to ask again.
         wait_ms: the commit wait that the last client has recommended; 0: none has.
     """

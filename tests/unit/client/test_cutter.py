@@ -76,14 +76,6 @@ def test_a_cut_is_shared_by_its_number_or_by_its_age_under_one_leader():
     assert [turns.ask(5, *each, 1_100).shared for each in asked] == [5, 0, 0, 0, 0]
 
 
-def test_a_cut_is_not_young_just_because_the_leader_has_not_ticked():
-    """Writes may have been answered since, with the same log time."""
-    turns = CutTurns()
-    turns.ask(4, NO_FLOOR, 0, 1_000)
-    turns.end(5, 5, 5, 1_000, 1_000)
-    assert not turns.ask(5, NO_FLOOR, 5, 1_000).shared
-
-
 def test_a_report_with_absurd_numbers_stops_no_snapshot_for_long():
     """A cut that the root has not seen is not shared."""
     turns = CutTurns()

@@ -10,17 +10,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.protocol.cut_turns import NO_FLOOR, Turn
+from quorate.protocol.cut_turns import AGE_UNKNOWN_MS, NO_FLOOR, Turn
 from quorate.protocol.cuts import GAP_FACTOR, WAIT_MS_MAX
 
 TURN_MS: Final = 300
 """A client that dies or is paused in its turn holds up the others this long."""
 
 REST_MS_MAX: Final = 2 * GAP_FACTOR * WAIT_MS_MAX
-TICK_MS_MAX: Final = 50
-"""Log time advances only when the leader ticks, so it may be this far behind."""
-
-AGE_UNKNOWN_MS: Final = 2**31 - 1
 _POLL_MS_MIN: Final = 5
 
 
@@ -41,7 +37,7 @@ class CutTurns:
     def ask(self, mark: int, floor: int, max_age_ms: int, now_ms: int) -> Turn:
         """Share a cut, or else grant a turn, or else say when to ask again."""
         epoch, since_ms = self._counted_at
-        age_ms = (now_ms - since_ms + TICK_MS_MAX) * 5 // 4  # by a slow clock, which is also slewed
+        age_ms = (now_ms - since_ms + 2) * 5 // 4  # rounded up, and by a slow and slewed clock
         if epoch != self.epoch or now_ms < since_ms or age_ms >= AGE_UNKNOWN_MS:
             age_ms = AGE_UNKNOWN_MS
         is_young = age_ms <= max_age_ms and age_ms != AGE_UNKNOWN_MS

@@ -36,7 +36,7 @@ from quorate.client.errors import (
     Unreachable,
 )
 from quorate.errors import QuorateError, Refused, UsageError
-from quorate.protocol.cut_turns import NO_FLOOR, Turn
+from quorate.protocol.cut_turns import AGE_UNKNOWN_MS, NO_FLOOR, Turn
 from quorate.protocol.cuts import GAP_FACTOR, GAP_MS_MIN, WAIT_MS_MAX, CutAnswer
 from quorate.protocol.shards import ROOT_GROUP, ShardMap
 
@@ -46,6 +46,7 @@ FIRST_WAIT_MS: Final = 10
 
 _STEP_MS: Final = 1_000  # then the groups and the callers are looked at again
 _RETRY_MS: Final = 50
+_TICK_POLL_MS: Final = 5
 
 
 def is_in_window(took_ms: int, wait_ms: int) -> bool:
@@ -72,9 +73,9 @@ class _Waiter:
         self.result: Cut | QuorateError | None = None
         self.signal = Signal()
 
-    def accepts(self, cut: Cut, since_ms: int) -> bool:
+    def accepts(self, number: int, since_ms: int) -> bool:
         is_young = self.oldest_ms is not None and since_ms >= self.oldest_ms
-        return is_young or (self.floor is not None and cut.number > self.floor)
+        return is_young or (self.floor is not None and number > self.floor)
 
     def end(self, result: Cut | QuorateError) -> None:
         self.result = result
@@ -89,6 +90,7 @@ class Cutter:
         self._waiters: list[_Waiter] = []
         self._is_working = False
         self._latest: tuple[Cut, int] | None = None  # and a time before it was made
+        self._offered = (0, 0, 0)  # the last cut that the root has shared, its age, and when asked
         self._lost = 0  # the newest cut whose view was missing
         self._mark = 0  # the highest in any refusal
         self._awaited: list[Send] | SessionIn = []
@@ -100,7 +102,7 @@ class Cutter:
         context = self._context
         oldest_ms = context.now_ms - max_age_ms if max_age_ms else None
         waiter = _Waiter(caller, oldest_ms)
-        if self._latest is not None and waiter.accepts(*self._latest):
+        if self._latest is not None and waiter.accepts(self._latest[0].number, self._latest[1]):
             return self._latest[0]
         self._waiters.append(waiter)
         if not self._is_working:
@@ -163,8 +165,7 @@ class Cutter:
         asked_ms = context.now_ms
         turn = yield from self._ask_for_turn()
         if turn.shared:
-            shards = yield from self._map_at(turn.shared)
-            self._share(Cut(turn.shared, shards), asked_ms - turn.age_ms)
+            yield from self._take_shared(turn, asked_ms)
         elif turn.pause_ms:
             yield Pause(turn.pause_ms + context.rng.randrange(1 + turn.pause_ms // 8))
         else:
@@ -185,6 +186,17 @@ class Cutter:
             if waiter.floor is None:
                 waiter.floor = turn.mark
         return turn
+
+    def _take_shared(self, turn: Turn, asked_ms: int) -> Procedure[None]:
+        """An age counts once it has grown, since the leader has then ticked after our request."""
+        number, age_ms, before_ms = self._offered
+        self._offered = (turn.shared, turn.age_ms, asked_ms)
+        has_ticked = number == turn.shared and age_ms < turn.age_ms
+        since_ms = before_ms - (turn.age_ms if has_ticked else AGE_UNKNOWN_MS)
+        if any(waiter.accepts(turn.shared, since_ms) for waiter in self._waiters):
+            self._share(Cut(turn.shared, (yield from self._map_at(turn.shared))), since_ms)
+        else:
+            yield Pause(_TICK_POLL_MS)
 
     def _take_turn(self, groups: list[int], number: int, wait_ms: int) -> Procedure[None]:
         context = self._context
@@ -249,7 +261,7 @@ class Cutter:
     def _share(self, cut: Cut, since_ms: int) -> None:
         self._latest, self._lost, self._trouble = (cut, since_ms), 0, ""
         for waiter in self._waiters:
-            if waiter.accepts(cut, since_ms):
+            if waiter.accepts(cut.number, since_ms):
                 waiter.end(cut)
 
     def _ask_root(self, role: Role, request: Request[T]) -> Procedure[T]:
