@@ -33,7 +33,9 @@ VOLUME /data
 EXPOSE 2181 2281 2381
 # SIGTERM hands leadership over; give it more than drain_timeout: docker stop --time 20
 STOPSIGNAL SIGTERM
+# 2381 is the admin port of `serve`, 2480 that of `machine`.
 HEALTHCHECK --interval=10s --timeout=3s --start-period=60s \
-  CMD ["python", "-c", "import urllib.request as u; u.urlopen('http://127.0.0.1:2381/live', timeout=2)"]
+  CMD live() { python -c "import urllib.request as u; u.urlopen('http://127.0.0.1:$1/live', timeout=2)"; }; \
+      live 2381 || live 2480
 ENTRYPOINT ["quorate"]
 CMD ["serve"]

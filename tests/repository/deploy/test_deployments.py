@@ -149,6 +149,14 @@ def test_the_image_runs_a_node_that_is_not_root() -> None:
     assert "PYTHONOPTIMIZE" not in image_environ(), "assertions guard the data"
 
 
+@pytest.mark.parametrize(("port", "code"), [(2381, 0), (2480, 0), (1, 1)])
+def test_the_image_is_healthy_as_a_node_and_as_a_machine(port, code) -> None:
+    """A machine without a replica of group 1 has only its own admin port."""
+    python = f'python() {{ case "$2" in *:{port}/live*) ;; *) return 1 ;; esac; }}; '
+    script = python + container()["HEALTHCHECK"].partition("CMD")[2]
+    assert subprocess.run(["sh", "-c", script], check=False).returncode == code
+
+
 def test_user_ids_agree() -> None:
     """The chart's pods run as the user that owns what the image made."""
     context = yaml.safe_load(VALUES.read_text(encoding="utf-8"))["podSecurityContext"]
