@@ -46,13 +46,17 @@ def apply_cut(
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
     if number < 1 or not 0 <= wait_ms <= WAIT_MS_MAX:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    retry_ms = state.cut_due_ms - state.time_ms
-    if not 0 < retry_ms <= GAP_FACTOR * WAIT_MS_MAX:  # after a restore, the log's time is another
-        retry_ms = 0
+    retry_ms = _rest_ms(state)
     is_accepted = not retry_ms and cut(state, number, wait_ms, txn.time_ms, txn.session.owner, xid)
     txn.zxid = state.zxid
     answer = encode_answer(CutAnswer(is_accepted, state.mark, retry_ms))
     return encode_reply(xid, txn.zxid, 0, answer) if with_reply else b""
+
+
+def _rest_ms(state: State) -> int:
+    """Until the next cut. After a restore, the log's time may be far from the stored one."""
+    rest_ms = state.cut_due_ms - state.time_ms
+    return rest_ms if 0 < rest_ms <= GAP_FACTOR * WAIT_MS_MAX else 0
 
 
 def cut(
@@ -74,7 +78,7 @@ def carry_mark(state: State, mark: int, date_ms: int) -> None:
     """Take on a transaction's mark, so that no view has what follows it here, and lacks it."""
     state.mark = max(state.mark, min(mark, _mark_max(date_ms)))
     if mark > state.mark:  # a cut that the home has accepted must now be too late to count
-        state.cut_due_ms = max(state.cut_due_ms, state.time_ms + 2 * WAIT_MS_MAX)
+        state.cut_due_ms = state.time_ms + max(_rest_ms(state), 2 * WAIT_MS_MAX)
     if state.group is not None and state.group.armed is not None:
         state.group.armed.note_mark(mark)
 

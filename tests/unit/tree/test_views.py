@@ -49,9 +49,11 @@ def test_a_cut_is_refused_at_the_mark_and_too_soon(me):
     assert me.tree.zxid == zxid
 
 
-def test_no_client_puts_a_mark_out_of_the_other_groups_reach():
+@pytest.mark.parametrize("due_ms", [0, 2**50], ids=["new", "restored"])
+def test_no_client_puts_a_mark_out_of_the_other_groups_reach(due_ms):
     """However often it has raised one group's, another accepts a cut at that number."""
     space, one, two = two_groups()
+    one.tree.state.cut_due_ms = due_ms
     for _ in range(3):
         one.do(decide(space.new_id(1), [], wire.set_data(b"/a", b""), mark=2**62))
     assert cut(two, one.tree.state.mark).is_accepted
