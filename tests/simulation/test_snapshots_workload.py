@@ -5,6 +5,8 @@ from itertools import pairwise
 
 import pytest
 
+from quorate.client.core import cuts
+from quorate.client.core.routing.cutter import Cutter
 from quorate.mutants.catalogue import mutant_named
 from quorate.mutants.mutant import Patches
 from quorate.mutants.views import trust_no_clock
@@ -37,6 +39,18 @@ def test_a_young_cut_serves_another_client():
     script = "1 1s snapshot; 2 500ms snapshot age=600ms; 2 2s snapshot age=100ms"
     counts = Story(script).play().counts
     assert (counts["snapshots_read"], counts["cuts_used"]) == (3, 2)
+
+
+def test_a_client_keeps_a_cut_that_it_has_shared(monkeypatch):
+    """Like the client that has made it, it need not ask the root again."""
+    ask, asked_ms = Cutter._ask_for_turn, []
+    monkeypatch.setattr(
+        Cutter, "_ask_for_turn", lambda self: asked_ms.append(self._context.now_ms) or ask(self)
+    )
+    request = cuts.of_all_groups
+    monkeypatch.setattr(cuts, "of_all_groups", lambda _age_ms, due_ms: request(5_000, due_ms))
+    story = Story("1 1s snapshot; 2 1s snapshot; 1 2s snapshot; 2 2s snapshot").play()
+    assert (story.counts["snapshots_read"], max(asked_ms) < 2_000) == (4, True)
 
 
 @pytest.mark.parametrize("resumed_ms", [2_001, 2_004, 2_007])

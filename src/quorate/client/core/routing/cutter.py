@@ -67,15 +67,19 @@ class _Waiter:
         floor: it accepts a cut above this number; None until that is known.
     """
 
-    def __init__(self, request: Request[Any], oldest_ms: int | None) -> None:
-        self.request, self.oldest_ms = request, oldest_ms
+    def __init__(self, request: Request[Any], begun_ms: int, max_age_ms: int) -> None:
+        self.request, self.begun_ms = request, begun_ms
+        self.oldest_ms = begun_ms - max_age_ms if max_age_ms else None
         self.floor: int | None = None
         self.result: Cut | QuorateError | None = None
         self.signal = Signal()
 
     def accepts(self, number: int, since_ms: int) -> bool:
         is_young = self.oldest_ms is not None and since_ms >= self.oldest_ms
-        return is_young or (self.floor is not None and number > self.floor)
+        return is_young or self.precedes(number)
+
+    def precedes(self, number: int) -> bool:
+        return self.floor is not None and number > self.floor
 
     def end(self, result: Cut | QuorateError) -> None:
         self.result = result
@@ -100,8 +104,7 @@ class Cutter:
     def cut(self, caller: Request[Any], max_age_ms: int) -> Procedure[Cut]:
         """A cut that has all writes which were answered before this call, less ``max_age_ms``."""
         context = self._context
-        oldest_ms = context.now_ms - max_age_ms if max_age_ms else None
-        waiter = _Waiter(caller, oldest_ms)
+        waiter = _Waiter(caller, context.now_ms, max_age_ms)
         if self._latest is not None and waiter.accepts(self._latest[0].number, self._latest[1]):
             return self._latest[0]
         self._waiters.append(waiter)
@@ -193,6 +196,7 @@ class Cutter:
         self._offered = (turn.shared, turn.age_ms, asked_ms)
         has_ticked = number == turn.shared and age_ms < turn.age_ms
         since_ms = before_ms - (turn.age_ms if has_ticked else AGE_UNKNOWN_MS)
+        since_ms = max([since_ms, *(w.begun_ms for w in self._waiters if w.precedes(turn.shared))])
         if any(waiter.accepts(turn.shared, since_ms) for waiter in self._waiters):
             self._share(Cut(turn.shared, (yield from self._map_at(turn.shared))), since_ms)
         else:
