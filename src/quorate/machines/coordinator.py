@@ -169,7 +169,8 @@ class Coordinator:
         if own is None or lead is None or not lead.is_settled or node not in group.taken_back:
             return False
         has_substitute = any(each > node for each in lead.voters if each in group.leaving)
-        return has_substitute and node not in lead.voters and own.node == node and bool(own.failure)
+        is_member = node in (*lead.voters, *lead.learners)
+        return has_substitute and not is_member and own.node == node and bool(own.failure)
 
     def _align_silence(self, plan: Plan) -> None:
         """Give up a dead machine's replicas together, although their leaders reported in turn."""

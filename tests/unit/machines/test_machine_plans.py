@@ -152,20 +152,20 @@ def test_a_replica_that_an_old_plan_has_removed_is_not_waited_for():
     assert 4 in plan.groups[1].replicas
 
 
-@pytest.mark.parametrize(("voter", "wanted"), [(2, {3: "m1"}), (1, {1: "m1"})])
-def test_a_replica_that_was_taken_back_too_late_is_replaced_at_once(voter, wanted):
+@pytest.mark.parametrize(("voter", "learners", "wanted"), [(2, [], 3), (1, [], 1), (2, [1], 1)])
+def test_a_replica_that_was_taken_back_too_late_is_replaced_at_once(voter, learners, wanted):
     """A drain of its substitute does not wait for it. One that has only crashed keeps its place."""
     first, second = machines("ab")
     plan = first_plan([first, second], [1], 1)
     group, plan.drained = plan.groups[1], ["m2"]
     group.leaving, group.last_node, group.taken_back = {2: "m2"}, 2, {1: 1}
-    lead = Lead(2, [voter], [], True, [voter], [voter])
+    lead = Lead(2, [voter], learners, True, [voter], [voter])
     seen = {
         "m1": Report(first, {1: Replica(1, "ended")}),
         "m2": Report(second, {1: Replica(2, "", lead)}),
     }
     group = Coordinator(60_000).step(plan, seen, [], first_map(1), 0).groups[1]
-    assert (group.wanted, group.leaving[2]) == (wanted, "m2")
+    assert (group.wanted, group.leaving[2]) == ({wanted: "m1"}, "m2")
 
 
 def test_a_voter_leaves_only_for_a_learner_that_has_caught_up():
