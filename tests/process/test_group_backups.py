@@ -3,6 +3,7 @@
 import itertools
 import json
 import shutil
+import socket
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -192,6 +193,23 @@ def test_slow_connecting_does_not_count_against_the_cut(tmp_path, monkeypatch):
         nodes = sources.find_nodes(Cluster(admin_of(groups.nodes)))
         _, head, _ = save_groups.save_groups(nodes, file, datetime.now(UTC), PATIENCE, stale=False)
     assert (head.freshness, file.exists()) == ("fresh", True)
+
+
+def test_a_node_is_not_given_up_for_closing_an_idle_connection(tmp_path, monkeypatch):
+    """It does so when another node takes long to connect."""
+    file = tmp_path / "backup"
+
+    def closed(*given):
+        monkeypatch.setattr(sources, "dial", ask.dial)
+        (sock := ask.dial(*given)).shutdown(socket.SHUT_RDWR)
+        return sock
+
+    monkeypatch.setattr(sources, "dial", closed)
+    with Groups(tmp_path / "groups") as groups:
+        groups.start()
+        nodes = sources.find_nodes(Cluster(admin_of(groups.nodes)))
+        save_groups.save_groups(nodes, file, datetime.now(UTC), PATIENCE, stale=False)
+    assert (file.exists(), [node.failure for node in nodes]) == (True, ["", ""])
 
 
 def test_a_cluster_that_is_to_become_group_1_is_saved_as_before(tmp_path):

@@ -107,7 +107,8 @@ def _save_groups(
         saved, head, sources = save_groups(nodes, file, began, wait, stale=stale)
     except OSError as error:
         raise DidNotHappen(f"cannot write {file}: {error.strerror}; nothing is saved") from None
-    click.echo(f"{saved}: all {len(sources)} groups at one cut, {saved.stat().st_size} bytes")
+    what = f"all {len(sources)} groups at one cut" if len(sources) > 1 else "the only group"
+    click.echo(f"{saved}: {what}, {saved.stat().st_size} bytes")
     if stale:
         click.echo("The backup is marked as stale: it may show a write without an earlier one.")
     for node in () if stale else sources:

@@ -134,6 +134,8 @@ class Node:
         try:
             code, body = self._cluster.request(self.address, method, target, seconds, None, sock)
         except OSError as error:
+            if sock is not None:  # a node closes an idle connection, while another is dialled
+                raise Replaced(f"{self.address} has not answered: {error}") from None
             raise DidNotHappen(f"it does not answer: {error}") from None
         if code < 300 or code == also:
             return body
