@@ -8,6 +8,7 @@ import signal
 import socket
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from quorate import connect_sync
 from quorate.cli.dev_authority import DevAuthority
+from support import kazoo_client
 from support.harness import PATIENCE, run_quorate, wait_until
 from support.machines import Machines
 
@@ -75,6 +77,27 @@ def test_a_machine_joins_and_the_founder_is_retired(tmp_path: Path) -> None:
         machines.join("m3")
         assert machines.running["m3"].wait(PATIENCE) == 2
         assert "check --secret-file" in machines.log("m3")
+
+
+def test_a_removal_that_cannot_go_on_says_so(tmp_path: Path) -> None:
+    """A ZooKeeper client's ephemeral znode is in the way, until a forced move takes it away."""
+    with Machines(tmp_path, 1, 2, "--replicas", "1") as machines, ThreadPoolExecutor() as pool:
+        machines.start()
+        machines.wait_whole()
+        servers = ("--servers", machines.servers)
+        remove = ("groups", "remove", "2", *servers, "--secret-file", str(machines.secret))
+        assert run_quorate("groups", "place", "/app", "--to", "2", *servers).returncode == 0
+        with kazoo_client.client(f"{machines.hosts['m1']}:{machines.port + 1}") as kazoo:
+            kazoo.create("/app/alive", ephemeral=True)
+            forced = run_quorate(*remove, "--force")
+            assert (forced.returncode, "move --force" in forced.stderr) == (2, True)
+            removal = pool.submit(run_quorate, *remove)
+            stuck = "cannot remove group 2 yet; the log of m1 says why"
+            wait_until(lambda: stuck in machines.status().get("doing", ()), PATIENCE, stuck)
+            assert "/app/alive" in machines.log("m1")
+            run_quorate("groups", "move", "/app", "--to", "1", "--force", *servers)
+            assert "group 2 is removed" in removal.result().stdout
+        wait_until(lambda: machines.status().get("doing") == [], PATIENCE, "nothing to do")
 
 
 def test_wiped_founders_found_nothing_beside_a_survivor(tmp_path: Path) -> None:

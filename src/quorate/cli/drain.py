@@ -102,7 +102,14 @@ def request(
 
 
 def change_groups(
-    remove: int, servers: str, secret: str, tls: TlsFiles, *, as_json: bool, addresses: str = ""
+    remove: int,
+    servers: str,
+    secret: str,
+    tls: TlsFiles,
+    *,
+    as_json: bool,
+    addresses: str = "",
+    force: bool = False,
 ) -> bool:
     """Have the coordinator remove a group, or add one if that is 0; False without machines."""
 
@@ -124,6 +131,11 @@ def change_groups(
         return False
     if addresses:
         raise UsageError("machines run these groups, and found a new one: give no addresses")
+    if force:
+        raise UsageError(
+            "the coordinator forces no move: use `quorate groups move --force` on the paths that "
+            "need it, then remove the group without --force"
+        )
     wish = Wish(Verb.REMOVE, group=remove) if remove else Wish(Verb.ADD)
     seen = request(wish, is_done, servers, Path(secret), tls, as_json=as_json)
     if as_json:

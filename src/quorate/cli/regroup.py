@@ -146,7 +146,9 @@ def spread(path: str, as_json: bool, **options: Any) -> None:
     moves as few ranges as it can. All groups must serve.
     """
     groups = _reshard("spread", path, SPREAD, **options)
-    _finish(groups, as_json, f"the children of {path} are spread over {len(groups.servers)} groups")
+    count = len(groups.servers)
+    over = f"{count} group{'s' * (count > 1)}"
+    _finish(groups, as_json, f"the children of {path} are spread over {over}")
 
 
 @click.command("place", short_help="Give PATH to one group; create it if it is missing.")
@@ -278,7 +280,7 @@ def remove(
 
     Its number is never used again. Group 1 cannot be removed. All groups must serve.
     """
-    if drain.change_groups(group, servers, secret, tls, as_json=as_json):
+    if drain.change_groups(group, servers, secret, tls, as_json=as_json, force=force):
         return
     meter = _Meter()
     work = partial(roster.remove_group, number=group, report=meter.show, force=force)

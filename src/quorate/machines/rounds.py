@@ -160,6 +160,7 @@ class Rounds:
         self.coordinator: Coordinator | None = None
         self._plan_zxid = self._plan_version = 0
         self._chores: set[str] = set()
+        self._failed: set[str] = set()  # chores that this machine has tried in vain
         self._published: dict[int, str] = {}  # to all groups
 
     def run(self) -> Procedure[None]:
@@ -252,6 +253,7 @@ class Rounds:
             with suppress(RemoteProtocolError):
                 wishes.append(decode(Wish, data))
         new = self.coordinator.step(plan, reports, wishes, context.shards, context.now_ms)
+        new.waits += self._stuck(new)
         if new != plan or asked:
             new.version += 1
             parts: list[Request[Any]] = [requests.delete(at.encode(), at, None) for at in asked]
@@ -260,6 +262,12 @@ class Rounds:
             for line in [line for line in new.waits if line not in plan.waits]:
                 self._say(line)
         self._begin_chores(new, self.coordinator)
+
+    def _stuck(self, plan: Plan) -> list[str]:
+        """The causes stay in the log, since they may name znodes and any client reads the plan."""
+        verbs, name = {Stage.ADDING: "add", Stage.REMOVING: "remove"}, self._agent.machine.name
+        self._failed &= {f"{verbs.get(it.stage)} group {n}" for n, it in plan.groups.items()}
+        return [f"cannot {each} yet; the log of {name} says why" for each in sorted(self._failed)]
 
     def _begin_chores(self, plan: Plan, coordinator: Coordinator) -> None:
         """Make the directory and the shard map follow a stored plan. Each step may be repeated."""
@@ -290,6 +298,7 @@ class Rounds:
                 yield from chore
             except QuorateError as error:
                 self._say(f"cannot {subject} yet: {error}")
+                self._failed.add(subject)
                 yield Pause(STEP_TIMEOUT_MS)
             self._chores.remove(subject)
 
