@@ -63,7 +63,7 @@ class Carrier:
 
     @cached_property
     def _packer(self) -> Packer:
-        return Packer(self.hint, self._where, _modules_of(self._owner))
+        return Packer(self.hint, self._where, modules_of(self._owner))
 
     # ---- sending -------------------------------------------------------------------------------
 
@@ -215,7 +215,8 @@ def _key_hints(hint: Any) -> list[Any]:
     return found
 
 
-def _modules_of(cls: type) -> tuple[ModuleType, ...]:
+def modules_of(cls: type) -> tuple[ModuleType, ...]:
+    """The own files of a class; without its source, only its module."""
     try:
         return code_of(cls).modules
     except InvalidClass:  # a caller needs no source

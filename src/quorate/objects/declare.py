@@ -45,12 +45,12 @@ class Declared(Protocol[S_co, P, R_co]):  # type: ignore[misc]
 
 
 def command(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
-    """Declare a method that changes the object. Every node runs it, in log order."""
+    """Declare a method that changes an object, on every node in log order, or an actor."""
     return cast("Declared[S, P, R]", _mark(method, is_query=False))
 
 
 def query(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
-    """Declare a method that only reads. The caller's node runs it, without a log entry."""
+    """Declare a method that only reads. It needs no log entry."""
     return cast("Declared[S, P, R]", _mark(method, is_query=True))
 
 

@@ -53,9 +53,14 @@ class Method:
         fits_level_1: whether feature level 1 can run it.
     """
 
-    def __init__(self, owner: type, name: str, function: Any, *, is_query: bool) -> None:
+    def __init__(
+        self, owner: type, name: str, function: Any, *, is_query: bool, is_async: bool = False
+    ) -> None:
         self.name, self.title = name, f"{unversioned(owner.__name__)}.{name}"
-        if inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function):
+        if is_async:
+            if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function)))):
+                raise InvalidClass(f"{self.title} must be an async def, as it is of an actor")
+        elif inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function):
             raise InvalidClass(f"{self.title} must be a plain def; to wait, raise quorate.NotYet")
         self.function: Callable[..., Any] = function
         self.is_query = is_query
@@ -291,11 +296,13 @@ def raised(error: BaseException, is_deliberate: bool, method: Method | None = No
 class Interface:
     """The methods of a class. Without any decorator, every public method is a command.
 
+    With ``is_async`` it is an actor's class, whose methods are coroutine functions.
+
     Raises:
         InvalidClass: a method cannot be called from another process.
     """
 
-    def __init__(self, cls: type) -> None:
+    def __init__(self, cls: type, *, is_async: bool = False) -> None:
         self.cls: Any = next(each for each in cls.__mro__ if not issubclass(each, Shared))
         self.name = unversioned(self.cls.__name__)
         members: dict[str, Any] = {}
@@ -308,7 +315,7 @@ class Interface:
         public = {name: False for name in members if not name.startswith("_")}
         try:
             self.methods = {
-                name: Method(self.cls, name, members[name], is_query=is_query)
+                name: Method(self.cls, name, members[name], is_query=is_query, is_async=is_async)
                 for name, is_query in (declared or public).items()
                 if inspect.isfunction(members[name])
             }
@@ -330,12 +337,12 @@ def unresolved(name: str, error: NameError) -> InvalidClass:
 
 
 @lru_cache(maxsize=1024)
-def _cached(cls: Any) -> Interface:
-    return Interface(cls)
+def _cached(cls: Any, is_async: bool) -> Interface:
+    return Interface(cls, is_async=is_async)
 
 
-def interface_of(cls: object) -> Interface:
+def interface_of(cls: object, *, is_async: bool = False) -> Interface:
     """The interface of a class or of its ``Shared`` subclass."""
     if not isinstance(cls, type):
         raise InvalidClass(f"{cls!r} is not a class; pass the class itself")
-    return _cached(cls)
+    return _cached(cls, is_async)

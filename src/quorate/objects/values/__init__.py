@@ -11,6 +11,7 @@ tracker     checks annotations, and afterwards each change
 shown       the plain msgpack that ``get`` returns; ``given`` reads it for ``set``
 defaults    completes an instance that lacks attributes
 conversion  fits a stored state to other code; ``lineage`` decides whether ``upgrade`` runs
+sides       keeps the fields of another text of the class, for actors
 """
 
 from quorate.objects.values.format import Unfit

@@ -16,9 +16,16 @@ from quorate.objects.values.constants import collect, collect_loggers
 from quorate.objects.values.conversion import Converter
 from quorate.objects.values.format import SCALARS, Unfit, encode
 from quorate.objects.values.given import Given
-from quorate.objects.values.lineage import Code, Lineage, facts_of, upgrade_hash
+from quorate.objects.values.lineage import Code, Facts, Lineage, facts_of, upgrade_hash
 from quorate.objects.values.reader import Reader, reads_of
-from quorate.objects.values.records import Catalog, Record, is_standard, kind_of, plain_value
+from quorate.objects.values.records import (
+    Catalog,
+    PublicRecord,
+    Record,
+    is_standard,
+    kind_of,
+    plain_value,
+)
 from quorate.objects.values.shown import EXACT, Entangled, Shower
 from quorate.objects.values.specs import Builder, Spec
 from quorate.objects.values.tracker import Seat, Tracker
@@ -36,6 +43,7 @@ class Layout:
         name: its name in messages.
         modules: its own files. Other classes are held only if an annotation names them.
         previous: the layout of the class that it ``@upgrades``.
+        hides_private: its state is only the declared fields that do not begin with ``_``.
 
     Attributes:
         shape: 63 bits of the declared version, and the fields and annotations at every depth.
@@ -46,13 +54,19 @@ class Layout:
     """
 
     def __init__(
-        self, cls: type, name: str, modules: Sequence[ModuleType], previous: Layout | None = None
+        self,
+        cls: type,
+        name: str,
+        modules: Sequence[ModuleType],
+        previous: Layout | None = None,
+        *,
+        hides_private: bool = False,
     ) -> None:
         if kind_of(cls) != f.RECORD:
             raise InvalidClass(f"{name} has state outside __dict__; make it a dataclass")
         self.cls, self.name, self.previous, self.version = cls, name, previous, version_of(cls)
         self.catalog = Catalog(modules)
-        self.record = self.catalog.add(cls)
+        self.record = self.catalog.add(cls, PublicRecord if hides_private else Record)
         self.spec = Builder(self.catalog).root(cls, name, cls.__name__)
         collect(self.catalog)
         self._seat = Seat(self.spec, 1, self.record, None)
@@ -210,26 +224,33 @@ class Layout:
         previous = self.previous
         if previous is not None and version <= previous.version:
             old = previous._convert(base, shape, version, known, is_newest=False)  # noqa: SLF001
-            it = self._after(previous, old)
+            it = self.after(previous, old)
         else:
             if is_newest:
                 runs = known.runs(shape, is_chained=previous is not None)
             else:
                 runs = previous is None and known.was_due(self._upgrade, shape)
-            old, orders = self._views(base)
-            facts = known.facts.get(shape), self._facts
-            converter = Converter(self.catalog, facts, orders, is_lenient=runs)
-            it = converter.root(old, self.spec, self.name)
-            if runs:
-                with reads_of(it) as read:
-                    new = self._upgraded(it)
-                converter = Converter(self.catalog, facts, {})
-                it = converter.root(new, self.spec, self.name, it)
-                converter.check_unread(old, read, it)
+            it = self.fit(*self.views(base), known.facts.get(shape), runs=runs)
         self.save(it, _BYTES_MAX)
         return it
 
-    def _views(self, base: bytes) -> tuple[Any, dict[int, list[Any]]]:
+    def fit(
+        self, old: Any, orders: dict[int, list[Any]], old_facts: Facts | None, *, runs: bool
+    ) -> Any:
+        """A new object for what ``views`` has read; ``runs``: through ``upgrade``."""
+        facts = old_facts, self._facts
+        converter = Converter(self.catalog, facts, orders, is_lenient=runs)
+        it = converter.root(old, self.spec, self.name)
+        if runs:
+            with reads_of(it) as read:
+                new = self._upgraded(it)
+            converter = Converter(self.catalog, facts, {})
+            it = converter.root(new, self.spec, self.name, it)
+            converter.check_unread(old, read, it)
+        return it
+
+    def views(self, base: bytes) -> tuple[Any, dict[int, list[Any]]]:
+        """A base of any shape without its classes, and the order of each of its sets."""
         reader = Reader(self.catalog, as_views=True)
         return reader.base(f.parsed(base, self.name), None, self.name), reader.orders
 
@@ -240,7 +261,7 @@ class Layout:
             raise TypeError(f"upgrade returned a {type(new).__name__}")
         return new
 
-    def _after(self, previous: Layout, old: Any) -> Any:
+    def after(self, previous: Layout, old: Any) -> Any:
         """The object of this version for one of the previous version."""
         facts = previous._facts, self._facts
         converter = Converter(self.catalog, facts, {}, previous.catalog)

@@ -257,6 +257,25 @@ def plain_value(member: Any) -> Any:
     return value if is_plain else member._name_
 
 
+class PublicRecord(Record):
+    """A dataclass whose state is only its fields that do not begin with ``_``: an actor."""
+
+    def __init__(self, cls: Any) -> None:
+        super().__init__(cls)
+        self.fields = tuple(name for name in self.fields if name[0] != "_")
+        for table in (self.constants, self.factories, self.defaults, self.slots):
+            for name in [name for name in table if name[0] == "_"]:
+                del table[name]
+        self.attributes = frozenset(self.fields)
+
+    def state(self, it: Any) -> dict[str, Any]:
+        """Its attributes that do not begin with ``_``."""
+        found = super().state(it)
+        if tuple(found) == self.fields:
+            return found
+        return {name: each for name, each in found.items() if name[:1] != "_"}
+
+
 class Catalog:
     """The classes that may be constructed, by class and by name.
 
@@ -287,10 +306,10 @@ class Catalog:
         """Whether it is defined in the class's own files."""
         return cls.__module__ in self.stems
 
-    def add(self, cls: type) -> Record:
+    def add(self, cls: type, make: Callable[[type], Record] = Record) -> Record:
         """The record of a class. Of classes with one name, all but the first get a number."""
         if cls not in self.by_class:
-            record = self.by_class[cls] = Record(cls)
+            record = self.by_class[cls] = make(cls)
             name, number = record.name, 1
             while record.name in self.by_name:
                 number += 1

@@ -1,0 +1,80 @@
+"""Lets two texts of a class take turns with one state, as the workers of a deployment do.
+
+A field that the present text lacks is *kept*: cut out as a base of its own, and put back for a text
+that has it. Anything else that would be lost is refused, as in ``conversion.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from msgspec.msgpack import Ext
+
+from quorate.objects.declare import DROPS
+from quorate.objects.values import format as f
+from quorate.objects.values.format import Unfit
+from quorate.objects.values.layout import Layout
+
+_ROOT: Final = Ext(0, bytes(4))
+_ROOT_BYTES: Final = f.encode(_ROOT)
+
+
+def fit(
+    layout: Layout, base: bytes, version: int, kept: dict[str, bytes]
+) -> tuple[Any, dict[str, bytes]]:
+    """The object for a base of this or a lower version, and the fields that stay kept.
+
+    Raises:
+        Unfit: something would be lost, or does not fit.
+    """
+    previous, fields = layout.previous, layout.record.fields
+    dropped = getattr(layout.cls, DROPS, ())
+    if previous is not None and version <= previous.version:
+        old, kept = fit(previous, base, version, kept)
+        for name in kept:
+            if name in fields and name not in dropped:
+                raise Unfit(f"has the field {name}; add it to {previous.cls.__name__}", layout.name)
+        return layout.after(previous, old), {k: v for k, v in kept.items() if k not in dropped}
+    if previous is not None and version < layout.version:
+        raise Unfit(f"has version {version}, which this code cannot convert", layout.name)
+    runs = version < layout.version and hasattr(layout.cls, "upgrade")
+    view, orders = layout.views(base)
+    rest = {name: part for name, part in kept.items() if name not in dropped}
+    for name in [name for name in kept if name in fields or runs]:
+        part, more = layout.views(kept[name])
+        vars(view)[name] = vars(part)[name]
+        orders.update(more)
+        rest.pop(name, None)
+    if not runs and (unknown := [name for name in vars(view) if name not in fields]):
+        rest |= _cut(base, [name for name in unknown if name not in dropped], layout.name)
+        for name in unknown:
+            del vars(view)[name]
+    return layout.fit(view, orders, None, runs=runs), rest
+
+
+def _cut(base: bytes, names: list[str], place: str) -> dict[str, bytes]:
+    tree = f.parsed(base, place)
+    if names and any(_references(tree)):  # they are numbered through the whole state
+        raise Unfit(
+            f"has the field {names[0]}, which this code lacks and cannot keep, because the state "
+            "holds one value in two places; run the newer code, or name it in @quorate.drops",
+            place,
+        )
+    forms = {f.FORMS: tree[f.FORMS]} if f.FORMS in tree else {}
+    return {name: f.encode({name: tree[name], **forms}) for name in names}
+
+
+def refers_to_root(base: bytes) -> bool:
+    """Whether a value in a state is the object itself."""
+    return _ROOT_BYTES in base and _ROOT in _references(f.decode(base))
+
+
+def _references(tree: Any) -> Iterator[Ext]:
+    pending = [tree]
+    while pending:
+        it = pending.pop()
+        if type(it) is Ext:
+            yield it
+        elif type(it) in (list, tuple, dict):
+            pending += it.values() if type(it) is dict else it
