@@ -19,7 +19,10 @@ from quorate.compiling.sources import choose
 choose()
 
 if TYPE_CHECKING:
+    from quorate.actors.context import ThisCall, actor, deactivate, forget, remind, send, this_call
+    from quorate.actors.serving import Worker, worker
     from quorate.client import *
+    from quorate.client.actor_handles import ActorHandle
     from quorate.client.sync import Client as SyncClient
     from quorate.client.sync import Hold as SyncHold
     from quorate.client.sync import connect as connect_sync
@@ -47,6 +50,7 @@ __all__ = [
     "READ_ACL",
     "Acl",
     "AclEntry",
+    "ActorHandle",
     "AuthFailed",
     "BadVersion",
     "Barrier",
@@ -107,6 +111,7 @@ __all__ = [
     "SyncClient",
     "SyncHold",
     "SyncMember",
+    "ThisCall",
     "TimedOut",
     "TimedOutBefore",
     "TimedOutMeanwhile",
@@ -117,23 +122,37 @@ __all__ = [
     "Unsupported",
     "UsageError",
     "Watch",
+    "Worker",
     "Znode",
     "__version__",
+    "actor",
     "command",
     "connect",
     "connect_sync",
+    "deactivate",
     "drops",
     "escape",
+    "forget",
     "member",
     "monotonic_ms",
     "now",
     "query",
     "random",
+    "remind",
+    "send",
+    "this_call",
     "upgrades",
     "version",
+    "worker",
 ]
 
 _BLOCKING = {"connect_sync": "connect", "SyncClient": "Client", "SyncHold": "Hold"}
+_OF_ACTORS = {
+    **dict.fromkeys(("actor", "deactivate", "forget", "remind", "send", "this_call"), "context"),
+    "ThisCall": "context",
+    "Worker": "serving",
+    "worker": "serving",
+}
 
 
 def __getattr__(name: str) -> Any:
@@ -144,6 +163,10 @@ def __getattr__(name: str) -> Any:
         return import_module("quorate.client")
     if name in _BLOCKING:
         found = getattr(import_module("quorate.client.sync"), _BLOCKING[name])
+    elif name == "ActorHandle":
+        found = import_module("quorate.client.actor_handles").ActorHandle
+    elif name in _OF_ACTORS:
+        found = getattr(import_module(f"quorate.actors.{_OF_ACTORS[name]}"), name)
     elif name in ("member", "Member", "SyncMember"):
         platforms = import_module("quorate.platforms")
         found = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from functools import partial
-from typing import Any, Literal, Self, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Self, TypeVar, cast, overload
 from zoneinfo import ZoneInfo
 
 from quorate.client.address import (
@@ -65,6 +65,11 @@ from quorate.objects import Shared
 from quorate.protocol.groups import SPREAD
 from quorate.protocol.shards import ROOT_GROUP
 
+if TYPE_CHECKING:
+    from quorate.client.actor_handles import ActorHandle  # noqa: F401 - for the blocking twin
+
+A = TypeVar("A")
+P = ParamSpec("P")
 T = TypeVar("T")
 S = TypeVar("S", bound=Shared)
 
@@ -829,6 +834,34 @@ class Client:
             self, self._engine, path, self._root, reads=reads, acl=acl, timeout_ms=timeout_ms
         )
         return Handle(link, cls)
+
+    # ---- actors (docs/actors.md) ---------------------------------------------------------------
+
+    def actor(self, key: str, cls: type[A], *, timeout_ms: float = 30_000) -> A:
+        """A handle with the methods of an actor, which lives in a worker, once for this key.
+
+        Args:
+            key: any text of up to 256 bytes.
+            cls: a dataclass whose commands and queries are coroutine functions.
+            timeout_ms: for each call, including the wait for a worker.
+        """
+        from quorate.client import actor_handles as handles  # noqa: PLC0415 - loads msgspec
+
+        handle: A = handles.handle_of(handles.Way(self._engine, self._root), key, cls, timeout_ms)
+        return handle
+
+    async def send(
+        self, method: Callable[P, Awaitable[Any]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> None:
+        """Send an actor a durable message: ``client.send(handle.deposit, 5)``.
+
+        It returns once the message is saved; no worker need run. The command runs later, to
+        completion once, after the messages that were saved before it.
+        """
+        from quorate.client import actor_handles as handles  # noqa: PLC0415 - loads msgspec
+
+        way = handles.Way(self._engine, self._root)
+        await self._engine.with_driver(handles.posting(method, way, args, kwargs))
 
     # ---- access control ------------------------------------------------------------------------
 

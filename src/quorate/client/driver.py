@@ -111,6 +111,19 @@ class Link(Protocol):
         """In a forked child, let go of the socket."""
 
 
+class Owner(Protocol):
+    """What a link reports to: a driver, which documents these, or a caller of actors."""
+
+    tls: ssl.SSLContext | None
+    open_socket: Callable[[], socket.socket] | None
+
+    def on_opened(self, link: Link) -> None: ...
+    def on_data(self, link: Link, data: bytes) -> None: ...
+    def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None: ...
+    def on_failed(self, link: Link, error: OSError | UnicodeError | QuorateError) -> None: ...
+    def on_congested(self, link: Link, *, congested: bool) -> None: ...
+
+
 class Driver(ABC):
     """Runs a client's sessions on an event loop.
 
@@ -126,6 +139,7 @@ class Driver(ABC):
         open_socket: makes connections in place of the network, if set.
         is_forked: this is a forked child, and the session is its parent's.
         closer: a hold whose own work has closed the client; its end must call ``stop``.
+        actors: what the library of actors keeps for this client; opaque.
     """
 
     CANCELLED: ClassVar[type[BaseException]]
@@ -138,6 +152,7 @@ class Driver(ABC):
         self.front: SessionCore | Router = self.core
         self.is_forked = False
         self.closer: ContenderCore | None = None
+        self.actors: Any = None
         self._pid = 0
         self._logs: defaultdict[SessionCore, SessionLog] = defaultdict(SessionLog)
         self._timeouts: dict[Request[Any], Timer] = {}
@@ -155,8 +170,8 @@ class Driver(ABC):
         self._listeners: list[Inbox[State]] = []
 
     @abstractmethod
-    def _dial(self, endpoint: Endpoint) -> Link:
-        """Start to connect. The link reports to ``on_opened``, ``on_data`` and ``on_closed``."""
+    def connect(self, endpoint: Endpoint, owner: Owner) -> Link:
+        """Start to connect. The link reports to its owner."""
 
     @abstractmethod
     def _callers_loop(self) -> Loop:
@@ -188,6 +203,10 @@ class Driver(ABC):
     def connect_through(self, open_socket: Callable[[], socket.socket]) -> None:
         """Get connections from this function. If it raises a ``QuorateError``, the client ends."""
         self.open_socket = open_socket
+
+    def future(self) -> Any:
+        """A future that the caller may await."""
+        return self._callers_loop().create_future()
 
     async def open(self) -> None:
         """Wait for the first session, or close the client.
@@ -615,7 +634,7 @@ class Driver(ABC):
         if core in self._lingering and not core.is_lingering:
             self._lingering.pop(core).abort()
         if endpoint is not None:
-            link = self._links[core] = self._dial(endpoint)
+            link = self._links[core] = self.connect(endpoint, self)
             self._users[link] = core
         if out and core in self._links:
             self._links[core].write(out)

@@ -10,8 +10,9 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 from quorate.client.clock import now_ms
 from quorate.client.core.contender import ContenderCore
@@ -26,7 +27,7 @@ from quorate.client.dialling import (
     replace_descriptor,
     shuffled_addresses,
 )
-from quorate.client.driver import FORKED, Driver, Link, Loop
+from quorate.client.driver import FORKED, Driver, Link, Loop, Owner
 from quorate.client.errors import (
     ClientClosed,
 )
@@ -34,6 +35,8 @@ from quorate.client.pairing import WORKS_FOR
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.extensions import SocketAddress
+
+T = TypeVar("T")
 
 
 class Engine(Driver):
@@ -65,6 +68,11 @@ class Engine(Driver):
         """Close the client, on behalf of the current task."""
         return await super().stop(caller or asyncio.current_task(), term or WORKS_FOR.get())
 
+    async def with_driver(self, work: Callable[[Driver], Coroutine[Any, Any, T]]) -> T:
+        """Run a coroutine function where the driver runs."""
+        self._callers_loop()
+        return await work(self)
+
     async def sleep(self, duration_ms: int) -> None:
         """Let the caller wait."""
         await asyncio.sleep(duration_ms / 1000)
@@ -95,17 +103,18 @@ class Engine(Driver):
     def _cancel_later(self) -> None:
         self.loop.call_soon(partial(_cancel_again, asyncio.current_task()))
 
-    def _dial(self, endpoint: Endpoint) -> Link:
-        return _Link(self, endpoint)
+    def connect(self, endpoint: Endpoint, owner: Owner) -> Link:
+        """Start to connect."""
+        return _Link(owner, self.loop, endpoint)
 
 
 class _Link(asyncio.Protocol):
     """One connection, to any of the addresses that the node's name has now."""
 
-    def __init__(self, engine: Engine, endpoint: Endpoint) -> None:
+    def __init__(self, engine: Owner, loop: Loop, endpoint: Endpoint) -> None:
         self._engine = engine
         self._transport: asyncio.Transport | None = None
-        self._loop = cast("asyncio.AbstractEventLoop", engine.loop)
+        self._loop = cast("asyncio.AbstractEventLoop", loop)
         self._dialling: asyncio.Task[None] | None = self._loop.create_task(self._dial(endpoint))
 
     async def _dial(self, endpoint: Endpoint) -> None:

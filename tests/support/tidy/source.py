@@ -18,7 +18,7 @@ PURE_PACKAGES = (
 )
 """Packages in which everything that decides anything lives: no clock, I/O, randomness, threads."""
 
-PURE_FOLDERS = ("src/quorate/client/core/",)
+PURE_FOLDERS = ("src/quorate/client/core/", "src/quorate/actors/core/")
 """Parts of other packages that keep the same rules."""
 
 

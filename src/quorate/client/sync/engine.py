@@ -31,7 +31,7 @@ from quorate.client.core.parties import PartyCore
 from quorate.client.core.requests import Request
 from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
-from quorate.client.driver import FORKED, Loop
+from quorate.client.driver import FORKED, Driver, Loop
 from quorate.client.errors import ClientClosed
 from quorate.client.pairing import WORKS_FOR
 from quorate.client.sync.keeper import Keeper
@@ -139,6 +139,9 @@ class Engine:
                 self._run(partial(self._keeper.filled, inbox, due_ms))
             except ClientClosed:
                 is_over = True
+
+    def with_driver(self, work: Callable[[Driver], Coroutine[Any, Any, T]]) -> T:
+        return self._run(partial(work, self._keeper))
 
     def sleep(self, duration_ms: int) -> None:
         time.sleep(duration_ms / 1000)

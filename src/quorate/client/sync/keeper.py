@@ -20,7 +20,7 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.requests import Request
 from quorate.client.core.shortcut import Shortcut
-from quorate.client.driver import Driver, Link, Loop
+from quorate.client.driver import Driver, Link, Loop, Owner
 from quorate.client.sync.lane import PATIENCE_MS, Exchange, Lane
 from quorate.client.sync.link import SocketLink
 from quorate.client.sync.loop_thread import Call, Cancelled, LoopThread
@@ -86,8 +86,9 @@ class Keeper(Driver):
         """A thread does not."""
         return False
 
-    def _dial(self, endpoint: Endpoint) -> Link:
-        return SocketLink(self, self._thread, endpoint)
+    def connect(self, endpoint: Endpoint, owner: Owner) -> Link:
+        """Start to connect."""
+        return SocketLink(owner, self._thread, endpoint)
 
     def _callers_loop(self) -> Loop:
         return self._thread
@@ -132,7 +133,7 @@ class Keeper(Driver):
         while True:
             is_watched = lane.is_watched
             ready = thread.wait() if is_watched else thread.wait(glance_seconds, link.descriptor)
-            if thread.has_work:
+            if thread.has_work or (self.actors and any(each != link.read for each in ready)):
                 return ready
             last = lane.last
             if last.claims:

@@ -26,7 +26,7 @@ from quorate.client.dialling import (
     replace_descriptor,
     shuffled_addresses,
 )
-from quorate.client.driver import Driver
+from quorate.client.driver import Owner
 from quorate.client.sync.loop_thread import Call, Future, LoopThread, Task
 from quorate.errors import QuorateError
 from quorate.protocol.extensions import SocketAddress
@@ -42,7 +42,7 @@ class SocketLink:
         written: the beginning of the next ``write``, which a caller has sent already.
     """
 
-    def __init__(self, driver: Driver, loop: LoopThread, endpoint: Endpoint) -> None:
+    def __init__(self, driver: Owner, loop: LoopThread, endpoint: Endpoint) -> None:
         self.descriptor = -1
         self.written = b""
         self._driver, self._loop = driver, loop

@@ -1,0 +1,135 @@
+"""An actor's class as a worker has it: its methods, and its state in the encoding of objects."""
+
+from __future__ import annotations
+
+import dataclasses
+import dis
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Any, Final
+
+from quorate.client.schedule import Schedule, schedule_of
+from quorate.errors import InvalidClass
+from quorate.objects.carrier import modules_of
+from quorate.objects.declare import PREVIOUS, version_of
+from quorate.objects.interface import Method, interface_of, unresolved
+from quorate.objects.values import Layout, Unfit
+from quorate.objects.values.records import Record
+from quorate.objects.values.sides import fit, refers_to_root
+from quorate.protocol.actor_records import STATE_BYTES_MAX, Reminder, State
+
+_SUSPENDS: Final = frozenset({"GET_AWAITABLE", "GET_ANEXT"})
+_EMPTY: Final = (list, dict, set, tuple, frozenset, bytearray, deque, Counter, OrderedDict)
+
+
+class ActorClass:
+    """One text of a class. It does not change.
+
+    Attributes:
+        methods: by their names in calls.
+        blank: the state of every new actor; None if a default factory may give another each time.
+        whole: reads and fills an instance, with the attributes that are not saved.
+
+    Raises:
+        InvalidClass: it cannot be an actor; the message says why.
+    """
+
+    def __init__(self, cls: type) -> None:
+        interface = interface_of(cls, is_async=True)
+        self.cls: Any = interface.cls
+        self.name, self.version = interface.name, version_of(self.cls)
+        self.methods = {name.encode(): each for name, each in interface.methods.items()}
+        self._awaiting = {name for name, each in self.methods.items() if suspends(each.function)}
+        self.layout, self.whole = _layout_of(self.cls, self.name), Record(self.cls)
+        if hasattr(self.cls, "upgrade") and self.version == 1:
+            raise InvalidClass(
+                f"{self.name}.upgrade runs when the version of an actor rises; declare one with "
+                "@quorate.upgrades(PreviousClass) or @quorate.version(2)"
+            )
+        try:
+            new = self.state_of(self.cls(), {})
+        except Unfit as error:
+            raise InvalidClass(str(error)) from None
+        except Exception as error:
+            reason = "the first call creates the actor, so give every field a default"
+            raise InvalidClass(f"{self.cls.__name__}() raised {error!r}; {reason}") from error
+        is_constant = all(map(_is_constant, self.layout.record.factories.values()))
+        self.blank = new if is_constant else None
+
+    def method_of(self, asked: bytes) -> tuple[Method | None, bytes]:
+        """The method of a call, and its encoded arguments."""
+        name, _, body = asked.partition(b" ")
+        return self.methods.get(name), body
+
+    def awaits(self, asked: bytes) -> bool:
+        """Whether the method of this call can suspend."""
+        return asked[: asked.find(b" ")] in self._awaiting
+
+    def state_of(self, it: Any, kept: dict[str, bytes], size_max: int = STATE_BYTES_MAX) -> State:
+        """Encode an object's fields, and check them against their annotations. Raises Unfit."""
+        base = self.layout.save(it, size_max)[0]
+        if refers_to_root(base):  # an undo could not keep that reference
+            raise Unfit("has a field that refers to the actor itself; keep its key", self.name)
+        return State(base, self.layout.shape, self.version, kept)
+
+    def fit(self, stored: State | None) -> State | str:
+        """A stored state, or a new one, as this class has it; or why it cannot."""
+        try:
+            if stored is None:
+                return self.blank or self.state_of(self.cls(), {})
+            if stored.shape == self.layout.shape:
+                return stored
+            if stored.version > self.version:
+                return f"it has version {stored.version}, and this worker has {self.version}"
+            it, kept = fit(self.layout, stored.base, stored.version, stored.kept)
+            return self.state_of(it, kept, 2 * STATE_BYTES_MAX)
+        except Unfit as error:
+            return str(error)
+        except Exception as error:
+            return f"a default or upgrade of {self.name} raised {error!r}"
+
+    def following(self, reminder: Reminder, after_ms: int) -> int | None:
+        """The first occurrence of a reminder after this date. A period counts from the last."""
+        if reminder.cron:
+            return calendar_of(reminder.cron, reminder.zone).after(after_ms)
+        if reminder.every_ms:
+            return after_ms + reminder.every_ms - (after_ms - reminder.due_ms) % reminder.every_ms
+        return None
+
+
+@lru_cache(maxsize=1024)
+def calendar_of(cron: str, zone: str) -> Schedule:
+    """The calendar of ``client.job``. Raises UsageError."""
+    return schedule_of(None, cron, zone)
+
+
+def suspends(function: Callable[..., Any]) -> bool:
+    """Whether the coroutine of a function can suspend."""
+    code = getattr(function, "__code__", None)
+    if code is None or hasattr(function, "__wrapped__"):
+        return True
+    return any(each.opname in _SUSPENDS for each in dis.get_instructions(code))
+
+
+def _layout_of(cls: type, name: str) -> Layout:
+    if "__dataclass_fields__" not in vars(cls) and vars(cls).get("__annotations__"):
+        raise InvalidClass(f"{cls.__name__} declares fields, so put @dataclass above it")
+    if not dataclasses.is_dataclass(cls):
+        raise InvalidClass(
+            f"an actor's state is its fields, so put @dataclass above {cls.__name__}"
+        )
+    previous = vars(cls).get(PREVIOUS)
+    older = None if previous is None else _layout_of(previous, name)
+    try:
+        return Layout(cls, name, modules_of(cls), older, hides_private=True)
+    except NameError as error:
+        raise unresolved(name, error) from None
+
+
+def _is_constant(factory: Any) -> bool:
+    """Whether a default factory is known to give equal values: ``lambda: defaultdict(int)``."""
+    code = getattr(factory, "__code__", None)
+    names = {each.__name__ for each in (*_EMPTY, defaultdict, int, float, str, bool, bytes)}
+    is_literal = code is not None and not code.co_freevars and names.issuperset(code.co_names)
+    return is_literal or factory in _EMPTY

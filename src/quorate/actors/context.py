@@ -1,0 +1,188 @@
+"""What the methods of an actor call: ``actor``, ``send``, ``remind`` and their like."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final, Literal, NamedTuple, ParamSpec, TypeVar, cast
+from zoneinfo import ZoneInfo
+
+from quorate.actors.classes import ActorClass, calendar_of
+from quorate.actors.core.turn import Turn
+from quorate.client.actor_handles import RUNNING, TIMEOUT_MS, Handle, Stub, message_of
+from quorate.client.core.actors.host import Stop
+from quorate.errors import UsageError
+from quorate.protocol.actor_records import Reminder
+
+P = ParamSpec("P")
+A = TypeVar("A")
+
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MS: Final = timedelta(milliseconds=1)
+_SPAN_MS_MAX: Final = 1_000 * 365 * 86_400_000
+
+
+class ThisCall(NamedTuple):
+    """The call, message or reminder that a method is running for.
+
+    Attributes:
+        key: of the actor.
+        id: the same in every run of it; pass it to other systems as an idempotency key.
+        fence: larger for every later activation of this actor on another hold.
+        due: of a reminder, when this occurrence was due; else None.
+        date: the worker's date now, which the fixture ``quorate_actors`` can advance.
+    """
+
+    key: str
+    id: str
+    fence: int
+    due: datetime | None
+    date: datetime
+
+
+class Running:
+    """What the tasks of one run of a method share. ``future`` makes what they can await."""
+
+    __slots__ = ("_future", "caller", "kind", "turn")
+
+    def __init__(self, turn: Turn, kind: ActorClass, future: Callable[[], Any]) -> None:
+        self.turn, self.kind, self.caller, self._future = turn, kind, turn.worker.caller, future
+
+    def future(self) -> Any:
+        """Something that a task can await."""
+        return self._future()
+
+    def call(self, stub: Stub, asked: bytes, then: Callable[[Any], None]) -> Stop:
+        """Begin a call. That of a task which has outlived its method is like anybody's."""
+        turn, (_, kind, key, timeout_ms) = self.turn, stub.target
+        if stub.method.is_query:
+            return stub.begin(self.caller, asked, then, None if turn.is_over else turn.joint)
+        if turn.is_open:
+            return turn.call(kind, key, asked, timeout_ms, then)
+        if turn.job.is_query and not turn.is_over:
+            raise UsageError(f"a query changes nothing, so it cannot call {stub.method.title}")
+        return stub.begin(self.caller, asked, then)
+
+    def send(self, kind: str, key: str, asked: bytes) -> bool:
+        """Send a message with the command's save; False if no command is running."""
+        if self.turn.is_open:
+            self.turn.send(kind, key, asked)
+        return self.turn.is_open
+
+
+def _running(what: str) -> Running:
+    if not isinstance(running := RUNNING.get(), Running):
+        outside = {"actor": "; outside one, use client.actor", "send": "; outside one, client.send"}
+        raise UsageError(f"quorate.{what} works in a method of an actor{outside.get(what, '')}")
+    return running
+
+
+def this_call() -> ThisCall:
+    """What a method of an actor is running for."""
+    turn = _running("this_call").turn
+    reminder, date = turn.job.reminder, _EPOCH + turn.worker.host.date_ms() * _MS
+    due = None if reminder is None else _EPOCH + reminder.due_ms * _MS
+    return ThisCall(turn.actor.key, turn.job.id, turn.partition.hold.fence, due, date)
+
+
+def actor(key: str, cls: type[A], *, timeout_ms: float = TIMEOUT_MS) -> A:
+    """A handle of another actor. A command that a command awaits is saved with it, or neither."""
+    return cast("A", Handle(_running("actor"), key, cls, timeout_ms))
+
+
+def send(method: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs) -> None:
+    """Send a message, which is saved with this command and runs later, to completion once.
+
+    Args:
+        method: a command of a handle, or of ``self``.
+        *args: its arguments.
+        **kwargs: the same.
+    """
+    running = _running("send")
+    stub = method if isinstance(method, Stub) else _own(running, method, "send")
+    running.turn.send(*message_of(stub, args, kwargs))
+
+
+def remind(
+    method: Callable[[], Awaitable[object]],
+    /,
+    *,
+    after_ms: float | None = None,
+    at: datetime | None = None,
+    every_ms: float | None = None,
+    cron: str | None = None,
+    zone: str | ZoneInfo = "UTC",
+    missed: Literal["once", "all"] = "once",
+) -> None:
+    """Run a command of ``self`` later. It is saved with this command, and replaces an earlier one.
+
+    Args:
+        method: a command without arguments.
+        after_ms: when it first runs; by default after one period, or at the first match.
+        at: the same, as a date with a time zone.
+        every_ms: the period in which it runs again.
+        cron: the local times at which it runs again, as for ``client.job``.
+        zone: of ``cron``.
+        missed: after an outage, whether it runs once or for every occurrence.
+    """
+    running = _running("remind")
+    running.turn.require_open("quorate.remind")
+    name = _reminded(running, method, "remind")
+    if missed not in ("once", "all"):
+        raise UsageError(f'missed is "once" or "all", not {missed!r}')
+    if (after_ms is not None and at is not None) or (every_ms is not None and cron is not None):
+        raise UsageError("give at most one of after_ms and at, and one of every_ms and cron")
+    date_ms = running.turn.worker.host.date_ms()
+    period_ms = 0 if every_ms is None else _span("every_ms", every_ms, 1)
+    calendar = None if cron is None else calendar_of(cron, str(zone))
+    if at is not None:
+        given: object = at
+        if not isinstance(given, datetime) or at.utcoffset() is None:
+            raise UsageError(f"at is a datetime with a time zone, not {at!r}")
+        due_ms: int | None = max(-((_EPOCH - at) // _MS), 1)
+    elif after_ms is not None:
+        due_ms = date_ms + _span("after_ms", after_ms, 0)
+    else:
+        due_ms = calendar.after(date_ms) if calendar else period_ms and date_ms + period_ms
+    if not due_ms:
+        raise UsageError("say when the reminder is due: after_ms, at, every_ms or cron")
+    reminder = Reminder(due_ms, period_ms, cron or "", str(zone), missed == "all")
+    running.turn.reminders[name] = reminder
+
+
+def forget(method: Callable[[], Awaitable[object]], /) -> None:
+    """Remove the reminder for this command of ``self``, if there is one."""
+    running = _running("forget")
+    running.turn.require_open("quorate.forget")
+    running.turn.reminders[_reminded(running, method, "forget")] = None
+
+
+def deactivate() -> None:
+    """End this activation after this command. The next call begins another."""
+    turn = _running("deactivate").turn
+    turn.require_open("quorate.deactivate")
+    turn.wants_rest = True
+
+
+def _own(running: Running, method: Any, what: str) -> Stub:
+    """The stub for a method of ``self``."""
+    cls, function = running.kind.cls, getattr(method, "__func__", None)
+    for each in running.kind.methods.values():
+        if each.function is function and isinstance(method.__self__, cls):
+            return Stub(Handle(running, running.turn.actor.key, cls, TIMEOUT_MS), each)
+    handles = " or of a handle" if what == "send" else ""
+    raise UsageError(f"quorate.{what} takes a command of self{handles}, uncalled; not {method!r}")
+
+
+def _reminded(running: Running, method: Any, what: str) -> str:
+    stub = _own(running, method, what)
+    message_of(stub, (), {})  # refuses a query, and a command that needs arguments
+    return stub.method.name
+
+
+def _span(name: str, value: object, least: int) -> int:
+    is_number = isinstance(value, (int, float)) and not isinstance(value, bool)
+    if not (is_number and least <= cast("float", value) <= _SPAN_MS_MAX):
+        raise UsageError(f"{name} is a number of milliseconds from {least}, not {value!r}")
+    return math.ceil(cast("float", value))

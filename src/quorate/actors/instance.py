@@ -1,0 +1,279 @@
+"""Runs the methods of one activation: decodes arguments, encodes state and answer, and undoes.
+
+It needs no event loop: a ``Runner`` runs the coroutines that can suspend, and the others run here.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Coroutine
+from contextvars import Context
+from dataclasses import is_dataclass
+from enum import Enum
+from functools import partial
+from typing import Any, Protocol
+
+from quorate.actors.classes import ActorClass
+from quorate.actors.context import Running
+from quorate.actors.core.code import Done, Outcome
+from quorate.actors.core.turn import Turn
+from quorate.client.actor_handles import RUNNING
+from quorate.client.core.actors.host import Stop
+from quorate.client.core.actors.wire import RESULT_BYTES_MAX
+from quorate.errors import CallFailed, OutcomeUnknown, Refused
+from quorate.objects.interface import Method, raised
+from quorate.objects.values import Unfit
+from quorate.objects.values.records import Record
+from quorate.objects.wire import ANSWER_BYTES_MAX, RESULT, failed
+from quorate.protocol.actor_records import STATE_BYTES_MAX, State
+
+Ended = Callable[[Any, BaseException | None], None]
+"""Gets what a coroutine has returned, or what it has raised."""
+
+
+class Runner(Protocol):
+    """The tasks of a worker.
+
+    Attributes:
+        context: of the program that has started it; each method runs in a copy.
+    """
+
+    context: Context
+
+    def spawn(self, work: Coroutine[Any, Any, Any], context: Context, ended: Ended) -> Stop:
+        """Start a task, after the current event."""
+        ...
+
+    def future(self) -> Any:
+        """Something that a task can await, with ``done``, ``set_result`` and ``cancel``."""
+
+
+class Kind(ActorClass):
+    """A class with the tasks that run it: the core's ``Code``."""
+
+    def __init__(self, cls: type, runner: Runner) -> None:
+        super().__init__(cls)
+        self.runner = runner
+
+    def instance(self) -> Instance:
+        """For a new activation."""
+        return Instance(self)
+
+
+class Instance:
+    """The object of one activation. It keeps its identity, and its attributes that begin with _."""
+
+    def __init__(self, kind: Kind) -> None:
+        self._kind = kind
+        self._it: Any = None
+        self._state: State | None = None  # that its fields have; None: no saved one
+        self._copy: tuple[State, Any] | None = None  # for queries that do not suspend
+
+    def enter(self, state: State, turn: Turn, done: Done) -> Stop | None:
+        """Make the object, and run its ``__aenter__``."""
+
+        def ended(_: Any, error: BaseException | None) -> None:
+            reason = "" if error is None else f"__aenter__ {self._describe(turn, error)}"
+            reason = reason or self._change_in(self._it, state, "__aenter__")
+            done(_failure(reason) if reason else Outcome(RESULT, state))
+
+        try:
+            self._it = self._kind.cls()
+            self._restore(state)
+        except Exception as error:
+            done(_failure(str(error) if isinstance(error, Unfit) else repr(error)))
+            return None
+        if hasattr(self._it, "__aenter__"):
+            return self._start(turn, self._it.__aenter__, ended, suspends=True)
+        done(Outcome(RESULT, state))
+        return None
+
+    def exit(self, turn: Turn, done: Done) -> Stop | None:
+        """Run its ``__aexit__``."""
+
+        def ended(_: Any, error: BaseException | None) -> None:
+            if error is not None:
+                self._describe(turn, error)
+            done(Outcome(RESULT))
+
+        if hasattr(self._it, "__aexit__"):
+            leave = partial(self._it.__aexit__, None, None, None)
+            return self._start(turn, leave, ended, suspends=True)
+        done(Outcome(RESULT))
+        return None
+
+    def command(self, state: State, turn: Turn, done: Done) -> Stop | None:
+        """Run the turn's command on this state."""
+
+        def finish(answer: bytes) -> Outcome:
+            size_max = max(STATE_BYTES_MAX, len(state.base))  # one that is too large may shrink
+            self._state = self._kind.state_of(self._it, state.kept, size_max)
+            return Outcome(answer, self._state)
+
+        def end(outcome: Outcome) -> None:
+            if outcome.state is None:
+                self._restore(state)
+            done(outcome)
+
+        if state is not self._state and state != self._state:
+            self._restore(state)
+        return self._call(turn, self._it, finish, end)
+
+    def query(self, state: State, turn: Turn, done: Done) -> Stop | None:
+        """Run the turn's query on a copy of this state."""
+        kind, kept, self._copy = self._kind, self._copy, None
+        copy = kept[1] if kept and kept[0] is state else kind.layout.load(state.base)[0]
+        lent = self._private(self._it)
+        kind.whole.fill(copy, lent.items())
+
+        def finish(answer: bytes) -> Outcome:
+            if self._is_same(copy, state):
+                self._copy = state, copy
+            elif reason := self._change_in(copy, state, "a query"):
+                return _failure(reason)
+            made = [(k, v) for k, v in self._private(copy).items() if lent.get(k, lent) is not v]
+            kind.whole.fill(self._it, made)
+            return Outcome(answer, state)
+
+        return self._call(turn, copy, finish, done)
+
+    # ---- state ---------------------------------------------------------------------------------
+
+    def _private(self, it: Any) -> dict[str, Any]:
+        return {name: each for name, each in self._kind.whole.state(it).items() if name[:1] == "_"}
+
+    def _restore(self, state: State) -> None:
+        layout, it = self._kind.layout, self._it
+        fields = layout.record.state(layout.load(state.base)[0])
+        for name in layout.record.state(it).keys() - fields.keys():
+            object.__delattr__(it, name)
+        layout.record.fill(it, fields.items())
+        self._state = state
+
+    def _is_same(self, it: Any, state: State) -> bool:
+        try:
+            return self._kind.layout.save(it, len(state.base))[0] == state.base
+        except Unfit:
+            return False
+
+    def _change_in(self, it: Any, state: State, who: str) -> str:
+        """What has changed that only a command may change."""
+        if self._is_same(it, state):
+            return ""
+        layout = self._kind.layout
+        old, new = layout.record.state(layout.load(state.base)[0]), layout.record.state(it)
+        for name, value in new.items():
+            if name not in old:
+                return f"{who} has set {name}, which is no field; declare it, or call it _{name}"
+            if not _is_alike(old[name], value, 0):
+                return f"{who} has changed the field {name}, and only a command can"
+        return ""
+
+    # ---- calls ---------------------------------------------------------------------------------
+
+    def _call(
+        self, turn: Turn, it: Any, finish: Callable[[bytes], Outcome], done: Done
+    ) -> Stop | None:
+        job, kind = turn.job, self._kind
+        method, body = kind.method_of(job.asked)
+        if method is None or method.is_query != job.is_query:
+            sort = "query" if job.is_query else "command"
+            done(_failure(f"the worker's {kind.name} has no {sort} {job.method!r}"))
+            return None
+        try:
+            arguments = method.take(body)
+        except Exception as error:
+            done(_failure(f"the arguments do not fit the worker's {method.usage}: {error}"))
+            return None
+
+        def ended(value: Any, error: BaseException | None) -> None:
+            if error is not None:
+                done(self._outcome_of(turn, method, error))
+                return
+            size_max = RESULT_BYTES_MAX if job.is_query else ANSWER_BYTES_MAX
+            try:
+                outcome = finish(method.answer(value if job.ask else None, size_max, body))
+            except Exception as error:
+                outcome = _failure(f"{error}; nothing changed")
+            done(outcome)
+
+        begin = partial(method.run, method.function, it, arguments)
+        return self._start(turn, begin, ended, suspends=kind.awaits(job.asked))
+
+    def _start(
+        self, turn: Turn, begin: Callable[[], Any], ended: Ended, *, suspends: bool
+    ) -> Stop | None:
+        runner = self._kind.runner
+        context = runner.context.copy()
+        context.run(RUNNING.set, Running(turn, self._kind, runner.future))
+        if suspends:
+            return runner.spawn(_guarded(begin), context, partial(_unpack, ended))
+        try:
+            context.run(begin().send, None)
+        except StopIteration as stop:
+            ended(stop.value, None)
+        except KeyboardInterrupt:
+            raise
+        except BaseException as error:
+            ended(None, error)
+        return None
+
+    def _outcome_of(self, turn: Turn, method: Method, error: BaseException) -> Outcome:
+        reason = "it " + self._describe(turn, error)
+        if not isinstance(error, (Exception, SystemExit)):
+            return Outcome(b"", reason=f"{reason}; nothing changed")
+        if isinstance(
+            error, (OutcomeUnknown, SystemExit)
+        ):  # the caller must not take it for its own
+            return _failure(f"{reason}; nothing changed")
+        # Other code may cure a CallFailed, so a message waits for that.
+        is_refusal = isinstance(error, Refused) and not isinstance(error, CallFailed)
+        return Outcome(raised(error, True, method), reason=reason, is_refusal=is_refusal)
+
+    def _describe(self, turn: Turn, error: BaseException) -> str:
+        """Say what a method has raised, and log it unless the method has meant it."""
+        if not isinstance(error, (Exception, SystemExit)):
+            return "was cancelled"
+        try:
+            text = f"raised {error!r}".encode(errors="replace").decode()
+        except Exception:
+            text = f"raised {type(error).__name__}"
+        if not isinstance(error, Refused):
+            turn.worker.host.report(f"{turn.actor}.{turn.job.method} has raised", error)
+        return text
+
+
+async def _guarded(begin: Callable[[], Any]) -> tuple[Any, BaseException | None]:
+    """``sys.exit()`` in a task would end the event loop."""
+    try:
+        return await begin(), None
+    except SystemExit as error:
+        return None, error
+
+
+def _unpack(ended: Ended, pair: Any, error: BaseException | None) -> None:
+    ended(*(pair if error is None else (None, error)))
+
+
+def _failure(reason: str) -> Outcome:
+    return Outcome(failed(reason), reason=reason)
+
+
+def _is_alike(old: Any, new: Any, depth: int) -> bool:
+    """Whether two values are equal but for the keys that reading a defaultdict has added."""
+    if type(old) is not type(new) or depth > 64:
+        return type(old) is type(new)
+    if isinstance(old, dict):
+        added = [key for key in new if key not in old]
+        factory = new.default_factory if isinstance(new, defaultdict) else None
+        return all(
+            key in new and _is_alike(each, new[key], depth + 1) for key, each in old.items()
+        ) and all(factory and _is_alike(factory(), new[key], depth + 1) for key in added)
+    if isinstance(old, (list, tuple)):
+        return len(old) == len(new) and all(map(partial(_is_alike, depth=depth + 1), old, new))
+    if is_dataclass(old):
+        record = Record(type(old))
+        return _is_alike(record.state(old), record.state(new), depth + 1)
+    if hasattr(old, "__dict__") and not isinstance(old, Enum):
+        return _is_alike(vars(old), vars(new), depth + 1)
+    return bool(old == new) or repr(old) == repr(new)

@@ -1,0 +1,315 @@
+"""``quorate.worker``: the port and the tasks of a worker, on its client's event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import ipaddress
+import socket
+import ssl
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, Self, cast
+
+from quorate.actors.core.peer import Peer
+from quorate.actors.core.worker import WorkerCore, WorkerSettings
+from quorate.actors.instance import Ended, Kind
+from quorate.client.actor_handles import RUNNING
+from quorate.client.actor_host import host_of, logger
+from quorate.client.address import milliseconds, positive
+from quorate.client.clock import due
+from quorate.client.core.actors.host import Stop
+from quorate.client.core.actors.wire import HANDSHAKE_MS
+from quorate.client.core.requests import encode_acl
+from quorate.client.dialling import READ_BYTES, error_text
+from quorate.client.engine import Engine
+from quorate.client.errors import ClientClosed
+from quorate.client.values import AclEntry
+from quorate.errors import QuorateError, UsageError
+from quorate.protocol.actor_layout import ROOT, TLS
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+UNSENT_BYTES_MAX: Final = 64 << 20
+
+
+def worker(
+    client: Client,
+    classes: Iterable[type],
+    *,
+    listen: str = "127.0.0.1:0",
+    advertise: str | None = None,
+    tls: ssl.SSLContext | None = None,
+    acl: Sequence[AclEntry] | None = None,
+    idle_ms: float = 300_000,
+    drain_ms: float = 20_000,
+    call_timeout_ms: float = 60_000,
+    active_max: int = 100_000,
+) -> Worker:
+    """Run actors in this process: ``async with quorate.worker(client, [Account]):``.
+
+    Args:
+        client: an asyncio client, which must stay open while the worker runs.
+        classes: dataclasses with ``async`` commands and queries.
+        listen: ``HOST:PORT`` for callers; the port 0 is any free one.
+        advertise: ``HOST`` or ``HOST:PORT`` at which callers reach that, if it differs.
+        tls: a server's context; its certificate must name the advertised host.
+        acl: of ``/actors``, if it does not exist yet. All znodes below get the ACL that it has.
+        idle_ms: after this long without a job, an activation ends.
+        drain_ms: how long a handover waits for running commands; then they run again elsewhere.
+        call_timeout_ms: after this long a method is cancelled, and its call fails.
+        active_max: beyond so many activations, the least recently used end.
+
+    Raises:
+        InvalidClass: a class cannot be an actor.
+        UsageError: another argument is wrong.
+    """
+    if acl is not None:
+        encode_acl(acl)
+    settings = WorkerSettings(
+        "",
+        acl,
+        milliseconds("idle_ms", idle_ms),
+        milliseconds("drain_ms", drain_ms, 0),
+        milliseconds("call_timeout_ms", call_timeout_ms),
+        positive("active_max", active_max),
+    )
+    return Worker(client, classes, _Port(listen, advertise, tls), settings)
+
+
+class Worker:
+    """A share of the partitions of some classes. Leaving ``async with`` hands them over.
+
+    Attributes:
+        address: at which callers reach it, once it is open.
+        core: what decides, once it is open.
+    """
+
+    core: WorkerCore
+
+    def __init__(
+        self, client: Client, classes: Iterable[type], port: _Port, settings: WorkerSettings
+    ) -> None:
+        engine: object = getattr(client, "_engine", None)
+        if not isinstance(engine, Engine):
+            raise UsageError("a worker needs a client of quorate.connect, not of connect_sync")
+        if isinstance(classes, type):
+            raise UsageError(f"a worker takes a list of classes: [{classes.__name__}]")
+        self.address = ""
+        self._client, self._engine, self._port, self._settings = client, engine, port, settings
+        self._tasks = _Tasks()
+        self._kinds = [Kind(cls, self._tasks) for cls in dict.fromkeys(classes)]
+        names = [kind.name for kind in self._kinds]
+        if not names or len(set(names)) < len(names):
+            raise UsageError(f"a worker needs classes, and only one of each name; not {names}")
+        self._changed = asyncio.Event()
+        self._was_opened = False
+
+    async def open(self) -> Self:
+        """Listen, and join the group of each class. ``async with`` does this."""
+        if self._was_opened:
+            raise UsageError("this worker was opened before; make another one")
+        self._was_opened = True
+        self._engine.future()  # refuses a client that is not open, or is of another loop
+        host = host_of(self._engine, self._client._root)  # noqa: SLF001
+        self._tasks.context = contextvars.copy_context()
+        self._tasks.context.run(RUNNING.set, None)
+        self.address = await self._port.open(self._accept)
+        settings = self._settings._replace(address=self.address)
+        core = self.core = WorkerCore(host.caller, self._kinds, settings, self._changed.set)
+        host.on_closed.append(core.fail)
+        try:
+            await self._port.serve()
+            await host.run(core.prepare(), due(self._engine.settings.request_timeout_ms), "worker")
+            await self._spread()
+            core.start()
+            await self._until(lambda: core.is_ready or core.is_over)
+            if core.failure is not None:
+                raise core.failure
+        except BaseException:
+            self.abort()
+            raise
+        return self
+
+    def _accept(self) -> Peer:
+        return self.core.accept()
+
+    async def _spread(self) -> None:
+        for kind in self._kinds if self._engine.router is not None else ():
+            try:
+                await self._client.spread(f"{ROOT}/{kind.name}")
+            except QuorateError as error:
+                logger.warning("the partitions of %s stay in one group: %s", kind.name, error)
+
+    async def wait(self) -> None:
+        """Wait until the worker has ended. If it has ended by itself, raise why."""
+        await self._until(lambda: self.core.is_over)
+        if self.core.failure is not None:
+            raise self.core.failure
+
+    async def close(self) -> None:
+        """Finish the commands that are running, and hand the partitions over."""
+        if hasattr(self, "core"):
+            try:
+                self.core.stop()
+                await self._until(lambda: self.core.is_over)
+            finally:
+                self.abort()
+
+    def abort(self) -> None:
+        """Stop without a drain. Commands that are running are cancelled, and run elsewhere."""
+        self.core.fail(ClientClosed("the worker was stopped"))
+        self._port.close()
+        with suppress(ValueError):
+            self._engine.actors.on_closed.remove(self.core.fail)
+
+    async def _until(self, is_reached: Callable[[], bool]) -> None:
+        while not is_reached():
+            self._changed.clear()
+            await self._changed.wait()
+
+    async def __aenter__(self) -> Self:
+        return await self.open()
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+class _Tasks:
+    """The ``Runner`` on asyncio."""
+
+    def __init__(self) -> None:
+        self.context = contextvars.Context()
+        self._tasks: set[asyncio.Task[Any]] = set()
+
+    def spawn(
+        self, work: Coroutine[Any, Any, Any], context: contextvars.Context, ended: Ended
+    ) -> Stop:
+        def end(task: asyncio.Task[Any]) -> None:
+            self._tasks.remove(task)
+            try:
+                value = task.result()
+            except BaseException as error:
+                ended(None, error)
+            else:
+                ended(value, None)
+
+        task = asyncio.get_running_loop().create_task(work, context=context)
+        self._tasks.add(task)
+        task.add_done_callback(end, context=self.context.copy())
+        return task.cancel
+
+    def future(self) -> asyncio.Future[Any]:
+        return asyncio.get_running_loop().create_future()
+
+
+class _Port:
+    """Where a worker listens, and what it tells callers."""
+
+    def __init__(self, listen: str, advertise: str | None, tls: ssl.SSLContext | None) -> None:
+        self._host, self._port = _split("listen", listen)
+        self._public = _split("advertise", listen if advertise is None else advertise)
+        self._tls, self._server = tls, cast("asyncio.Server | None", None)
+        if _ip(self._public[0]) is not None and _ip(self._public[0]).is_unspecified:
+            raise UsageError(
+                f"callers cannot connect to {self._public[0]}; say with advertise (--advertise) "
+                "which name or address of this machine they should use"
+            )
+        given: object = tls
+        if given is not None and getattr(given, "protocol", None) in (
+            None,
+            ssl.PROTOCOL_TLS_CLIENT,
+        ):
+            raise UsageError("tls is a server's ssl.SSLContext, with a certificate and its key")
+
+    async def open(self, accept: Callable[[], Peer]) -> str:
+        """Bind; return the address for callers."""
+        loop, handshake = asyncio.get_running_loop(), HANDSHAKE_MS / 1000 if self._tls else None
+        try:
+            found = await loop.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
+            # Only one: with the port 0, each address of a name would get another port.
+            bound = str(min(found)[4][0])
+            self._server = await loop.create_server(
+                lambda: _Connection(accept),
+                bound,
+                self._port,
+                ssl=self._tls,
+                ssl_handshake_timeout=handshake,
+                backlog=1024,
+                start_serving=False,
+            )
+        except (OSError, UnicodeError) as error:
+            where = f"{self._host}:{self._port}"
+            raise UsageError(f"the worker cannot listen on {where}: {error_text(error)}") from None
+        if self._tls is None and not _ip(bound).is_loopback:
+            logger.warning("the worker listens on %s without TLS, so calls can be read", bound)
+        host, port = self._public[0], self._public[1] or self._server.sockets[0].getsockname()[1]
+        return f"{TLS if self._tls else ''}{f'[{host}]' if ':' in host else host}:{port}"
+
+    async def serve(self) -> None:
+        """Accept connections."""
+        assert self._server is not None
+        await self._server.start_serving()
+
+    def close(self) -> None:
+        """Accept no more."""
+        if self._server is not None:
+            self._server.close()
+
+
+class _Connection(asyncio.Protocol):
+    """A caller's connection. One that does not read its replies is not read either."""
+
+    def __init__(self, accept: Callable[[], Peer]) -> None:
+        self._accept = accept
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        if hasattr(transport, "max_size"):
+            cast("Any", transport).max_size = READ_BYTES
+        with suppress(OSError):  # a caller's machine may vanish while it is idle
+            transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        self._peer = self._accept()
+        self._peer.on_opened(self)
+
+    def data_received(self, data: bytes) -> None:
+        self._peer.on_data(data)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._peer.close(str(exc))
+
+    def pause_writing(self) -> None:
+        self._transport.pause_reading()
+
+    def resume_writing(self) -> None:
+        self._transport.resume_reading()
+
+    def write(self, data: bytes) -> None:
+        if self._transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
+            self._transport.abort()
+        elif not self._transport.is_closing():
+            self._transport.write(data)
+
+    def abort(self) -> None:
+        self._transport.abort()
+
+
+def _ip(host: str) -> Any:
+    try:
+        return ipaddress.ip_address(host)
+    except ValueError:
+        return None
+
+
+def _split(name: str, text: object) -> tuple[str, int]:
+    """``HOST``, ``HOST:PORT`` or ``[::1]:PORT``; the port 0 if there is none."""
+    host, colon, port = str(text).rpartition(":")
+    if not colon or port.endswith("]") or _ip(str(text)) is not None:
+        host, port = str(text), "0"
+    host = host.removeprefix("[").removesuffix("]")
+    is_port = port.isascii() and port.isdecimal() and len(port) < 6 and int(port) < 65536
+    is_host = bool(host) and not host.isdecimal() and not any(each in host for each in " /,")
+    if not (isinstance(text, str) and is_port and is_host):
+        raise UsageError(f"{name} is HOST or HOST:PORT, such as 10.0.0.5:7000; not {text!r}")
+    return host, int(port)

@@ -1,0 +1,288 @@
+"""What callers hold: the handles of both clients, and those within a method."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from contextvars import ContextVar
+from functools import partial
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Concatenate,
+    Final,
+    Generic,
+    NamedTuple,
+    ParamSpec,
+    Protocol,
+    TypeVar,
+)
+
+from quorate.client.actor_host import host_of
+from quorate.client.address import milliseconds
+from quorate.client.clock import due
+from quorate.client.core.actors.caller import Caller, Then
+from quorate.client.core.actors.host import Stop
+from quorate.client.core.actors.wire import Joint, Reply
+from quorate.client.driver import Driver
+from quorate.errors import UsageError
+from quorate.objects.interface import Method, interface_of
+from quorate.protocol.actor_layout import KEY_BYTES_MAX
+from quorate.protocol.actor_records import ASKED_BYTES_MAX
+
+if TYPE_CHECKING:
+    from quorate.client.engine import Engine
+    from quorate.client.sync.engine import Engine as BlockingEngine
+
+P = ParamSpec("P")
+R = TypeVar("R")
+A = TypeVar("A")
+
+TIMEOUT_MS: Final = 30_000
+
+
+class Running(Protocol):
+    """The method that a task belongs to, in a worker whose client has this ``caller``."""
+
+    caller: Caller
+
+    def future(self) -> Any:
+        """Something that the task can await."""
+
+    def call(self, stub: Stub, asked: bytes, then: Callable[[Any], None]) -> Stop:
+        """Begin a call; a command's call of a command joins its transaction."""
+        ...
+
+    def send(self, kind: str, key: str, asked: bytes) -> bool:
+        """Send a message with its save; False if it has none."""
+        ...
+
+
+RUNNING: Final[ContextVar[Running | None]] = ContextVar("quorate's running method", default=None)
+
+
+class Way(NamedTuple):
+    """A client's engine, and its chroot."""
+
+    engine: Engine | BlockingEngine
+    root: str
+
+
+class Handle:
+    """The commands and queries of one actor, as coroutine functions."""
+
+    def __init__(self, way: Way | Running, key: object, cls: type, timeout_ms: float) -> None:
+        if not isinstance(key, str):
+            raise UsageError(f"an actor's key is a str, not {key!r}; pass the key first")
+        try:
+            size_bytes = len(key.encode())
+        except UnicodeError:
+            raise UsageError(f"the key {key!r} cannot be encoded as UTF-8") from None
+        if size_bytes > KEY_BYTES_MAX:
+            raise UsageError(f"a key has at most {KEY_BYTES_MAX} bytes, and this has {size_bytes}")
+        interface = interface_of(cls, is_async=True)
+        target = Target(
+            way, interface.name, str.__str__(key), milliseconds("timeout_ms", timeout_ms)
+        )
+        vars(self).update(_target=target, _interface=interface)
+
+    def __repr__(self) -> str:
+        target = vars(self)["_target"]
+        return f"<{target.kind}({target.key!r})>"
+
+    if not TYPE_CHECKING:  # type checkers would accept every name
+
+        def __getattr__(self, name):
+            interface = vars(self).get("_interface")
+            if interface is None or name not in interface.methods:
+                raise AttributeError(
+                    f"{name} is not a command or query; the fields of an actor are in its worker, "
+                    "so read them with a query"
+                )
+            return self._stub(interface.methods[name])
+
+        def __setattr__(self, name, value):
+            raise AttributeError(f"only a command can change {name} of an actor")
+
+    def _stub(self, method: Method) -> Stub:
+        return Stub(self, method)
+
+
+class Target(NamedTuple):
+    """Where the calls of a handle go."""
+
+    way: Way | Running
+    kind: str
+    key: str
+    timeout_ms: int
+
+
+class Stub:
+    """One method of a handle."""
+
+    __slots__ = ("method", "target")
+
+    def __init__(self, handle: Handle, method: Method) -> None:
+        self.target: Target = vars(handle)["_target"]
+        self.method = method
+
+    def __repr__(self) -> str:
+        return f"<{self.target.kind}({self.target.key!r}).{self.method.name}>"
+
+    def encode(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
+        """The call as it is sent. Raises UsageError."""
+        asked = self.method.encode(args, kwargs)
+        if len(asked) > ASKED_BYTES_MAX:
+            raise UsageError(
+                f"{self.method.usage}: the arguments have {len(asked):,} bytes, and the limit is "
+                f"{ASKED_BYTES_MAX:,}; store the data elsewhere, and pass its name"
+            )
+        return asked
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        """Call the method: a coroutine, or with the blocking client the result."""
+        return self._call(self.encode(args, kwargs))
+
+    def begin(self, caller: Caller, asked: bytes, then: Then, joint: Joint | None = None) -> Stop:
+        """Begin a call that joins no transaction. A query sees the changes of ``joint``."""
+        (_, kind, key, timeout_ms), is_query = self.target, self.method.is_query
+        call = caller.call(
+            kind, key, asked, then, is_query=is_query, timeout_ms=timeout_ms, joint=joint
+        )
+        return partial(caller.cancel, call)
+
+    async def _call(self, asked: bytes) -> Any:
+        way, running = self.target.way, RUNNING.get()
+        if isinstance(way, Way):
+            assert isinstance(way.engine, Driver)
+            future, caller = way.engine.future(), host_of(way.engine, way.root).caller
+        else:
+            future, caller = way.future(), way.caller
+        if running is not None and running.caller is caller:
+            stop = running.call(self, asked, partial(_resolve, future))
+        else:
+            stop = self.begin(caller, asked, partial(_resolve, future))
+        return self.method.read(await _answer(future, stop))
+
+
+class BlockingStub(Stub):
+    """One method of a blocking handle."""
+
+    __slots__ = ()
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        """Call the method, and wait for its result."""
+        asked, way = self.encode(args, kwargs), self.target.way
+        assert isinstance(way, Way)
+
+        async def call(driver: Driver) -> bytes:
+            future, caller = driver.future(), host_of(driver, way.root).caller
+            return await _answer(future, self.begin(caller, asked, partial(_resolve, future)))
+
+        answer: Any = way.engine.with_driver(call)
+        return self.method.read(answer)
+
+
+class ActorHandle(Handle, Generic[A]):
+    """An actor, for the blocking client. Its methods also work by name, without their types."""
+
+    def _stub(self, method: Method) -> BlockingStub:
+        return BlockingStub(self, method)
+
+    def call(
+        self,
+        method: Callable[Concatenate[A, P], Awaitable[R]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> R:
+        """Call a method with its types intact: ``handle.call(Account.deposit, 5)``."""
+        result: R = self._stub_of(method)(*args, **kwargs)
+        return result
+
+    def send(
+        self,
+        method: Callable[Concatenate[A, P], Awaitable[object]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> None:
+        """Send a durable message: ``handle.send(Account.deposit, 5)``. No worker need run."""
+        stub = self._stub_of(method)
+        assert isinstance(stub.target.way, Way)
+        stub.target.way.engine.with_driver(posting(stub, stub.target.way, args, kwargs))
+
+    def _stub_of(self, function: object) -> BlockingStub:
+        interface = vars(self)["_interface"]
+        for name, method in interface.methods.items():
+            if any(vars(base).get(name) is function for base in interface.cls.__mro__):
+                return BlockingStub(self, method)
+        raise UsageError(f"{function!r} is not a command or query of {interface.name}")
+
+
+def blocking_handle(way: Way, key: str, cls: type[A], timeout_ms: float) -> ActorHandle[A]:
+    """A handle for the blocking client. The class may have its own ``call`` or ``send``."""
+    handle: ActorHandle[A] = ActorHandle(way, key, cls, timeout_ms)
+    methods = vars(handle)["_interface"].methods
+    for name in ("call", "send"):
+        if name in methods:
+            own, general = BlockingStub(handle, methods[name]), getattr(handle, name)
+            vars(handle)[name] = partial(_either, own, general)
+    return handle
+
+
+def _either(own: Stub, general: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    return (general if args and hasattr(args[0], "__code__") else own)(*args, **kwargs)
+
+
+def handle_of(way: Way, key: str, cls: type, timeout_ms: float) -> Any:
+    """The handle that suits a client."""
+    if isinstance(way.engine, Driver):
+        return Handle(way, key, cls, timeout_ms)
+    return blocking_handle(way, key, cls, timeout_ms)
+
+
+def message_of(
+    stub: Stub, args: Sequence[Any], kwargs: Mapping[str, Any]
+) -> tuple[str, str, bytes]:
+    """The class, the key and the call of a message. Raises UsageError."""
+    if stub.method.is_query:
+        raise UsageError(f"{stub.method.title} is a query, and nobody would get its result")
+    return stub.target.kind, stub.target.key, stub.encode(args, kwargs)
+
+
+def posting(
+    stub: object, way: Way, args: Sequence[Any], kwargs: Mapping[str, Any]
+) -> Callable[[Driver], Coroutine[Any, Any, None]]:
+    """The work of ``client.send``."""
+    if not isinstance(stub, Stub):
+        raise UsageError(
+            f"send takes a command of a handle, uncalled, and then its arguments; not {stub!r}"
+        )
+    message, due_ms = message_of(stub, args, kwargs), due(stub.target.timeout_ms)
+    running = RUNNING.get()
+
+    async def post(driver: Driver) -> None:
+        host = host_of(driver, way.root)
+        # Within a command it goes with the save, or every run of that command would send it.
+        if not (running and running.caller is host.caller and running.send(*message)):
+            await host.post(*message, due_ms)
+
+    return post
+
+
+async def _answer(future: Any, stop: Stop) -> bytes:
+    try:
+        outcome: Reply | Exception = await future
+    except BaseException:
+        stop()
+        raise
+    if isinstance(outcome, Exception):
+        raise outcome
+    return outcome.answer
+
+
+def _resolve(future: Any, outcome: object) -> None:
+    if outcome is None:
+        future.cancel()  # passes the command's ``except Exception``
+    elif not future.done():
+        future.set_result(outcome)

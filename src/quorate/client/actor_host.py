@@ -1,0 +1,196 @@
+"""The core's ``Host`` on a client's driver, in its event loop or in its thread."""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, TypeVar, cast
+
+from quorate.client.address import parse_hosts
+from quorate.client.clock import now_ms
+from quorate.client.core.actors.caller import Caller
+from quorate.client.core.actors.fibers import Fibers, Steps
+from quorate.client.core.actors.host import End, Stop
+from quorate.client.core.participant import Participant
+from quorate.client.core.requests import Request
+from quorate.client.core.watching import WatchInbox
+from quorate.client.dialling import error_text
+from quorate.client.driver import Driver, Link
+from quorate.client.errors import NoNode, TimedOutBefore
+from quorate.client.values import State
+from quorate.errors import UsageError
+from quorate.protocol import actor_records as records
+from quorate.protocol.actor_layout import TLS, Actor, partition_of
+
+T = TypeVar("T")
+
+logger: Final = logging.getLogger("quorate.actors")
+"""Without a handler, so that Python prints its warnings by default."""
+
+
+class _Callback:
+    """Stands for the future of a request or an inbox."""
+
+    __slots__ = ("set_exception", "set_result")
+
+    def __init__(self, then: Callable[[Any], object]) -> None:
+        self.set_result = self.set_exception = then
+
+    def done(self) -> bool:
+        return False
+
+
+class DriverHost:
+    """One for each client that uses actors.
+
+    Attributes:
+        ahead_ms: what the fixture has added to the date.
+        on_closed: to be called when the client is closed.
+    """
+
+    def __init__(self, driver: Driver, root: str) -> None:
+        self.root, self.ahead_ms = root, 0
+        self.on_closed: list[Callable[[Exception], None]] = []
+        self.now_ms, self.unique = now_ms, os.urandom
+        self._driver, self._loop = driver, driver.loop
+        self.caller = Caller(self)
+        self._states = driver.listen()
+        self._states.waiter = _Callback(self._on_state)
+        self._on_state(None)
+
+    def _on_state(self, _: object) -> None:
+        self._states.items.clear()
+        if self._driver.front.state is State.CLOSED and self.caller.failure is None:
+            self.caller.close(self._driver.front.failure)
+            for call in list(self.on_closed):
+                call(cast("Exception", self.caller.failure))
+
+    def date_ms(self) -> int:
+        """The wall clock."""
+        return time.time_ns() // 1_000_000 + self.ahead_ms
+
+    def later(self, delay_ms: int, call: Callable[[], object]) -> Stop:
+        """Call this after a delay; with 0, after the current event, and for certain."""
+        if delay_ms > 0:
+            return self._loop.call_later(delay_ms / 1000, call).cancel
+        self._loop.call_soon(call)
+        return _nothing
+
+    def submit(self, request: Request[Any], then: Callable[[Any], None]) -> None:
+        """Send a request."""
+        request.future = _Callback(then)
+        self._driver.submit(request)
+
+    def enter(self, participant: Participant) -> None:
+        """Start a participant."""
+        self._driver.detach(participant)
+
+    def leave(self, participant: Participant) -> None:
+        """Release a participant, but not from within the driver's turn."""
+        self._loop.call_soon(partial(self._driver.abandon, participant))
+
+    def watch(self, inbox: WatchInbox, path: str, wake: Callable[[], None]) -> Request[None]:
+        """Register an inbox."""
+        inbox.waiter = _Callback(lambda _: wake())
+        return self._driver.front.watch(inbox, path)
+
+    def unwatch(self, inbox: WatchInbox) -> None:
+        """Unregister an inbox."""
+        self._driver.forget(inbox)
+
+    def dial(self, address: str, end: End) -> Stop:
+        """Connect to a worker, with the client's TLS context if the worker speaks TLS."""
+        owner = _Dialling(self._driver, end, has_tls=address.startswith(TLS))
+        if address.startswith(TLS) and owner.tls is None:
+            raise UsageError(f"the worker {address} speaks TLS, so connect with tls=")
+        return self._driver.connect(parse_hosts(address.removeprefix(TLS))[0][0], owner).abort
+
+    def report(self, text: str, error: BaseException | None = None) -> None:
+        """Log a warning."""
+        logger.warning("%s", text, exc_info=error)
+
+    async def run(self, steps: Steps[T], due_ms: int | None, what: str) -> T:
+        """Wait for steps of the core that may be abandoned."""
+        future, driver = self._loop.create_future(), self._driver
+
+        def end(outcome: object) -> None:
+            if not future.done():
+                future.set_result(outcome)
+
+        def whole() -> Steps[None]:
+            end((yield from steps))
+
+        def time_out() -> None:
+            end(TimedOutBefore(f"{what}: no node has answered; {driver.front.last_failure}"))
+
+        fibers = Fibers(end)
+        stop = _nothing if due_ms is None else self.later(max(due_ms - now_ms(), 1), time_out)
+        try:
+            fibers.advance(whole())
+            outcome = await future
+        finally:
+            fibers.is_stopped = True
+            stop()
+        if isinstance(outcome, Exception):
+            raise outcome
+        return cast("T", outcome)
+
+    async def post(self, kind: str, key: str, asked: bytes, due_ms: int | None) -> None:
+        """Put a message into an inbox."""
+        store, what = self.caller.store, f"send to {kind}({key!r})"
+        letter = records.encode(records.Letter(self.unique(12).hex(), asked, self.date_ms()))
+        for is_last in (False, True):
+            partitions = store.prepared.get(kind) or await self.run(
+                store.prepare(kind), due_ms, what
+            )
+            actor = Actor(kind, partition_of(key, partitions), key)
+            request = store.creation(actor.path("inbox") + "-", letter, sequential=True)
+            request.due_ms = due_ms
+            try:
+                await self._driver.call(request)
+            except NoNode:
+                if is_last:
+                    raise
+                await self.run(store.repair(kind, actor.partition), due_ms, what)
+            else:
+                return
+
+
+class _Dialling:
+    """Takes the driver's place for a connection to a worker."""
+
+    open_socket: Callable[[], socket.socket] | None = None
+
+    def __init__(self, driver: Driver, end: End, *, has_tls: bool) -> None:
+        self.tls, self._end = driver.tls if has_tls else None, end
+
+    def on_opened(self, link: Link) -> None:
+        self._end.on_opened(link)
+
+    def on_data(self, link: Link, data: bytes) -> None:  # noqa: ARG002
+        self._end.on_data(data)
+
+    def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:  # noqa: ARG002
+        self._end.close(reason)
+
+    def on_failed(self, link: Link, error: Exception) -> None:  # noqa: ARG002
+        self._end.close(error_text(error))
+
+    def on_congested(self, link: Link, *, congested: bool) -> None:  # noqa: ARG002
+        self._end.is_congested = congested
+
+
+def host_of(driver: Driver, root: str) -> DriverHost:
+    """The host of a client, in its loop."""
+    if driver.actors is None:
+        driver.actors = DriverHost(driver, root)
+    host: DriverHost = driver.actors
+    return host
+
+
+def _nothing() -> None:
+    pass

@@ -1,0 +1,9 @@
+"""The caller's half of actors, and what it shares with workers (``quorate.actors``).
+
+host     what both need of their process
+fibers   runs their generators
+store    requests to the service; creates the znodes of a class
+wire     the frames between caller and worker
+link     a caller's connection to one worker
+caller   finds the worker of a call, and sends the call again
+"""

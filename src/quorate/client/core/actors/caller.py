@@ -1,0 +1,278 @@
+"""Finds the worker that holds a call's partition, sends the call, and sends it again.
+
+Invariants:
+    * a call is sent again only after a reply, after its connection has closed, or to a later hold.
+      A worker drops the calls of a closed connection, so no old sending runs after a newer one
+    * a sending that follows one without a reply says that it is a repeat
+    * a joined command is never repeated alone; its transaction is
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from copy import copy
+from functools import partial
+from typing import Final, TypeAlias
+
+from quorate.client.core.actors.fibers import Fibers, Steps
+from quorate.client.core.actors.host import Host, Stop
+from quorate.client.core.actors.link import Link
+from quorate.client.core.actors.store import Store, Watch
+from quorate.client.core.actors.wire import Ask, Channel, Joint, Reply, Status
+from quorate.client.errors import ClientClosed, TimedOutBefore, TimedOutMeanwhile
+from quorate.errors import CallFailed, OutcomeUnknown, Overloaded
+from quorate.protocol.actor_layout import Actor, folder_of, partition_of
+from quorate.protocol.actor_records import method_of
+from quorate.protocol.recipe_layout import EXCLUSIVE
+
+CALLS_MAX: Final = 100_000
+LOSSES_MAX: Final = 3
+"""So many workers may end during a query, or during the joined calls of one job."""
+PAUSE_MS_MAX: Final = 50
+
+Then: TypeAlias = Callable[[Reply | Exception], None]
+
+
+class Call:
+    """One call, through all its sendings.
+
+    Attributes:
+        link: carries the present sending.
+        written_to: the link that has written that sending, or the last one of a call that is over.
+        lost: the fences of the holds that have taken it and not replied.
+        obstacle: why it has no answer yet.
+    """
+
+    stop_timer: Stop
+
+    def __init__(self, ask: Ask, due_ms: int, then: Then) -> None:
+        self.ask, self.due_ms, self.then = ask, due_ms, then
+        self.route: Route | None = None
+        self.link: Link | None = None
+        self.written_to: Link | None = None
+        self.lost: dict[int, None] = {}
+        self.obstacle, self.pause_ms = "", 1
+
+    def __str__(self) -> str:
+        return f"{self.ask.actor}.{method_of(self.ask.asked)}"
+
+    @property
+    def joins(self) -> bool:
+        """Whether it is a command within another."""
+        return self.ask.joint is not None and not self.ask.is_query
+
+
+class Route:
+    """The first contender for a partition's lock, and the calls that depend on it."""
+
+    def __init__(self) -> None:
+        self.address, self.fence = "", 0
+        self.calls: dict[Call, None] = {}
+
+
+class Caller:
+    """Makes the calls of one client.
+
+    Attributes:
+        own_workers: by address, how to connect to each worker that uses the same client.
+        failure: why it is closed, once it is.
+    """
+
+    def __init__(self, host: Host) -> None:
+        self.host, self.store, self.id = host, Store(host), host.unique(8).hex()
+        self.own_workers: dict[str, Callable[[], Channel]] = {}
+        self.failure: Exception | None = None
+        self._calls: dict[Call, None] = {}
+        self._unplaced: dict[str, dict[Call, None]] = {}  # by a class that is not known yet
+        self._routes: dict[tuple[str, int], Route] = {}
+        self._links: dict[str, Link] = {}
+        self._serial = 0
+
+    def call(
+        self,
+        kind: str,
+        key: str,
+        asked: bytes,
+        then: Then,
+        *,
+        is_query: bool,
+        timeout_ms: int,
+        joint: Joint | None = None,
+    ) -> Call:
+        """Begin a call. ``then`` gets an error, or a reply: DONE, or for a joined call CONFLICT.
+
+        Raises:
+            Overloaded: too many calls are under way.
+            ClientClosed: the client is closed.
+        """
+        if self.failure is not None:
+            raise copy(self.failure)
+        if len(self._calls) >= CALLS_MAX:
+            raise Overloaded(f"this client has {CALLS_MAX:,} calls of actors under way")
+        host, partitions = self.host, self.store.partitions.get(kind)
+        self._serial += 1
+        actor = Actor(kind, partition_of(key, partitions or 1), key)
+        ask = Ask(f"{self.id}-{self._serial}", host.date_ms(), actor, asked, is_query, joint)
+        call = Call(ask, host.now_ms() + timeout_ms, then)
+        call.stop_timer = host.later(timeout_ms, partial(self._time_out, call))
+        self._calls[call] = None
+        if partitions:
+            self._route(call)
+        elif kind in self._unplaced:
+            self._unplaced[kind][call] = None
+        else:
+            self._unplaced[kind] = {call: None}
+            Fibers(partial(self._refuse_class, kind)).advance(self._find_class(kind))
+        return call
+
+    def cancel(self, call: Call) -> bool:
+        """Stop sending a call, which may still happen; return whether it was under way."""
+        if call not in self._calls:
+            return False
+        del self._calls[call]
+        call.stop_timer()
+        self._detach(call)
+        if call.route is not None:
+            del call.route.calls[call]
+        else:
+            self._unplaced.get(call.ask.actor.kind, {}).pop(call, None)
+        return True
+
+    def fail(self, call: Call, error: Exception) -> None:
+        """End a call with this error, which says that nothing has happened, if that is so."""
+        if self.cancel(call):
+            call.then(OutcomeUnknown(f"{call}: {error}") if _may_be_saved(call) else copy(error))
+
+    def close(self, error: Exception | None = None) -> None:
+        """End all calls and connections, because the client is closed."""
+        self.failure = error or ClientClosed("the client is closed")
+        for call in list(self._calls):
+            self.fail(call, self.failure)
+        for link in list(self._links.values()):
+            link.close("the client is closed")
+
+    def flush(self) -> None:
+        """Write what the links have not written yet."""
+        for link in self._links.values():
+            link.flush()
+
+    # ---- routes --------------------------------------------------------------------------------
+
+    def _find_class(self, kind: str) -> Steps[None]:
+        waiting = self._unplaced[kind]
+        yield self.store.sleep(0)
+        while waiting and not (yield from self.store.count(kind)):
+            yield self.store.sleep(2 * PAUSE_MS_MAX)
+        for call in self._unplaced.pop(kind):
+            key = call.ask.actor.key
+            call.ask.actor = Actor(kind, partition_of(key, self.store.partitions[kind]), key)
+            self._route(call)
+
+    def _refuse_class(self, kind: str, error: Exception) -> None:
+        for call in self._unplaced.pop(kind, ()):
+            self.fail(call, error)
+
+    def _route(self, call: Call) -> None:
+        place = call.ask.actor[:2]
+        if (route := self._routes.get(place)) is None:
+            route = self._routes[place] = Route()
+            path = folder_of(*place, "lock")
+            watch = Watch(self.store, path)
+            fibers = Fibers(partial(self._refuse_route, place, watch))
+            fibers.advance(self._follow(route, path, watch))
+        call.route, route.calls[call] = route, None
+        self._dispatch(call)
+
+    def _follow(self, route: Route, path: str, watch: Watch) -> Steps[None]:
+        yield self.store.sleep(0)
+        yield from watch.open()
+        while True:
+            queue = yield from self.store.queue(path, EXCLUSIVE)
+            note, fence = (queue[0].note, queue[0].fence) if queue else (b"", 0)
+            if fence != route.fence:
+                route.address, route.fence = note.decode(errors="replace"), fence
+                for call in list(route.calls):
+                    self._detach(call)
+                    self._dispatch(call)
+            yield from watch.events()
+
+    def _refuse_route(self, place: tuple[str, int], watch: Watch, error: Exception) -> None:
+        watch.close()
+        for call in list(self._routes.pop(place).calls):
+            self.fail(call, error)
+
+    # ---- sendings ------------------------------------------------------------------------------
+
+    def _dispatch(self, call: Call) -> None:
+        route, ask = call.route, call.ask
+        if call not in self._calls or call.link is not None or route is None:
+            return
+        if ask.is_repeat and call.joins:
+            self._finish(call, Reply(0, Status.CONFLICT, lost=list(call.lost)))
+        elif ask.is_query and len(call.lost) >= LOSSES_MAX and route.fence not in call.lost:
+            self.fail(call, CallFailed(f"{call}: {LOSSES_MAX} workers have ended during it"))
+        elif route.address:
+            if (link := self._links.get(route.address)) is None:
+                link = self._links[route.address] = Link(self, route.address)
+            if link.is_congested:
+                self._pause(call, f"{link.address} does not read")
+                return
+            self._serial += 1
+            call.link, call.written_to, ask.xid, ask.fence = link, None, self._serial, route.fence
+            link.carry(call)
+
+    def _detach(self, call: Call) -> None:
+        """Give up the present sending, which has no reply."""
+        link, call.link = call.link, None
+        if link is not None:
+            del link.calls[call.ask.xid]
+            if call.written_to is link:
+                call.ask.is_repeat = True
+                call.lost[call.ask.fence] = None
+
+    def _pause(self, call: Call, obstacle: str) -> None:
+        call.obstacle, call.pause_ms = obstacle, min(2 * call.pause_ms, PAUSE_MS_MAX)
+        self.host.later(call.pause_ms, partial(self._dispatch, call))
+
+    def _finish(self, call: Call, outcome: Reply | Exception) -> None:
+        if self.cancel(call):
+            call.then(outcome)
+
+    def on_reply(self, call: Call, reply: Reply) -> None:
+        """Handle the reply to a call's present sending."""
+        call.link, status = None, reply.status
+        if status is Status.DONE or (status is Status.CONFLICT and call.joins):
+            self._finish(call, reply)
+        elif status is Status.UNKNOWN:
+            self._finish(call, OutcomeUnknown(f"{call}: {reply.answer.decode(errors='replace')}"))
+        else:
+            call.ask.is_repeat |= status is Status.AGAIN
+            is_busy = status is Status.BUSY
+            self._pause(
+                call, "its worker's queue is full" if is_busy else "its partition is moving"
+            )
+
+    def on_closed(self, link: Link, reason: str) -> None:
+        """Send the calls of a closed connection again."""
+        del self._links[link.address]
+        for call in list(link.calls.values()):
+            self._detach(call)
+            self._pause(call, f"its worker {link.address} cannot be reached: {reason}")
+
+    def _time_out(self, call: Call) -> None:
+        kind, route = call.ask.actor.kind, call.route
+        if route is None or not route.address:
+            reason = f"no worker has its partition; start one: quorate worker FILE.py:{kind}"
+        elif call.link is not None and call.link.is_trusted:
+            reason = f"its worker {route.address} has not answered"
+        else:
+            reason = call.obstacle or f"its worker {route.address} cannot be reached"
+        if call.lost:
+            reason += f" (workers that have ended during it: {len(call.lost)})"
+        if self.cancel(call):
+            error = TimedOutMeanwhile if _may_be_saved(call) else TimedOutBefore
+            call.then(error(f"{call}: no answer within timeout_ms; {reason}"))
+
+
+def _may_be_saved(call: Call) -> bool:
+    return call.ask.is_repeat and not call.ask.is_query

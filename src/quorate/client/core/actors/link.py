@@ -1,0 +1,120 @@
+"""A caller's connection to one worker."""
+
+from __future__ import annotations
+
+import hmac
+from typing import TYPE_CHECKING, Final
+
+from quorate.client.core.actors import wire
+from quorate.client.core.actors.fibers import Fibers, Steps
+from quorate.client.core.actors.host import Pipe, Stop
+from quorate.protocol.actor_layout import SECRET
+
+if TYPE_CHECKING:
+    from quorate.client.core.actors.caller import Call, Caller
+
+CONFIRM_MS: Final = 20
+SILENCE_MS: Final = 5_000
+"""After this long without an awaited reply the link probes; after twice as long it closes."""
+
+
+class Link(wire.Channel):
+    """Proves itself, carries calls, and counts the replies.
+
+    Attributes:
+        calls: those that wait for a reply, or for the handshake, by xid.
+    """
+
+    def __init__(self, caller: Caller, address: str) -> None:
+        super().__init__(caller.host)
+        self.address = address
+        self.calls: dict[int, Call] = {}
+        self._caller, self._secret = caller, b""
+        self._nonce = caller.host.unique(wire.NONCE_BYTES)
+        self._heard = self._told = self._silences = 0
+        self._is_confirming = self._is_listening = False
+        self._stop_dialling: Stop | None = None
+        Fibers(self._refuse).advance(self._dial())
+
+    def _dial(self) -> Steps[None]:
+        store = self._caller.store
+        yield store.sleep(0)
+        self._secret = (yield from store.read_latest(SECRET)) or b""  # it may have been replaced
+        if not self._secret:
+            self.close(f"{SECRET} is missing")
+        elif (accept := self._caller.own_workers.get(self.address)) is not None:
+            peer = accept()
+            peer.on_opened(wire.Shortcut(self._host, self))
+            self.on_opened(wire.Shortcut(self._host, peer))
+        elif not self.is_closed:
+            self._stop_dialling = self._host.dial(self.address, self)
+
+    def _refuse(self, error: Exception) -> None:
+        for call in list(self.calls.values()):
+            self._caller.fail(call, error)
+        self.close(str(error))
+
+    def on_opened(self, pipe: Pipe) -> None:
+        """Begin the handshake."""
+        super().on_opened(pipe)
+        self.put(wire.Hello(wire.PROTOCOL, self._caller.id, self._nonce))
+
+    def carry(self, call: Call) -> None:
+        """Send a call, now or after the handshake."""
+        self.calls[call.ask.xid] = call
+        if self.is_trusted:
+            self._write(call)
+
+    def _write(self, call: Call) -> None:
+        ask = call.ask
+        ask.heard = self._told = self._heard
+        ask.left_ms = call.due_ms - self._host.now_ms()
+        call.written_to = self
+        self.put(ask, at_once=len(self.calls) == 1)
+        if not self._is_listening:
+            self._is_listening, self._silences = True, 0
+            self._host.later(SILENCE_MS, self._listen)
+
+    def _on_frame(self, frame: wire.Frame) -> None:
+        if self.is_trusted and isinstance(frame, wire.Reply):
+            self._heard, self._silences = self._heard + 1, 0
+            if not self._is_confirming:
+                self._is_confirming = True
+                self._host.later(CONFIRM_MS, self._confirm)
+            if (call := self.calls.pop(frame.xid, None)) is not None:
+                self._caller.on_reply(call, frame)
+        elif not self.is_trusted and isinstance(frame, wire.Proof):
+            self._on_proof(frame)
+        else:
+            self.close("it has sent an unexpected frame")
+
+    def _on_proof(self, proof: wire.Proof) -> None:
+        proven = (self.address, self._nonce + proof.nonce)
+        if not hmac.compare_digest(proof.digest, wire.digest(self._secret, b"w", *proven)):
+            self.close(f"it is another worker, or does not know {SECRET}")
+            return
+        self.is_trusted = True
+        self.put(wire.Proof(b"", wire.digest(self._secret, b"c", *proven)))
+        for call in self.calls.values():
+            self._write(call)
+
+    def _confirm(self) -> None:
+        self._is_confirming = False
+        if self._told < self._heard:
+            self._told = self._heard
+            self.put(wire.Heard(self._heard, is_probe=False))
+
+    def _listen(self) -> None:
+        """A connection can die without a word, while its worker keeps its partitions."""
+        self._silences += 1
+        self._is_listening = bool(self.calls)
+        if self.calls and self._silences > 2:
+            self.close(f"it was silent for {2 * SILENCE_MS} ms")
+        elif self.calls:
+            self.put(wire.Heard(self._heard, is_probe=True))
+            self._host.later(SILENCE_MS, self._listen)
+
+    def _on_closed(self, reason: str) -> None:
+        if self._stop_dialling is not None:
+            self._stop_dialling()
+        self._caller.on_closed(self, reason)

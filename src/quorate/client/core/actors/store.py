@@ -1,0 +1,217 @@
+"""The core's requests to the service, and the creation of a class's znodes.
+
+Every znode gets the ACL of ``/actors``, so it does not matter who creates it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from quorate.client.core import requests
+from quorate.client.core.actors.fibers import Steps, Wait
+from quorate.client.core.actors.host import Host
+from quorate.client.core.participant import RETRY_MS, TRANSIENT
+from quorate.client.core.requests import Request
+from quorate.client.core.watching import WatchInbox
+from quorate.client.errors import ClientClosed, Conflict, NoAuth, NodeExists, NoNode
+from quorate.client.values import OPEN_ACL, AclEntry, Contender, Event
+from quorate.errors import QuorateError, UsageError
+from quorate.protocol import recipe_layout
+from quorate.protocol.actor_layout import FOLDERS, PARTITIONS, ROOT
+
+T = TypeVar("T")
+
+PARTITIONS_MAX: Final = 1_024
+_PASSING: Final = (*TRANSIENT, Conflict)
+
+
+class Store:
+    """Shared by the callers and workers of one client.
+
+    Attributes:
+        acl: of new znodes, once ``prepare`` has returned.
+        partitions: by class, their number.
+        prepared: the same, for the classes whose inboxes it can write.
+    """
+
+    def __init__(self, host: Host) -> None:
+        self.host = host
+        self.acl: Sequence[AclEntry] = OPEN_ACL
+        self.partitions: dict[str, int] = {}
+        self.prepared: dict[str, int] = {}
+
+    def at(self, path: str) -> tuple[bytes, str]:
+        """The first two arguments of a request."""
+        return (self.host.root + path).encode(), path
+
+    def creation(
+        self, path: str, data: bytes = b"", *, sequential: bool = False
+    ) -> Request[tuple[str, Any]]:
+        """The request, or the part of a transaction, that creates a znode."""
+        wire_path = (self.host.root + path).encode()
+        part = requests.create_part(wire_path, data, self.acl, sequential=sequential)
+        return requests.create(part, wire_path, path)
+
+    def deletion(self, path: str, version: int | None = None) -> Request[None]:
+        """The same for deleting."""
+        return requests.delete(*self.at(path), version)
+
+    def sleep(self, delay_ms: int) -> Wait:
+        """Wait for a time."""
+        return partial(self.host.later, delay_ms)
+
+    def send(self, request: Request[Any]) -> Wait:
+        """Wait for a request's value or error."""
+        return partial(self.host.submit, request)
+
+    def _send_all(self, batch: Sequence[Request[Any]], resume: Callable[[Any], None]) -> None:
+        answers: dict[int, Any] = {}
+
+        def note(position: int, answer: Any) -> None:
+            answers[position] = answer
+            if len(answers) == len(batch):
+                resume([answers[each] for each in range(len(batch))])
+
+        for position, request in enumerate(batch):
+            self.host.submit(request, partial(note, position))
+
+    def insist(self, make: Callable[[], Sequence[Request[Any]]]) -> Steps[list[Any]]:
+        """Send requests that may be repeated, until no error among their answers can pass."""
+        while batch := make():
+            answers: list[Any] = yield partial(self._send_all, batch)
+            if not any(isinstance(each, _PASSING) for each in answers):
+                return answers
+            yield self.sleep(RETRY_MS)
+        return []
+
+    def read(self, read: Callable[[bytes, str], Request[T]], *paths: str) -> Steps[list[T | None]]:
+        """Read in one round trip; None stands for a missing znode."""
+        answers = yield from self.insist(lambda: [read(*self.at(path)) for path in paths])
+        return [None if isinstance(each, NoNode) else value_of(each) for each in answers]
+
+    def read_latest(self, path: str) -> Steps[bytes | None]:
+        """A znode's data after every write that anybody can know of."""
+        at = self.at(path)
+        synced, found = yield from self.insist(lambda: [requests.sync(*at), requests.get(*at)])
+        value_of(synced)
+        return None if isinstance(found, NoNode) else bytes(value_of(found).data)
+
+    def queue(self, path: str, label: str) -> Steps[list[Contender]]:
+        """The live participants of a recipe, oldest first."""
+        (names,) = yield from self.read(requests.children, path)
+        paths = [f"{path}/{place.name}" for place in recipe_layout.queue(names or (), label)]
+        znodes = yield from self.read(requests.get, *paths)
+        found = [Contender(it.data, it.stat.fence) for it in znodes if it and it.stat.is_ephemeral]
+        return sorted(found, key=lambda each: each.fence)
+
+    def ensure(self, *paths: str) -> Steps[None]:
+        """Create those of these znodes that are missing, in order."""
+        for answer in (yield from self.insist(lambda: [self.creation(path) for path in paths])):
+            if not isinstance(answer, NodeExists):
+                value_of(answer)
+
+    # ---- a class -------------------------------------------------------------------------------
+
+    def count(self, kind: str) -> Steps[int]:
+        """The number of a class's partitions; 0 if it has no znodes yet."""
+        if kind not in self.partitions:
+            (znode,) = yield from self.read(requests.get, f"{ROOT}/{kind}")
+            if znode is None:
+                return 0
+            if not (znode.data[:5].isdigit() and 0 < int(znode.data[:5]) <= PARTITIONS_MAX):
+                raise UsageError(f"{ROOT}/{kind} is not the znode of a class of actors; delete it")
+            self.partitions[kind] = int(znode.data[:5])
+        return self.partitions[kind]
+
+    def prepare(self, kind: str, partitions: int = PARTITIONS) -> Steps[int]:
+        """Create a class's znodes unless they exist; return the number of its partitions."""
+        if kind not in self.prepared:
+            yield from self.prepare_root(OPEN_ACL)
+            while not (yield from self.count(kind)):
+                (answer,) = yield from self.insist(lambda: [self._tree(kind, partitions)])
+                if not isinstance(answer, NodeExists):
+                    value_of(answer)
+            self.prepared[kind] = self.partitions[kind]
+        return self.prepared[kind]
+
+    def _tree(self, kind: str, partitions: int) -> requests.Multi:
+        paths = [path for number in range(partitions) for path in _paths_of(kind, number)]
+        top = self.creation(f"{ROOT}/{kind}", b"%d" % partitions)
+        return requests.Multi([top, *map(self.creation, [f"{ROOT}/{kind}/workers", *paths])])
+
+    def repair(self, kind: str, partition: int) -> Steps[None]:
+        """Create again what somebody has deleted of a partition's folders, or above them."""
+        self.prepared.pop(kind, None)
+        yield from self.prepare(kind, self.partitions.pop(kind, PARTITIONS))
+        yield from self.ensure(*_paths_of(kind, partition))
+
+    def prepare_root(self, acl: Sequence[AclEntry]) -> Steps[None]:
+        """Create ``/actors`` with this ACL unless it exists, and take over the ACL that it has."""
+        while (found := (yield from self.read(requests.get_acl, ROOT))[0]) is None:
+            answers = yield from self.insist(partial(self._way_to_root, acl))
+            if not isinstance(answers[-1], NodeExists):
+                refusals = [each for each in answers if isinstance(each, NoAuth)]
+                value_of(refusals[-1] if isinstance(answers[-1], NoNode) else answers[-1])
+        if any(each.scheme == "digest" and each.id.endswith(":x") for each in found.entries):
+            raise UsageError(
+                f"workers and senders of messages copy the ACL of {ROOT}, and this client may not "
+                "see all of it; give it the permission ADMIN there"
+            )
+        self.acl = found.entries
+
+    def _way_to_root(self, acl: Sequence[AclEntry]) -> list[Request[Any]]:
+        names = (self.host.root + ROOT).split("/")
+        paths = ["/".join(names[: end + 1]).encode() for end in range(1, len(names))]
+        return [requests.create(requests.create_part(it, b"", acl), it, ROOT) for it in paths]
+
+
+def _paths_of(kind: str, partition: int) -> list[str]:
+    top = f"{ROOT}/{kind}/{partition}"
+    return [top, *(f"{top}/{folder}" for folder in FOLDERS)]
+
+
+def value_of(answer: Any) -> Any:
+    """Raise an answer that is an error."""
+    if isinstance(answer, QuorateError):
+        raise answer
+    return answer
+
+
+class Watch:
+    """The events of one path, for one fiber."""
+
+    def __init__(self, store: Store, path: str, *, recursive: bool = False) -> None:
+        self._store, self._path = store, path
+        prefix_size = len(store.host.root.encode())
+        self._inbox = WatchInbox(store.at(path)[0], prefix_size, recursive=recursive)
+        self._resume: Callable[[], None] | None = None
+
+    def open(self) -> Steps[None]:
+        """Return once the service has the watch."""
+        watch = self._store.host.watch
+        answers = yield from self._store.insist(
+            lambda: [watch(self._inbox, self._path, self._wake)]
+        )
+        value_of(answers[0])
+
+    def events(self) -> Steps[list[Event]]:
+        """Wait for events, and take them all."""
+        while not self._inbox.items:
+            if self._inbox.is_over:
+                raise ClientClosed("the client was closed")
+            yield partial(setattr, self, "_resume")
+        events = list(self._inbox.items)
+        self._inbox.items.clear()
+        return events
+
+    def close(self) -> None:
+        """Remove the watch."""
+        self._resume = None
+        self._store.host.unwatch(self._inbox)
+
+    def _wake(self) -> None:
+        resume, self._resume = self._resume, None
+        if resume is not None:
+            resume()

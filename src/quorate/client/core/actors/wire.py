@@ -1,0 +1,269 @@
+"""The frames between a caller and a worker: a length of 32 bits, and a msgpack array.
+
+    caller: Hello         its id and a nonce
+    worker: Proof         its own nonce, and an HMAC of both nonces and its address under the secret
+    caller: Proof         another such HMAC
+    caller: Ask, Over, Heard; worker: Reply
+
+Until the other end has proved itself, a frame has at most ``STRANGER_BYTES_MAX``.
+"""
+
+from __future__ import annotations
+
+import hmac
+from abc import ABC, abstractmethod
+from enum import IntEnum
+from typing import Final, TypeAlias
+
+import msgspec
+from msgspec import Struct, msgpack
+
+from quorate.client.core.actors.host import Host, Pipe
+from quorate.protocol.actor_layout import Actor
+
+PROTOCOL: Final = 1
+NONCE_BYTES: Final = 16
+STRANGER_BYTES_MAX: Final = 256
+RESULT_BYTES_MAX: Final = 4 << 20
+"""Of a query's result, and of all that a joined command has changed."""
+FRAME_BYTES_MAX: Final = 2 * RESULT_BYTES_MAX
+HANDSHAKE_MS: Final = 5_000
+
+
+class Status(IntEnum):
+    """What has become of a call."""
+
+    DONE = 0
+    MOVED = 1  # it has not run; this worker does not serve the partition under that fence
+    BUSY = 2  # it has not run; a queue is full
+    AGAIN = 3  # it may have been saved; send it again as a repeat
+    CONFLICT = 4  # a joined call: undo the transaction, and run it again
+    UNKNOWN = 5  # it must not be sent again; the answer has the reason
+
+
+class Ending(IntEnum):
+    """What has become of a transaction."""
+
+    COMMITTED = 0
+    ABORTED = 1
+    UNKNOWN = 2
+
+
+class Joint(Struct, array_like=True):
+    """A transaction of several actors, as its calls carry it.
+
+    Attributes:
+        id: differs in each run.
+        age: the date and id of the first actor's job; the same in each run.
+        hold: the path of the first actor's hold.
+        span_ms: how long that actor may take.
+        chain: the actors that wait for this call.
+        held: those, and the others that have joined so far.
+    """
+
+    id: bytes
+    age: tuple[int, str]
+    hold: str
+    span_ms: int
+    chain: list[Actor]
+    held: list[Actor]
+
+
+class Change(Struct, array_like=True):
+    """What a save writes for one actor. It has no paths, so it cannot write anywhere else.
+
+    Attributes:
+        version: of the record that it replaces; -1 if there is none.
+        alarms: the dates of the old and the new alarm; 0: none.
+        posts: the receiver and the ``Letter`` of each message.
+        hold: of a joined actor, the name of its hold's znode.
+        joining: names one time that it has joined.
+        step: how many commands it has run since.
+    """
+
+    actor: Actor
+    version: int
+    record: bytes
+    alarms: tuple[int, int]
+    posts: list[tuple[Actor, bytes]]
+    hold: str = ""
+    joining: bytes = b""
+    step: int = 0
+
+    @property
+    def size_bytes(self) -> int:
+        """Roughly."""
+        return len(self.record) + sum(len(letter) + 100 for _, letter in self.posts)
+
+
+class Hello(Struct, array_like=True, tag=0):
+    """Opens a connection."""
+
+    protocol: int
+    caller: str
+    nonce: bytes
+
+
+class Proof(Struct, array_like=True, tag=1):
+    """Shows that its sender can read the secret."""
+
+    nonce: bytes
+    digest: bytes
+
+
+class Ask(Struct, array_like=True, tag=2):
+    """One sending of a call.
+
+    Attributes:
+        xid: numbers the sendings of a caller.
+        heard: how many replies the caller has received on this connection.
+        id: the same in every sending, as is ``date_ms``.
+        fence: of the hold that it is meant for.
+        left_ms: how long the caller still waits.
+        is_repeat: an earlier sending may have been saved.
+    """
+
+    id: str
+    date_ms: int
+    actor: Actor
+    asked: bytes
+    is_query: bool
+    joint: Joint | None
+    xid: int = 0
+    heard: int = 0
+    fence: int = 0
+    left_ms: int = 0
+    is_repeat: bool = False
+
+
+class Over(Struct, array_like=True, tag=3):
+    """Tells a joined actor the outcome."""
+
+    actor: Actor
+    joint: bytes
+    ending: Ending
+
+
+class Heard(Struct, array_like=True, tag=4):
+    """Confirms replies. With ``is_probe`` it asks for a reply with the xid 0."""
+
+    heard: int
+    is_probe: bool
+
+
+class Reply(Struct, array_like=True, tag=5):
+    """Ends one sending.
+
+    Attributes:
+        answer: as in ``objects/wire.py``.
+        changes: of a joined call, its own and those of its callees.
+        doom: the answer with which the transaction must fail.
+        lost: the fences of holds that have not answered a joined call.
+    """
+
+    xid: int
+    status: Status
+    answer: bytes = b""
+    changes: list[Change] = []
+    doom: bytes = b""
+    lost: list[int] = []
+
+
+Frame: TypeAlias = Hello | Proof | Ask | Over | Heard | Reply
+
+_decode: Final = msgpack.Decoder(Frame).decode
+
+
+def digest(secret: bytes, role: bytes, address: str, nonces: bytes) -> bytes:
+    """A proof. It covers the address, so whoever has an old worker's port cannot pass it on."""
+    return hmac.digest(secret, role + nonces + address.encode(), "sha256")
+
+
+class Channel(ABC):
+    """One end of a connection. What is put during one event leaves in one write."""
+
+    def __init__(self, host: Host) -> None:
+        self.is_trusted = self.is_closed = self.is_congested = False
+        self._host = host
+        self._pipe: Pipe | None = None
+        self._unread = bytearray()
+        self._out: list[bytes] = []
+        self._is_flush_due = False
+        self._stop_waiting = host.later(HANDSHAKE_MS, self._end_handshake)
+
+    @abstractmethod
+    def _on_frame(self, frame: Frame) -> None: ...
+
+    @abstractmethod
+    def _on_closed(self, reason: str) -> None: ...
+
+    def _end_handshake(self) -> None:
+        if not self.is_trusted:
+            self.close(f"no handshake within {HANDSHAKE_MS} ms")
+
+    def on_opened(self, pipe: Pipe) -> None:
+        """Begin to use a connection."""
+        self._pipe = pipe
+        if self.is_closed:
+            pipe.abort()
+
+    def on_data(self, data: bytes) -> None:
+        """Handle the frames that are complete."""
+        unread, at = self._unread, 0
+        unread += data
+        self._is_flush_due = True
+        while len(unread) >= at + 4 and not self.is_closed:
+            end = at + 4 + int.from_bytes(unread[at : at + 4])
+            if end - at - 4 > (FRAME_BYTES_MAX if self.is_trusted else STRANGER_BYTES_MAX):
+                return self.close("it has sent a frame that is too large")
+            if end > len(unread):
+                break
+            try:
+                frame = _decode(unread[at + 4 : end])
+            except (msgspec.DecodeError, UnicodeError, RecursionError):
+                return self.close("it has sent a malformed frame")
+            at = end
+            self._on_frame(frame)
+        del unread[:at]
+        return self.flush()
+
+    def put(self, frame: Frame, *, at_once: bool = False) -> None:
+        """Send a frame, unless the connection is closed."""
+        data = msgpack.encode(frame)
+        self._out += (len(data).to_bytes(4), data)
+        if not self._is_flush_due:
+            if at_once:
+                self.flush()
+            else:
+                self._is_flush_due = True
+                self._host.later(0, self.flush)
+
+    def flush(self) -> None:
+        """Write what was put."""
+        out, self._out, self._is_flush_due = self._out, [], False
+        if out and self._pipe is not None and not self.is_closed:
+            self._pipe.write(b"".join(out))
+
+    def close(self, reason: str) -> None:
+        """End the connection; idempotent."""
+        if not self.is_closed:
+            self.is_closed = True
+            self._stop_waiting()
+            if self._pipe is not None:
+                self._pipe.abort()
+            self._on_closed(reason)
+
+
+class Shortcut:
+    """The pipe to a channel of the same process."""
+
+    def __init__(self, host: Host, other: Channel) -> None:
+        self._host, self._other = host, other
+
+    def write(self, data: bytes) -> None:
+        """Deliver after the current event."""
+        self._host.later(0, lambda: self._other.on_data(data))
+
+    def abort(self) -> None:
+        """Close the other end."""
+        self._host.later(0, lambda: self._other.close("it closed the connection"))

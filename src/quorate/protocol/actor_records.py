@@ -1,0 +1,100 @@
+"""The data in the znodes of actors, as msgpack. Data with an unknown field is never rewritten."""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar
+
+import msgspec
+from msgspec import Struct, msgpack
+
+T = TypeVar("T")
+
+STATE_BYTES_MAX: Final = 512 << 10
+ASKED_BYTES_MAX: Final = 512 << 10
+
+encode: Final = msgpack.encode
+
+
+class State(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The fields of an actor.
+
+    Attributes:
+        base: in the encoding of replicated objects (``objects/values/format.py``).
+        shape: of the class that wrote it.
+        version: which that class declared.
+        kept: the fields that it did not know, each as a base of its own.
+    """
+
+    base: bytes
+    shape: int
+    version: int = 1
+    kept: dict[str, bytes] = {}
+
+
+class Reminder(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The next occurrence of a reminder, and its schedule. ``catches_up`` is ``missed="all"``."""
+
+    due_ms: int
+    every_ms: int = 0
+    cron: str = ""
+    zone: str = "UTC"
+    catches_up: bool = False
+
+
+class Record(Struct, omit_defaults=True, forbid_unknown_fields=True):
+    """An actor's znode.
+
+    Attributes:
+        state: None if it has never been saved.
+        answers: by the id of each call that may be sent again, its caller's date and its answer.
+        forgot_ms: the latest such date among the answers that were dropped unconfirmed.
+        reminders: by method.
+    """
+
+    state: State | None = None
+    answers: dict[str, tuple[int, bytes]] = {}
+    forgot_ms: int = 0
+    reminders: dict[str, Reminder] = {}
+
+
+class Letter(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A message; in ``failed`` also a call or a reminder that was set aside.
+
+    Attributes:
+        id: ``this_call().id`` of its runs.
+        asked: the method's name, a space, and the arguments (``objects/interface.py``).
+        sent_ms: its sender's date.
+        reason: why its latest run has failed.
+        reminder: if set, delivering the letter sets this reminder again and runs nothing.
+    """
+
+    id: str
+    asked: bytes
+    sent_ms: int
+    reason: str = ""
+    reminder: Reminder | None = None
+
+
+class Trial(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """Exists while an actor runs jobs that may have ended a worker (``trials.py``).
+
+    Attributes:
+        letter: the job, if it runs alone.
+        mail: that job's name in the inbox, if it is a message.
+    """
+
+    letter: Letter | None = None
+    mail: str = ""
+
+
+def decode(data: bytes, kind: type[T]) -> T | None:
+    """None if somebody else, or a later release, has written the data."""
+    try:
+        return msgpack.decode(data, type=kind)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return None
+
+
+def method_of(asked: bytes) -> str:
+    """The name of a call's method."""
+    return asked[:256].partition(b" ")[0].decode(errors="replace")
