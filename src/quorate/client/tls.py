@@ -46,9 +46,16 @@ def tls_context(
     else:
         raise UsageError(f"{cert_name} needs {ca_name} to verify the nodes' certificates")
     if cert is not None:
-        with _blaming(f"{cert_name} {cert} with {key_name} {key}"):
-            context.load_cert_chain(cert, key, password=_no_passphrase)
+        load_certificate(context, cert, key, cert_name, key_name)
     return context
+
+
+def load_certificate(
+    context: ssl.SSLContext, cert: str | os.PathLike[str], key: File, cert_name: str, key_name: str
+) -> None:
+    """Give a context its own certificate. Raises UsageError."""
+    with _blaming(f"{cert_name} {cert} with {key_name} {key}"):
+        context.load_cert_chain(cert, key, password=_no_passphrase)
 
 
 def _located(file: File, name: str) -> File:

@@ -36,6 +36,7 @@ from quorate.node.bootstrap import (
 )
 from quorate.node.data_directory import check_access
 from quorate.node.event_log import configure_logging, set_format
+from quorate.node.event_loop import run_loop
 from quorate.node.exit_codes import EXIT_CLEAN, EXIT_REMOVED, EXIT_SETTINGS, RESTART, exit_code
 from quorate.node.owner import Owner, ProcessOwner
 from quorate.node.removed_directory import (
@@ -132,7 +133,7 @@ def _find_id(settings: NodeSettings, owner: Owner) -> int:
             SET_ASIDE.log(folder=set_aside(disk))
         elif ticket and REMOVED_NAME in disk.names():
             SEAT_WAITS.log(reason=REMOVED_WAITS)
-            _run_loop(lambda: _waiting(asyncio.Event().wait, owner, settings, security))
+            run_loop(lambda: _waiting(asyncio.Event().wait, owner, settings, security))
         check_not_retired(disk)
         identity = load_identity(disk)
         if identity is None or not (identity.is_founded or identity.is_restored):
@@ -146,7 +147,7 @@ def _find_id(settings: NodeSettings, owner: Owner) -> int:
                 sign="other groups know this group" if _why_no_new_group(settings, owner) else "",
             )
             work = _work(task, security, settings.peer_listen)
-            identity = _run_loop(lambda: _waiting(work, owner, settings, security))
+            identity = run_loop(lambda: _waiting(work, owner, settings, security))
         return identity.node_id
 
 
@@ -191,7 +192,7 @@ def _run(settings: NodeSettings, owner: Owner, disk: RealDisk, security: Securit
                 timeouts=Timeouts(),
             )
             work = _work(task, security, bootstrap.peer_listen)
-            _run_loop(lambda: _unless_stopped(work, owner))
+            run_loop(lambda: _unless_stopped(work, owner))
 
         store, recovered = open_store(settings, disk, bootstrap, identity.directory_id, repair)
     except _Stopped:
@@ -212,7 +213,7 @@ def _run(settings: NodeSettings, owner: Owner, disk: RealDisk, security: Securit
                 return await node.run()
 
         with _profiling(settings.profile):
-            code = _run_loop(work)
+            code = run_loop(work)
         if code == EXIT_CLEAN:
             lift_floor_guard(store)  # the snapshot may have come from the leader
         return code
@@ -253,7 +254,7 @@ def _begin(
         bootstrap = begin_again(settings, identity)
         address, listen = str(bootstrap.peer_address or ""), bootstrap.peer_listen
         work = _work(found(disk, identity, founders, address, str(listen or "")), security, listen)
-    return _run_loop(lambda: _waiting(work, owner, settings, security))
+    return run_loop(lambda: _waiting(work, owner, settings, security))
 
 
 def _why_no_new_group(settings: NodeSettings, owner: Owner) -> str:
@@ -261,7 +262,7 @@ def _why_no_new_group(settings: NodeSettings, owner: Owner) -> str:
         return ""
     from quorate.node.checks.other_groups import why_not_founded_anew  # noqa: PLC0415 - in groups
 
-    return _run_loop(lambda: _unless_stopped(partial(why_not_founded_anew, settings), owner))
+    return run_loop(lambda: _unless_stopped(partial(why_not_founded_anew, settings), owner))
 
 
 def _work(
@@ -368,14 +369,3 @@ def _profiling(path: Path | None) -> Iterator[None]:
         yield
     finally:
         PROFILED.log(path=path, table=f"\n{profiler.stop()}")
-
-
-def _run_loop(work: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
-    """Run on uvloop where it is installed, else on asyncio."""
-    factory = None
-    with contextlib.suppress(ImportError):
-        import uvloop  # noqa: PLC0415 - optional
-
-        factory = uvloop.new_event_loop
-    with asyncio.Runner(loop_factory=factory) as runner:
-        return runner.run(work())

@@ -1,10 +1,11 @@
-"""Imports the classes that ``--objects`` names: ``shop:Stock`` or ``shop.py:Stock``."""
+"""Imports the classes that ``--objects`` or ``quorate worker`` names, such as ``shop:Stock``."""
 
 from __future__ import annotations
 
 import importlib
 import sys
 import traceback
+from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
 
@@ -24,7 +25,18 @@ def load_classes(text: str) -> tuple[ObjectClass, ...]:
     Raises:
         SettingsError: a class cannot be found or replicated.
     """
-    classes, where = [], ""
+    classes = tuple(register(cls, is_checked=False) for cls in import_classes(text))
+    Host(classes)  # refuses two classes of one name
+    return classes
+
+
+def import_classes(text: str) -> Iterator[type]:
+    """Only import such a list.
+
+    Raises:
+        SettingsError: a class cannot be found.
+    """
+    where = ""
     for item in filter(None, map(str.strip, text.split(","))):
         module, _, name = map(str.strip, item.rpartition(":"))
         where = module or where
@@ -41,9 +53,7 @@ def load_classes(text: str) -> tuple[ObjectClass, ...]:
             raise SettingsError(
                 f"{where} has no class {name}; it has: {', '.join(known) or 'none'}"
             )
-        classes.append(register(cls, is_checked=False))
-    Host(classes)  # refuses two classes of one name
-    return tuple(classes)
+        yield cls
 
 
 def _import(where: str) -> ModuleType:

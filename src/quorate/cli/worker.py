@@ -1,0 +1,189 @@
+"""``quorate worker``: a process that runs actors, from its options to its exit code."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import logging
+import os
+import signal
+import ssl
+import sys
+import threading
+from collections.abc import Callable
+from contextlib import AsyncExitStack, suppress
+from pathlib import Path
+from typing import Any, Final, NoReturn
+
+import click
+
+from quorate.actors.serving import Worker, worker
+from quorate.cli.client_options import auth_option, servers_option
+from quorate.cli.options import FILE, read_duration_ms
+from quorate.cli.tls_options import TlsFiles, tls_options
+from quorate.client import CREATOR_ACL, Client, connect
+from quorate.client.actor_host import logger
+from quorate.client.hosts import read_hosts
+from quorate.client.tls import load_certificate
+from quorate.errors import QuorateError, UsageError
+from quorate.node.event_loop import run_loop
+from quorate.objects.loading import import_classes
+from quorate.printable import printable_lines
+from quorate.protocol.actor_layout import TLS
+from quorate.stop_signals import exit_on_stop
+
+LINGER_SECONDS: Final = 2.0
+"""How long the classes' own tasks, threads and exit handlers may delay the exit."""
+
+_HELP: Final = """Run the actors of CLASSES. Several workers share them.
+
+\b
+quorate worker bank.py:Account,Audit
+quorate worker shop.carts:Cart --servers db1:2181,db2:2181 --listen 10.0.0.5:7000
+
+It prints `ready: HOST:PORT` once it has joined. At SIGTERM or Ctrl-C it finishes the commands that
+are running and hands its actors over; a second signal ends it at once.
+
+Exit codes: 0 it was told to stop; 1 it could not join or go on; 2 usage error; 130 and 143 a second
+signal.
+"""
+
+
+def _time(flag: str, default: str, description: str) -> Callable[[Any], Any]:
+    return click.option(
+        flag,
+        flag[2:].replace("-", "_") + "_ms",
+        default=default,
+        show_default=True,
+        metavar="TIME",
+        callback=read_duration_ms,
+        help=description,
+    )
+
+
+@click.command("worker", help=_HELP, context_settings={"max_content_width": 100})
+@click.argument("classes", nargs=-1, required=True, metavar="CLASSES")
+@click.option(
+    "--listen",
+    default="127.0.0.1:0",
+    show_default=True,
+    metavar="HOST:PORT",
+    help="Address for callers; the port 0 is any free one.",
+)
+@click.option("--advertise", metavar="HOST[:PORT]", help="Where callers reach that, if it differs.")
+@click.option("--listen-cert", type=FILE, help="Speak TLS to callers, with this certificate.")
+@click.option("--listen-key", type=FILE, help="The key of --listen-cert.")
+@click.option("--private", is_flag=True, help="Create /actors for the user of --auth alone.")
+@_time("--idle", "5m", "Drop an actor from memory after this long without work.")
+@_time("--drain", "20s", "How long a handover waits for running commands.")
+@_time("--call-timeout", "60s", "Cancel a method after this long.")
+@click.option(
+    "--active-max",
+    type=click.IntRange(1),
+    default=100_000,
+    show_default=True,
+    metavar="COUNT",
+    help="Keep no more actors in memory.",
+)
+@_time("--session-timeout", "10s", "How long a silent worker keeps its actors.")
+@servers_option
+@auth_option
+@tls_options
+def command(
+    classes: tuple[str, ...],
+    listen_cert: Path | None,
+    listen_key: Path | None,
+    private: bool,
+    session_timeout_ms: int,
+    servers: str,
+    auth: tuple[str, str] | None,
+    tls: TlsFiles,
+    **settings: Any,
+) -> None:
+    """Check all that needs no node, then serve."""
+    exit_on_stop()
+    if private and not (auth or read_hosts(servers, "--servers").auth):
+        raise UsageError("--private needs --auth, which names the user who may use the actors")
+    client = connect(servers, auth=auth, tls=tls.context(), session_timeout_ms=session_timeout_ms)
+    settings |= {
+        "tls": _server_tls(listen_cert, listen_key),
+        "acl": CREATOR_ACL if private else None,
+    }
+    serving = worker(client, list(import_classes(",".join(classes))), **settings)
+    # After the import, so that a module's own configuration wins; that may disable older loggers.
+    logging.basicConfig(format="%(asctime)s %(levelname)s %(name)s: %(message)s")
+    logger.disabled = False
+    raise SystemExit(run_loop(lambda: _run(client, serving)))
+
+
+def _server_tls(cert: Path | None, key: Path | None) -> ssl.SSLContext | None:
+    if (cert is None) != (key is None):
+        raise UsageError("--listen-cert and --listen-key belong together: give both or none")
+    if cert is None or key is None:
+        return None
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    load_certificate(context, cert, key, "--listen-cert", "--listen-key")
+    return context
+
+
+async def _run(client: Client, serving: Worker) -> int:
+    """Return the exit code. Errors are printed here, because closing the loop may never end."""
+    code, work = 1, asyncio.create_task(_serve(client, serving))
+    _cancel_at_signal(work)
+    try:
+        await work
+    except asyncio.CancelledError:
+        code = 0
+    except QuorateError as error:
+        code = 2 if isinstance(error, UsageError) else 1
+        click.echo(f"quorate: {printable_lines(str(error))}", err=True)
+    except Exception:
+        logger.exception("the worker has failed")
+    timer = threading.Timer(LINGER_SECONDS, _exit_now, [code])
+    timer.daemon = True
+    timer.start()
+    return code
+
+
+async def _serve(client: Client, serving: Worker) -> None:
+    async with AsyncExitStack() as stack:
+        await stack.enter_async_context(client)
+        await stack.enter_async_context(serving)
+        if _is_loopback(serving.address) and client.server and not _is_loopback(client.server):
+            logger.warning(
+                "callers on other machines cannot reach %s, and the nodes are at %s; "
+                "give --listen an address of this machine",
+                serving.address,
+                client.server,
+            )
+        click.echo(f"ready: {serving.address}")
+        await serving.wait()
+
+
+def _cancel_at_signal(work: asyncio.Task[None]) -> None:
+    """The loop's own handlers would not run while a method blocks it."""
+
+    def stop(*_: object) -> None:
+        for number in numbers:
+            signal.signal(number, lambda number, _: os._exit(128 + number))
+        with suppress(RuntimeError):  # the loop is closed
+            work.get_loop().call_soon_threadsafe(work.cancel)
+
+    numbers = (signal.SIGTERM, signal.SIGINT)
+    for number in numbers:
+        signal.signal(number, stop)
+
+
+def _exit_now(code: int) -> NoReturn:
+    with suppress(OSError, ValueError):
+        click.echo("quorate: a task or thread of the classes has not ended; exiting", err=True)
+        sys.stdout.flush()
+    os._exit(code)
+
+
+def _is_loopback(address: str) -> bool:
+    host = address.removeprefix(TLS).rpartition(":")[0].strip("[]")
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

@@ -1,0 +1,21 @@
+"""The event loop of nodes and workers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+
+_T = TypeVar("_T")
+
+
+def run_loop(work: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
+    """Run on uvloop where it is installed, else on asyncio."""
+    factory = None
+    with contextlib.suppress(ImportError):
+        import uvloop  # noqa: PLC0415 - optional
+
+        factory = uvloop.new_event_loop
+    with asyncio.Runner(loop_factory=factory) as runner:
+        return runner.run(work())
