@@ -13,6 +13,8 @@ from enum import Enum
 from functools import partial
 from typing import Any, Protocol
 
+from msgspec import msgpack
+
 from quorate.actors.classes import ActorClass
 from quorate.actors.context import Running
 from quorate.actors.core.code import Done, Outcome
@@ -29,6 +31,8 @@ from quorate.protocol.actor_records import STATE_BYTES_MAX, State
 
 Ended = Callable[[Any, BaseException | None], None]
 """Gets what a coroutine has returned, or what it has raised."""
+
+_print = msgpack.Encoder().encode
 
 
 class Runner(Protocol):
@@ -67,7 +71,7 @@ class Instance:
         self._kind = kind
         self._it: Any = None
         self._state: State | None = None  # that its fields have; None: no saved one
-        self._copy: tuple[State, Any] | None = None  # for queries that do not suspend
+        self._copy: tuple[State, Any, object] | None = None  # for queries, with its print
 
     def enter(self, state: State, turn: Turn, done: Done) -> Stop | None:
         """Make the object, and run its ``__aenter__``."""
@@ -122,17 +126,21 @@ class Instance:
     def query(self, state: State, turn: Turn, done: Done) -> Stop | None:
         """Run the turn's query on a copy of this state."""
         kind, kept, self._copy = self._kind, self._copy, None
-        copy = kept[1] if kept and kept[0] is state else kind.layout.load(state.base)[0]
-        lent = self._private(self._it)
-        kind.whole.fill(copy, lent.items())
+        if kept is None or kept[0] is not state:
+            copy = kind.layout.load(state.base)[0]
+            kept = state, copy, self._print_of(copy)
+        copy, before, lent = kept[1], kept[2], self._private(self._it)
+        if lent:
+            kind.whole.fill(copy, lent.items())
 
         def finish(answer: bytes) -> Outcome:
-            if self._is_same(copy, state):
-                self._copy = state, copy
+            if self._print_of(copy) == before:
+                self._copy = kept
             elif reason := self._change_in(copy, state, "a query"):
                 return _failure(reason)
-            made = [(k, v) for k, v in self._private(copy).items() if lent.get(k, lent) is not v]
-            kind.whole.fill(self._it, made)
+            for name, each in self._private(copy).items():
+                if lent.get(name, lent) is not each:
+                    kind.whole.fill(self._it, [(name, each)])
             return Outcome(answer, state)
 
         return self._call(turn, copy, finish, done)
@@ -140,7 +148,19 @@ class Instance:
     # ---- state ---------------------------------------------------------------------------------
 
     def _private(self, it: Any) -> dict[str, Any]:
-        return {name: each for name, each in self._kind.whole.state(it).items() if name[:1] == "_"}
+        whole = self._kind.whole
+        state = whole.state(it) if whole.slots else it.__dict__
+        return {name: each for name, each in state.items() if name[:1] == "_"}
+
+    def _print_of(self, it: Any) -> object:
+        """Differs once the fields have changed. Their exact encoding takes many times as long."""
+        try:
+            return _print(self._kind.layout.record.state(it))
+        except Exception:
+            try:
+                return self._kind.layout.save(it, 2 * STATE_BYTES_MAX)[0]
+            except Unfit:
+                return object()
 
     def _restore(self, state: State) -> None:
         layout, it = self._kind.layout, self._it
@@ -150,16 +170,8 @@ class Instance:
         layout.record.fill(it, fields.items())
         self._state = state
 
-    def _is_same(self, it: Any, state: State) -> bool:
-        try:
-            return self._kind.layout.save(it, len(state.base))[0] == state.base
-        except Unfit:
-            return False
-
     def _change_in(self, it: Any, state: State, who: str) -> str:
         """What has changed that only a command may change."""
-        if self._is_same(it, state):
-            return ""
         layout = self._kind.layout
         old, new = layout.record.state(layout.load(state.base)[0]), layout.record.state(it)
         for name, value in new.items():

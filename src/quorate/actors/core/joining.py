@@ -4,8 +4,9 @@ It runs the transaction's commands, returns what it would write, and takes no ot
 it hears the outcome. If it hears none, it writes its old record again. The transaction names the
 record's version too, so only one of the two writes can happen, and nobody has to wait.
 
-Every cycle of waiting transactions has a younger one that waits for an older one. That one is
-undone: at once if the cycle can be seen here, otherwise after ``PATIENCE_MS``.
+An actor that keeps a call waiting, and waits itself, passes on who is behind it (Chandy, Misra and
+Haas, 1983). When that goes round a cycle, its youngest transaction is undone. In case it does not,
+every cycle has a younger one that waits for an older one, and that is undone after ``PATIENCE_MS``.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.wire import (
     RESULT_BYTES_MAX,
+    Behind,
     Change,
     Ending,
     Joint,
@@ -34,6 +36,7 @@ if TYPE_CHECKING:
     from quorate.actors.core.activation import Activation
 
 PATIENCE_MS: Final = 250
+BEHIND_MAX: Final = 64
 LOOK_MS: Final = 100
 COMMIT_MS: Final = 10_000
 """How long a joined actor allows for the commit, beyond the first actor's time to run."""
@@ -62,7 +65,9 @@ class Joins:
 
     def on_call(self, job: Job) -> None:
         """Queue a call."""
+        assert job.joint is not None
         self.queue[job] = self._host.now_ms()
+        job.behind = dict.fromkeys(job.joint.held, job.joint.age)
         self._resume()
         self._look_after(job)
 
@@ -96,6 +101,13 @@ class Joins:
         if job in self.queue and self._activation.is_working:
             self._host.later(PATIENCE_MS, partial(self._look_after, job))
 
+    def on_behind(self, news: Behind) -> None:
+        """Hear who waits for a transaction, whose call may be waiting here."""
+        for job in list(self.queue):
+            if job.joint and job.joint.id == news.joint and len(job.behind) < BEHIND_MAX:
+                job.behind = dict(news.actors) | job.behind
+                self._judge(job)
+
     def judge(self) -> None:
         """Look for a cycle among the calls that wait for this actor."""
         for job in list(self.queue):
@@ -114,8 +126,11 @@ class Joins:
                 job.reply(Status.DONE, failed(cycle([*theirs.chain, turn.actor, theirs.chain[-1]])))
         elif mine.age < theirs.age:
             is_late = self._host.now_ms() - self.queue[job] >= PATIENCE_MS
-            if is_late or (turn is not None and turn.waits_for(theirs.held)):
+            closed = [actor for actor, age in job.behind.items() if age == theirs.age]
+            if is_late or (turn is not None and turn.waits_for(closed)):
                 self._refuse(job)
+        if job in self.queue and turn is not None:
+            turn.pass_on(job.behind)
 
     # ---- a transaction -------------------------------------------------------------------------
 

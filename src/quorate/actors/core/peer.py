@@ -40,8 +40,8 @@ class Peer(wire.Channel):
             self._confirm(frame.heard)
             if frame.is_probe:
                 self.reply(Reply(0, Status.DONE))
-        elif isinstance(frame, wire.Over):
-            self._worker.on_over(frame)
+        elif isinstance(frame, (wire.Over, wire.Behind)):
+            self._worker.on_news(frame)
         else:
             self.close("it has sent an unexpected frame")
 

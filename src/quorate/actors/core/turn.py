@@ -15,7 +15,17 @@ from msgspec.structs import replace
 from quorate.actors.core.code import Outcome
 from quorate.client.core.actors.caller import Call
 from quorate.client.core.actors.host import Stop
-from quorate.client.core.actors.wire import Ask, Change, Ending, Joint, Over, Reply, Status
+from quorate.client.core.actors.wire import (
+    Age,
+    Ask,
+    Behind,
+    Change,
+    Ending,
+    Joint,
+    Over,
+    Reply,
+    Status,
+)
 from quorate.errors import CallFailed, UsageError
 from quorate.objects.wire import FAILED, failed
 from quorate.protocol.actor_layout import KEY_BYTES_MAX, Actor
@@ -27,6 +37,7 @@ if TYPE_CHECKING:
     from quorate.actors.core.worker import WorkerCore
 
 SENT_BYTES_MAX: Final = 1 << 20
+_PASSED_MAX: Final = 1_000
 _JOB_BYTES: Final = 512  # what a queued call costs besides its arguments
 
 
@@ -38,6 +49,7 @@ class Job:
         is_suspect: a worker may have ended while it ran this.
         lost: the fences of the holds that have not answered its joined calls.
         due_ms: when the caller of a call stops waiting.
+        behind: of a joined call, the actors that wait for it, as in ``Behind``.
         answer: of its latest run, with ``status``.
     """
 
@@ -48,6 +60,7 @@ class Job:
     mail, answer, status = "", b"", Status.DONE
     is_suspect = is_query = False
     due_ms = conflicts = 0
+    behind: dict[Actor, Age]
     _peer: Peer | None = None
     _worker: WorkerCore | None = None  # until the reply
 
@@ -119,6 +132,7 @@ class Turn:
         self.changes: dict[Actor, Change] = {}
         self.waiting: dict[Call, Callable[[Reply | Exception | None], None]] = {}
         self._calls: list[Call] = []
+        self._passed: dict[tuple[Call, Actor], None] = {}
 
     # ---- for the activation --------------------------------------------------------------------
 
@@ -167,6 +181,15 @@ class Turn:
         for call in calls:
             if call.written_to is not None and self.joint is not None:
                 call.written_to.put(Over(call.ask.actor, self.joint.id, ending))
+
+    def pass_on(self, behind: dict[Actor, Age]) -> None:
+        """Tell the actors that it waits for who waits for it. Each hears of each one once."""
+        for call in self.waiting:
+            news = [actor for actor in behind if (call, actor) not in self._passed]
+            if news and self.joint and call.written_to and len(self._passed) < _PASSED_MAX:
+                self._passed.update(dict.fromkeys((call, actor) for actor in news))
+                ages = [(actor, max(behind[actor], self.joint.age)) for actor in news]
+                call.written_to.put(Behind(call.ask.actor, self.joint.id, ages))
 
     def waits_for(self, actors: list[Actor]) -> bool:
         """Whether it awaits a command of one of these."""

@@ -21,7 +21,7 @@ from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.store import Watch, value_of
-from quorate.client.core.actors.wire import Ask, Over, Reply, Status
+from quorate.client.core.actors.wire import Ask, Behind, Over, Reply, Status
 from quorate.client.core.participant import Stage
 from quorate.client.core.parties import MemberCore
 from quorate.client.errors import NodeExists
@@ -303,11 +303,14 @@ class WorkerCore:
         else:
             partition.on_ask(ask, peer)
 
-    def on_over(self, over: Over) -> None:
-        """Tell a joined actor the outcome."""
-        partition = self.partitions.get(over.actor[:2])
-        if partition is not None and (activation := partition.active.get(over.actor.key)):
-            activation.joins.on_over(over)
+    def on_news(self, news: Over | Behind) -> None:
+        """Tell an actor about a transaction that has called it."""
+        partition = self.partitions.get(news.actor[:2])
+        if partition is not None and (activation := partition.active.get(news.actor.key)):
+            if isinstance(news, Over):
+                activation.joins.on_over(news)
+            else:
+                activation.joins.on_behind(news)
 
 
 def _is_open(acl: Sequence[AclEntry], permission: Permission = Permission.WRITE) -> bool:

@@ -77,6 +77,7 @@ class Layout:
         described = [self._described(it) for _, it in sorted(self.catalog.by_name.items())]
         digest = blake2b(encode([self.version, described]), digest_size=8).digest()
         self.shape = int.from_bytes(digest) >> 1
+        self._hides_private = hides_private
         self._is_flat = not self.record.slots and self.record.has_dict
         self._scalars = {k: it.types & SCALARS for k, it in self.record.specs.items()}
 
@@ -111,7 +112,8 @@ class Layout:
         """
         if type(it) is not self.cls:
             raise Unfit("has become an instance of another class", self.name)
-        if self._is_flat and len(state := it.__dict__) < 32 and self._has_only_scalars(state):
+        state: Any = self.record.state(it) if self._hides_private else self._is_flat and it.__dict__
+        if self._is_flat and len(state) < 32 and self._has_only_scalars(state):
             try:
                 if len(base := encode(state)) <= size_max:
                     return base, Tracker(self.catalog, it, self._seat)

@@ -270,10 +270,11 @@ class PublicRecord(Record):
 
     def state(self, it: Any) -> dict[str, Any]:
         """Its attributes that do not begin with ``_``."""
-        found = super().state(it)
-        if tuple(found) == self.fields:
-            return found
-        return {name: each for name, each in found.items() if name[:1] != "_"}
+        if self.has_dict and not self.slots:
+            found = {name: each for name, each in it.__dict__.items() if name[:1] != "_"}
+            if tuple(found) == self.fields:
+                return found
+        return {name: each for name, each in super().state(it).items() if name[:1] != "_"}
 
 
 class Catalog:

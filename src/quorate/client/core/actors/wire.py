@@ -3,7 +3,7 @@
     caller: Hello         its id and a nonce
     worker: Proof         its own nonce, and an HMAC of both nonces and its address under the secret
     caller: Proof         another such HMAC
-    caller: Ask, Over, Heard; worker: Reply
+    caller: Ask, Over, Behind, Heard; worker: Reply
 
 Until the other end has proved itself, a frame has at most ``STRANGER_BYTES_MAX``.
 """
@@ -28,6 +28,10 @@ RESULT_BYTES_MAX: Final = 4 << 20
 """Of a query's result, and of all that a joined command has changed."""
 FRAME_BYTES_MAX: Final = 2 * RESULT_BYTES_MAX
 HANDSHAKE_MS: Final = 5_000
+
+
+Age: TypeAlias = tuple[int, str]
+"""The date and the id of a job. The greater is the younger."""
 
 
 class Status(IntEnum):
@@ -62,7 +66,7 @@ class Joint(Struct, array_like=True):
     """
 
     id: bytes
-    age: tuple[int, str]
+    age: Age
     hold: str
     span_ms: int
     chain: list[Actor]
@@ -169,7 +173,19 @@ class Reply(Struct, array_like=True, tag=5):
     lost: list[int] = []
 
 
-Frame: TypeAlias = Hello | Proof | Ask | Over | Heard | Reply
+class Behind(Struct, array_like=True, tag=6):
+    """Tells an actor, at which a joined call may be waiting, who waits for that call in turn.
+
+    Attributes:
+        actors: those that cannot go on, each with the youngest transaction on the way from it.
+    """
+
+    actor: Actor
+    joint: bytes
+    actors: list[tuple[Actor, Age]]
+
+
+Frame: TypeAlias = Hello | Proof | Ask | Over | Heard | Reply | Behind
 
 _decode: Final = msgpack.Decoder(Frame).decode
 
