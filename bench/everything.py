@@ -1,6 +1,6 @@
 """Run all comparisons, and update bench/results and docs/performance.md.
 
-Takes about 40 minutes, or 20 with --quick (fewer cases and repetitions). Keep the
+Takes about 45 minutes, or 20 with --quick (fewer cases and repetitions). Keep the
 machine otherwise idle; each benchmark reports background load.
 """
 
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sys
 
+import actors
 import compare
 import cores
 import footprint
@@ -31,6 +32,7 @@ PARTS = {  # and the options of a quick run
     cores: "--rotations 1",
     groups: "--rotations 2",
     group_cpu: "--rotations 1",
+    actors: "--rotations 1",
     leader_loss: "--times 2",
     footprint: "--rotations 1",
     growth: "--quick",

@@ -148,6 +148,15 @@ LAYOUTS = {
             Column("runs", "value", "d", len),
         ),
     ),
+    "actors": Layout(
+        "Actors on three nodes",
+        {"title": ""},
+        (
+            Column("median", "value", ",.2f"),
+            Column("min", "value", ",.2f", min),
+            Column("max", "value", ",.2f", max),
+        ),
+    ),
     "scaling": Layout(
         "Simulated groups whose leaders are saturated",
         {"groups": "groups"},

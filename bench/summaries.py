@@ -35,6 +35,31 @@ GROUP_GOALS = {
     "move errors": 0,
 }
 """Upper bounds on the medians of ``groups``, by kind of row."""
+ACTOR_RATES_MIN = {
+    "query 1": 8,
+    "query 64": 1.5,
+    "command 1": 0.5,
+    "command 64": 0.25,
+    "one 64": 0.6,
+    "joined 1": 0.4,
+    "joined 64": 0.15,
+    "message 1": 0.4,
+    "message 64": 0.15,
+}
+"""Divided by that of ``client.set``; by work and number of callers."""
+ACTOR_COSTS_MAX = {
+    "again": 2,
+    "kill": 0.8,  # the hang-up timeout + 0.3 s
+    "stop": 3.6,  # 1.1 session timeouts + 0.3 s
+    "term": 0.3,
+    "join": 0.3,
+    "errors": 0,
+    "node": 1.5,
+    "worker": 0.3,
+    "idle": 1,
+    "takeover": 0.5,
+    "reminder": 0.4,
+}
 
 
 class Goal(NamedTuple):
@@ -240,6 +265,19 @@ def group_goals(results: Results) -> list[Summary]:
     return [("Goals", ["", "goal", ""], rows, 2)]
 
 
+def actor_goals(results: Results) -> list[Summary]:
+    """They are meant for the default sizes."""
+    rows = []
+    for title in results.values("title"):
+        found = results.where(title=title)
+        kind, value = found[0]["kind"], median(found, "value")
+        if (least := ACTOR_RATES_MIN.get(kind)) is not None:
+            rows.append([title, f"at least {least}", f"{value:.3f}", verdict(value >= least)])
+        elif (most := ACTOR_COSTS_MAX.get(kind)) is not None:
+            rows.append([title, f"at most {most}", f"{value:.3f}", verdict(value <= most)])
+    return [("Goals", ["", "goal", "median", ""], rows, 1)]
+
+
 def growth(results: Results) -> list[Summary]:
     """The throughput of quorate at each amount, divided by that at the smallest."""
     loads, rows = sorted(results.values("load")), []
@@ -270,4 +308,5 @@ GOAL_TABLES: Summaries = {
     "installed": installed,
     "tenfold": tenfold_goals,
     "groups": group_goals,
+    "actors": actor_goals,
 }

@@ -14,6 +14,7 @@ import pytest
 import report
 from libraries import LIBRARIES
 from results import Results
+from summaries import ACTOR_COSTS_MAX, ACTOR_RATES_MIN
 from systems import SYSTEMS
 
 from support import ROOT
@@ -89,3 +90,11 @@ def test_a_rebuild_is_timed(tmp_path: Path) -> None:
     """Both deaths and the rebuild have a figure, and no znode is lost."""
     results = run("rebuild --rotations 1 --machines 4 --groups 2 --keys 200", tmp_path)
     assert len(results.values("title")) == 4
+
+
+@pytest.mark.alone
+def test_actors_are_measured_for_every_goal(tmp_path: Path) -> None:
+    """No call fails while workers come and go, and each reminder runs once."""
+    results = run("actors --rotations 1 --seconds 0.05 --actors 500", tmp_path)
+    assert {*ACTOR_RATES_MIN, *ACTOR_COSTS_MAX} <= set(results.values("kind"))
+    assert [row["value"] for row in results.where(kind="errors")] == [0, 0]
