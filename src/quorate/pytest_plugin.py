@@ -1,7 +1,8 @@
-"""The pytest plugin: the fixtures ``quorate_server`` and ``quorate_cluster``.
+"""The pytest plugin: the fixtures ``quorate_server``, ``quorate_actors`` and ``quorate_cluster``.
 
-``quorate_server`` is a real node for the tests of applications (``testing/``). ``quorate_cluster``
-puts a user's own class or state machine under simulated faults:
+``quorate_server`` is a real node for the tests of applications (``testing/``), and
+``quorate_actors`` adds workers to it. ``quorate_cluster`` puts a user's own class or state machine
+under simulated faults:
 
     def test_money_is_neither_made_nor_lost(quorate_cluster):
         quorate_cluster.check(Bank, commands=transfer, invariant=money_is_constant, seeds=50)
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from quorate.fuzzing.trial import Failure
     from quorate.simulation.run import Outcome
     from quorate.testing import QuorateServer
+    from quorate.testing.actors import QuorateActors
     from quorate.testing.machines.isolated_runs import IsolatedRuns
     from quorate.testing.machines.specification import MachineTest
 
@@ -109,6 +111,14 @@ def quorate_server(request: pytest.FixtureRequest) -> Iterator[QuorateServer]:
     with server:
         request.node.stash[_SERVER] = server
         yield server
+
+
+@pytest.fixture
+def quorate_actors(quorate_server: QuorateServer) -> QuorateActors:
+    """Workers on a real node; call it with the classes, and enter the result with async with."""
+    from quorate.testing.actors import QuorateActors  # noqa: PLC0415 - lazy, see the module head
+
+    return QuorateActors(quorate_server.hosts)
 
 
 @pytest.fixture

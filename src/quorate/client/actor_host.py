@@ -49,11 +49,12 @@ class DriverHost:
 
     Attributes:
         ahead_ms: what the fixture has added to the date.
+        held_ms: the date at which the fixture holds the clock; 0 while it runs.
         on_closed: to be called when the client is closed.
     """
 
     def __init__(self, driver: Driver, root: str) -> None:
-        self.root, self.ahead_ms = root, 0
+        self.root, self.ahead_ms, self.held_ms = root, 0, 0
         self.on_closed: list[Callable[[Exception], None]] = []
         self.now_ms, self.unique = now_ms, os.urandom
         self._driver, self._loop = driver, driver.loop
@@ -71,7 +72,7 @@ class DriverHost:
 
     def date_ms(self) -> int:
         """The wall clock."""
-        return time.time_ns() // 1_000_000 + self.ahead_ms
+        return self.held_ms or time.time_ns() // 1_000_000 + self.ahead_ms
 
     def later(self, delay_ms: int, call: Callable[[], object]) -> Stop:
         """Call this after a delay; with 0, after the current event, and for certain."""

@@ -105,6 +105,11 @@ class Activation:
         """Run only joined calls and queries for a while."""
         self._resume_ms = self._host.now_ms() + pause_ms
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing runs, and no deferred job waits."""
+        return not (self.is_working or self._queries or self._resume_ms >= self._host.now_ms())
+
     def _touch(self) -> None:
         self.used_ms, active = self._host.date_ms(), self._worker.active
         active[self] = None

@@ -182,6 +182,11 @@ class Agenda:
         """The next date at which something may be due."""
         return self._dates[0][0] if self._dates else None
 
+    def pauses(self) -> list[tuple[str, str, int, int]]:
+        """The key, job, length and end of each pause that lasts."""
+        found = [(key, job, *it) for key, jobs in self._pauses.items() for job, it in jobs.items()]
+        return [each for each in found if self.is_paused(each[0], each[1])]
+
     @property
     def has_due(self) -> bool:
         """Whether an actor waits to be woken."""
