@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, cast
 from quorate.actors.core.peer import Peer
 from quorate.actors.core.worker import WorkerCore, WorkerSettings
 from quorate.actors.instance import Ended, Kind
+from quorate.actors.metrics import METRICS
 from quorate.client.actor_handles import RUNNING
 from quorate.client.actor_host import host_of, logger
 from quorate.client.address import milliseconds, positive
@@ -26,6 +27,7 @@ from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed
 from quorate.client.values import AclEntry
 from quorate.errors import QuorateError, UsageError
+from quorate.prometheus import render
 from quorate.protocol.actor_layout import ROOT, TLS
 
 if TYPE_CHECKING:
@@ -141,6 +143,10 @@ class Worker:
                 await self._client.spread(f"{ROOT}/{kind.name}")
             except QuorateError as error:
                 logger.warning("the partitions of %s stay in one group: %s", kind.name, error)
+
+    def metrics(self) -> str:
+        """Its metrics in Prometheus' text format; none before it is open. Call it in its loop."""
+        return render(METRICS, self.core) if hasattr(self, "core") else ""
 
     async def wait(self) -> None:
         """Wait until the worker has ended. If it has ended by itself, raise why."""

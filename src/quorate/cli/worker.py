@@ -10,7 +10,7 @@ import signal
 import ssl
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -19,12 +19,14 @@ import click
 
 from quorate.actors.serving import Worker, worker
 from quorate.cli.client_options import auth_option, servers_option
-from quorate.cli.options import FILE, read_duration_ms
+from quorate.cli.options import FILE, naming, read_duration_ms
 from quorate.cli.tls_options import TlsFiles, tls_options
-from quorate.client import CREATOR_ACL, Client, connect
+from quorate.client import CREATOR_ACL, Client, State, connect
 from quorate.client.actor_host import logger
+from quorate.client.dialling import error_text
 from quorate.client.hosts import read_hosts
 from quorate.client.tls import load_certificate
+from quorate.cluster.addresses import Address, parse_address
 from quorate.errors import QuorateError, UsageError
 from quorate.node.event_loop import run_loop
 from quorate.objects.loading import import_classes
@@ -50,15 +52,26 @@ signal.
 
 
 def _time(flag: str, default: str, description: str) -> Callable[[Any], Any]:
+    def read(context: click.Context, option: click.Parameter, text: str) -> int | None:
+        time_ms = read_duration_ms(context, option, text)
+        if not time_ms and flag != "--drain":
+            raise UsageError(f"{flag} must be longer than {text}")
+        return time_ms
+
     return click.option(
         flag,
         flag[2:].replace("-", "_") + "_ms",
         default=default,
         show_default=True,
         metavar="TIME",
-        callback=read_duration_ms,
+        callback=read,
         help=description,
     )
+
+
+def _read_address(_: click.Context, option: click.Parameter, text: str | None) -> Address | None:
+    with naming(option.opts[0]):
+        return None if text is None else parse_address(text)
 
 
 @click.command("worker", help=_HELP, context_settings={"max_content_width": 100})
@@ -85,6 +98,12 @@ def _time(flag: str, default: str, description: str) -> Callable[[Any], Any]:
     metavar="COUNT",
     help="Keep no more actors in memory.",
 )
+@click.option(
+    "--metrics-listen",
+    metavar="HOST:PORT",
+    callback=_read_address,
+    help="Serve /metrics, /live and /ready over HTTP.",
+)
 @_time("--session-timeout", "10s", "How long a silent worker keeps its actors.")
 @servers_option
 @auth_option
@@ -94,6 +113,7 @@ def command(
     listen_cert: Path | None,
     listen_key: Path | None,
     private: bool,
+    metrics_listen: Address | None,
     session_timeout_ms: int,
     servers: str,
     auth: tuple[str, str] | None,
@@ -113,7 +133,7 @@ def command(
     # After the import, so that a module's own configuration wins; that may disable older loggers.
     logging.basicConfig(format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     logger.disabled = False
-    raise SystemExit(run_loop(lambda: _run(client, serving)))
+    raise SystemExit(run_loop(lambda: _run(_serve(client, serving, metrics_listen))))
 
 
 def _server_tls(cert: Path | None, key: Path | None) -> ssl.SSLContext | None:
@@ -126,9 +146,9 @@ def _server_tls(cert: Path | None, key: Path | None) -> ssl.SSLContext | None:
     return context
 
 
-async def _run(client: Client, serving: Worker) -> int:
+async def _run(serve: Coroutine[Any, Any, None]) -> int:
     """Return the exit code. Errors are printed here, because closing the loop may never end."""
-    code, work = 1, asyncio.create_task(_serve(client, serving))
+    code, work = 1, asyncio.create_task(serve)
     _cancel_at_signal(work)
     try:
         await work
@@ -145,8 +165,10 @@ async def _run(client: Client, serving: Worker) -> int:
     return code
 
 
-async def _serve(client: Client, serving: Worker) -> None:
+async def _serve(client: Client, serving: Worker, metrics_listen: Address | None) -> None:
     async with AsyncExitStack() as stack:
+        if metrics_listen is not None:
+            stack.callback((await _serve_pages(client, serving, metrics_listen)).close)
         await stack.enter_async_context(client)
         await stack.enter_async_context(serving)
         if _is_loopback(serving.address) and client.server and not _is_loopback(client.server):
@@ -157,7 +179,27 @@ async def _serve(client: Client, serving: Worker) -> None:
                 client.server,
             )
         click.echo(f"ready: {serving.address}")
-        await serving.wait()
+        try:
+            await serving.wait()
+        except QuorateError as error:  # not one of usage any more, so a supervisor may restart it
+            raise QuorateError(f"the worker has stopped: {error}") from None
+
+
+async def _serve_pages(client: Client, serving: Worker, at: Address) -> asyncio.Server:
+    from quorate.node.admin.server import AdminPages  # noqa: PLC0415 - loads much of a node
+
+    def why_not_ready() -> str:
+        if not (hasattr(serving, "core") and serving.core.is_ready):
+            return "it has not joined"
+        if serving.core.is_stopping:
+            return "it is stopping"
+        return "" if client.state is State.CONNECTED else "it is not connected to a node"
+
+    pages = AdminPages(lambda: {"address": serving.address}, why_not_ready, serving.metrics)
+    try:
+        return await asyncio.get_running_loop().create_server(pages.connect, at.host, at.port)
+    except OSError as error:
+        raise UsageError(f"--metrics-listen: cannot listen on {at}: {error_text(error)}") from None
 
 
 def _cancel_at_signal(work: asyncio.Task[None]) -> None:

@@ -37,7 +37,6 @@ from quorate.node.admin.gate import gate_of
 from quorate.node.admin.live_page import add_live_pages, write_stages
 from quorate.node.admin.measures import Measures
 from quorate.node.admin.metric_catalogue import METRICS, MetricSources
-from quorate.node.admin.metrics import render
 from quorate.node.admin.process_usage import read_process_usage
 from quorate.node.admin.readiness import why_not_ready
 from quorate.node.admin.server import AdminPages
@@ -69,6 +68,7 @@ from quorate.node.settings.node_settings import NodeSettings, describe
 from quorate.node.settings.sources import service_links
 from quorate.node.supervisor import SupervisorThread
 from quorate.node.turn_logger import TurnLogger
+from quorate.prometheus import render
 from quorate.replication.stored_incarnations import known_incarnations
 from quorate.service.controls import Control, NodeAddresses, SetLimits
 from quorate.service.server import CoordinationServer

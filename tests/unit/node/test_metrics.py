@@ -10,9 +10,9 @@ from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
 from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.metric_catalogue import METRICS, SECTIONS, MetricSources
-from quorate.node.admin.metrics import Metric, render
 from quorate.node.admin.process_usage import read_process_usage
 from quorate.node.disk.latency_watch import DiskWatch
+from quorate.prometheus import Metric, render
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.storage.store import StoreStatistics
 

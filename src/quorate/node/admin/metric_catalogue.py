@@ -19,9 +19,9 @@ from quorate import __version__
 from quorate.compiling.build_info import commit
 from quorate.compiling.sources import is_compiled
 from quorate.node.admin.measures import Histogram, Measures
-from quorate.node.admin.metrics import Metric, Samples
 from quorate.node.admin.process_usage import ProcessUsage
 from quorate.node.disk.latency_watch import DiskWatch
+from quorate.prometheus import Metric, Samples
 from quorate.replication.tolerance import CHANGE, CONDITIONS, LINK, QUORUM
 from quorate.storage.store import StoreStatistics
 

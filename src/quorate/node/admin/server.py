@@ -27,11 +27,11 @@ from quorate.events import ADMIN_REQUEST_FAILED
 from quorate.node.admin.access import Kind, check, kind_of
 from quorate.node.admin.cluster import OPERATIONS, ClusterPages
 from quorate.node.admin.gate import Gate, host_of
-from quorate.node.admin.metrics import CONTENT_TYPE
 from quorate.node.admin.places import Places
 from quorate.node.admin.request import AdminRequest, Answer, Page, json_answer
 from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.node.security.failures import NO_TLS_HERE, TLS_RECORD
+from quorate.prometheus import CONTENT_TYPE
 
 if TYPE_CHECKING:
     import h11

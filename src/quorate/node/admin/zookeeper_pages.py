@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from quorate.node.admin.measures import Measures
-from quorate.node.admin.metrics import CONTENT_TYPE
 from quorate.node.admin.request import AdminRequest, Answer
 from quorate.node.admin.server import AdminPages
 from quorate.node.admin.zookeeper_commands import Sources, answer_command
 from quorate.node.admin.zookeeper_metrics import render_for_zookeeper
 from quorate.node.settings.node_settings import NodeSettings, describe
+from quorate.prometheus import CONTENT_TYPE
 from quorate.service.controls import ResetCounters
 from quorate.service.server import CoordinationServer
 from quorate.storage.store import Store

@@ -29,7 +29,6 @@ from quorate.node.admin.cluster import OPERATIONS
 from quorate.node.admin.gate import gate_of
 from quorate.node.admin.live_page import html_page
 from quorate.node.admin.metric_catalogue import MACHINE_METRICS
-from quorate.node.admin.metrics import render
 from quorate.node.admin.request import AdminRequest, Answer, json_answer
 from quorate.node.admin.server import AdminPages
 from quorate.node.bootstrap import check_certificate_for_auto_id
@@ -47,6 +46,7 @@ from quorate.node.security.security import Security
 from quorate.node.service_manager import ServiceManager
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.supervisor_client import tls_for
+from quorate.prometheus import render
 from quorate.protocol.peer import Hello
 
 _ASK_SECONDS: Final = 5.0

@@ -1,7 +1,7 @@
 """Renders metrics in the Prometheus text exposition format (0.0.4).
 
-Each metric has a function that reads its samples at scrape time (``metric_catalogue.py``), so the
-hot path registers, increments and locks nothing.
+Each metric has a function that reads its samples at scrape time (those of nodes are in
+``node/admin/metric_catalogue.py``), so the hot path registers, increments and locks nothing.
 
 Invariants:
     * a metric's samples are contiguous, under one HELP and one TYPE line
@@ -14,12 +14,19 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
-from typing import Any, TypeAlias
-
-from quorate.node.admin.measures import Histogram
+from typing import Any, Protocol, TypeAlias
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 KINDS = ("counter", "gauge", "histogram")
+
+
+class Histogram(Protocol):
+    """Observations by size: one count for each upper bound and one for the rest, and their sum."""
+
+    bounds: tuple[float, ...]
+    counts: list[int]
+    total: float
+
 
 Value: TypeAlias = int | float | Histogram | None
 Samples: TypeAlias = Value | Iterable[tuple[tuple[str, ...], Value]]
@@ -68,7 +75,7 @@ def render(metrics: Sequence[Metric], sources: Any) -> str:
 
 def _samples(metric: Metric, sources: Any) -> list[tuple[list[str], int | float | Histogram]]:
     read = metric.read(sources)
-    if read is None or isinstance(read, int | float | Histogram):
+    if not isinstance(read, Iterable):
         read = [((), read)]
     found = []
     for values, value in read:
@@ -79,7 +86,7 @@ def _samples(metric: Metric, sources: Any) -> list[tuple[list[str], int | float 
 
 
 def _lines(name: str, labels: list[str], value: float | Histogram) -> list[str]:
-    if not isinstance(value, Histogram):
+    if isinstance(value, int | float):
         return [f"{name}{_braces(labels)} {_number(value)}"]
     bounds = [f'le="{_number(bound)}"' for bound in value.bounds] + ['le="+Inf"']
     counts = list(accumulate(value.counts))
