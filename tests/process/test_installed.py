@@ -30,6 +30,7 @@ from support.harness import PATIENCE, Cluster, Node, run_quorate, wait_until
 from support.installation import Installation, check_is_current, install_wheel
 from support.ports import HOST, free_base_port, free_ports
 from support.shop import Stock
+from support.till import Till
 
 Test = Callable[..., None]
 COVERED: set[str] = set()
@@ -234,6 +235,28 @@ def test_a_node_answers_its_monitoring(quorate: Installation) -> None:
             assert "znode_count" in quorate.page(node, "/metrics/zookeeper")
             assert "/held" in node.word("dump")
         assert "Traceback" not in node.log
+
+
+@runs("worker", "actors list", "actors show", "actors failed", "actors retry", "actors drop")
+def test_actors_are_served_and_inspected(quorate: Installation) -> None:
+    """A worker sets a message aside; the commands show, retry and drop it."""
+    shutil.copy(ROOT / "tests" / "support" / "till.py", quorate.directory)
+    with quorate.cluster(1) as cluster:
+        (node,) = quorate.start(cluster)
+        servers = ("--servers", node.server)
+        quorate.wait_for(quorate.spawn("worker", "till.py:Till", *servers), "ready: ")
+
+        def failed() -> Any:
+            return quorate.json("actors", "failed", *servers)["failed"]
+
+        with connect_sync(node.server) as client:
+            client.actor("a", Till).call(Till.add, 3)
+            client.actor("a", Till).send(Till.take, 5)
+        quorate("actors", "retry", wait_until(failed, PATIENCE, "a refusal")[0]["name"], *servers)
+        quorate("actors", "drop", wait_until(failed, PATIENCE, "another")[0]["name"], *servers)
+        assert quorate.json("actors", "show", "Till", "a", *servers)["state"]["cash"] == 3
+        assert "64/64" in quorate("actors", "list", *servers)
+        assert "/actors/Till" in quorate.page(node, "/actors")
 
 
 @runs("up", "certs dev", "status", "shell create", "shell get")

@@ -7,7 +7,8 @@ Exit codes: 0 success; 1 negative result (``status`` without a quorum, ``up`` lo
 ``simulate`` saw a violation); 2 invalid usage, setting or input file; 3 ``check`` is undecided, or
 the outcome of ``cluster`` or ``shell`` is unknown; 4 ``status --strict``: one more failure would
 lose the quorum; 130 Ctrl-C or a declined confirmation. ``serve.py`` lists a node's other codes.
-``lock`` and ``lead`` pass their command's code on, and ``jobs.py`` and ``worker.py`` list their own.
+``lock`` and ``lead`` pass their command's code on, and ``jobs``, ``worker`` and ``actors`` list
+their own in their help.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ _COMMANDS = {
     "lead": ("quorate.cli.locking.commands:lead", "Run a service on one machine at a time."),
     "jobs": ("quorate.cli.jobs", "Show periodic jobs: last and next run, and the last error."),
     "worker": ("quorate.cli.worker", "Run the actors of some classes."),
+    "actors": ("quorate.cli.actors.group", "Show actors; retry or drop their failed jobs."),
     "convert": ("quorate.cli.convert.group", "Print the settings that correspond to a zoo.cfg."),
     "import": (
         "quorate.cli.importing.group",

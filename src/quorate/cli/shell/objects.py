@@ -39,16 +39,17 @@ def object_in(shell: Shell, path: str, data: bytes) -> dict[str, Any]:
         return {}
     try:
         name = _class_at(shell, path)
-        return {"class": name, "state": _for_json(codec.decode(data))} if name else {}
+        return {"class": name, "state": for_json(codec.decode(data))} if name else {}
     except (Unsupported, *codec.UNFIT):
         return {}
 
 
-def _for_json(value: Any) -> Any:
+def for_json(value: Any) -> Any:
+    """A decoded value as JSON can hold it; bytes become base64."""
     if isinstance(value, dict):
-        return {str(_for_json(key)): _for_json(each) for key, each in value.items()}
+        return {str(for_json(key)): for_json(each) for key, each in value.items()}
     if isinstance(value, (list, tuple, deque, set, frozenset)):
-        return list(map(_for_json, value))
+        return list(map(for_json, value))
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
     return value if type(value) in codec.SCALARS else str(value)
@@ -72,9 +73,9 @@ def data_for(shell: Shell, path: str, given: bytes) -> bytes:
 
 
 def _from_json(value: Any, model: Any) -> Any:
-    """Inverse of ``_for_json``. What JSON does not say is taken from the present value."""
+    """Inverse of ``for_json``. What JSON does not say is taken from the present value."""
     if type(value) is dict and type(model) is dict and model:
-        keys = {str(_for_json(key)): key for key in model}
+        keys = {str(for_json(key)): key for key in model}
         like, other = _common(model), _common(model.values())
         return {
             keys[key] if key in keys else _key_from_json(key, like): _from_json(
@@ -160,5 +161,5 @@ def call(
         raise Refused(f"{name}.{method} raised {error}({', '.join(map(repr, args or ()))})")
     if answer[:1] != RESULT:
         raise CallFailed(f"{name}.{method}: {answer[1:].decode(errors='replace')}")
-    result = _for_json(untyped(answer[1:]))
+    result = for_json(untyped(answer[1:]))
     shell.answer("" if result is None else json.dumps(result), path=place, result=result)

@@ -154,17 +154,22 @@ class Store:
             if not isinstance(answers[-1], NodeExists):
                 refusals = [each for each in answers if isinstance(each, NoAuth)]
                 value_of(refusals[-1] if isinstance(answers[-1], NoNode) else answers[-1])
-        if any(each.scheme == "digest" and each.id.endswith(":x") for each in found.entries):
-            raise UsageError(
-                f"workers and senders of messages copy the ACL of {ROOT}, and this client may not "
-                "see all of it; give it the permission ADMIN there"
-            )
-        self.acl = found.entries
+        self.acl = copyable(found.entries)
 
     def _way_to_root(self, acl: Sequence[AclEntry]) -> list[Request[Any]]:
         names = (self.host.root + ROOT).split("/")
         paths = ["/".join(names[: end + 1]).encode() for end in range(1, len(names))]
         return [requests.create(requests.create_part(it, b"", acl), it, ROOT) for it in paths]
+
+
+def copyable(acl: Sequence[AclEntry]) -> Sequence[AclEntry]:
+    """The ACL of ``/actors`` as it was read. Raises UsageError if the service has hidden a part."""
+    if any(each.scheme == "digest" and each.id.endswith(":x") for each in acl):
+        raise UsageError(
+            f"workers and senders of messages copy the ACL of {ROOT}, and this client may not "
+            "see all of it; give it the permission ADMIN there"
+        )
+    return acl
 
 
 def _paths_of(kind: str, partition: int) -> list[str]:

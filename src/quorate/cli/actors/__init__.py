@@ -1,0 +1,1 @@
+"""``quorate actors``: shows actors and their failed jobs, from their znodes and without a class."""
