@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from quorate.errors import SettingsError
+from quorate.simulation.workloads.actors.workload import ActorsInGroupsWorkload, ActorsWorkload
 from quorate.simulation.workloads.cells import CellsWorkload
 from quorate.simulation.workloads.groups.audits import AuditsWorkload
 from quorate.simulation.workloads.groups.moves import MovesWorkload
@@ -24,12 +25,14 @@ _WORKLOADS: dict[str, tuple[Callable[[], Workload], str]] = {
     "locks": (LocksWorkload, "coordination servers and quorate's client: locks and elections"),
     "jobs": (JobsWorkload, "coordination servers and quorate's client: a periodic job"),
     "objects": (ObjectsWorkload, "replicated objects: commands, parked calls and an upgrade"),
+    "actors": (ActorsWorkload, "workers and callers of actors: a bank, messages and reminders"),
     "groups": (GroupsWorkload, "several clusters and quorate's client: transactions across them"),
     "moves": (MovesWorkload, "the same, while subtrees and ranges move between the groups"),
     "snapshots": (SnapshotsWorkload, "the same, with snapshots of all groups"),
     "audits": (AuditsWorkload, "the same, with both moves and snapshots"),
     "regrouping": (RegroupingWorkload, "moves and snapshots, while groups are added and removed"),
     "moving-locks": (MovingLocksWorkload, "several clusters: locks in a subtree that moves"),
+    "actors-in-groups": (ActorsInGroupsWorkload, "several clusters: the bank of actors"),
 }
 
 

@@ -1,0 +1,11 @@
+"""The workloads ``actors`` and ``actors-in-groups``: a bank whose accounts are actors.
+
+account       the class, in two texts
+steps         the syntax of steps; ``plan`` draws them
+connections   between callers and workers
+tasks         runs the coroutines of methods
+process       the core's ``Host``
+machine       a client's machine: its program, its restarts and its faults
+teller        turns steps into calls
+bank          all of these in one run; ``workload`` puts it on one cluster, or on groups
+"""
