@@ -1,5 +1,6 @@
 """The live page of a real cluster in Chromium."""
 
+import asyncio
 from contextlib import suppress
 from urllib.parse import urlsplit
 
@@ -11,6 +12,7 @@ from support.groups import Groups
 from support.harness import Cluster, wait_until
 from support.ports import HOST
 from support.services import SECONDS_MAX, STABLE_LEADER
+from support.till import Till
 
 pytestmark = pytest.mark.process
 
@@ -56,6 +58,29 @@ def test_jobs_show_their_state_and_errors_as_text(browser, tmp_path):
         browser.leave()
 
 
+def test_actors_show_their_workers_and_failures(browser, tmp_path):
+    """The panel appears with the first class, also below a chroot, and shows no key."""
+
+    async def story(node):
+        async with quorate.connect(f"{node.server}/shop", session_timeout_ms=60_000) as client:
+            async with quorate.worker(client, [Till]) as worker:
+                await client.send(client.actor("private-key", Till).take, 5)
+                await asyncio.to_thread(browser.evaluate, "actorsDue = 0")
+                for expected in ("/shop/actors/Till", f"64 on {worker.address}", "✕ 1"):
+                    await asyncio.to_thread(shows, browser, "actors", expected)
+            await asyncio.to_thread(shows, browser, "actors", "64 without a worker")
+
+    with Cluster(tmp_path, 1) as cluster:
+        cluster.start(SECONDS_MAX)
+        browser.open(f"http://{HOST}:{cluster.nodes[1].admin_port}/")
+        shows(browser, "jobs-note", "There is no job.")
+        assert browser.evaluate("byId('actors-panel').hidden")
+        asyncio.run(story(cluster.nodes[1]))
+        assert "private-key" not in cluster.nodes[1].page("/actors")[1]
+        assert browser.errors == []
+        browser.leave()
+
+
 def test_kill_nodes_and_watch(browser, tmp_path):
     """The page shows locks and stages, follows a failover, and outlives the node that served it."""
     with Cluster(tmp_path, options=STABLE_LEADER) as cluster:
@@ -76,7 +101,7 @@ def test_kill_nodes_and_watch(browser, tmp_path):
             wait_until(has_stage, SECONDS_MAX, "a slowest stage")
             assert browser.errors == []
         paths = {urlsplit(url).path for url in browser.requests if url.startswith("http")}
-        assert paths == {"/", "/status", "/cluster", "/locks", "/jobs"}
+        assert paths == {"/", "/status", "/cluster", "/locks", "/jobs", "/actors"}
         assert first.post("/") == first.post("/locks") == 405
 
         leader.kill()

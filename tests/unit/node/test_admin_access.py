@@ -116,7 +116,14 @@ def test_pages_have_their_class_under_every_spelling() -> None:
     """What is not classified is closed; of the commands, only the resets are changes."""
     assert kind_of("/new") is kind_of("/cluster/change") is kind_of("/status/x") is Kind.CHANGE
     assert kind_of("/snapshot") is kind_of("/snapshot/saved") is Kind.BACKUP
-    for path in ("/locks", "/jobs", "/commands/dump", "/commands//wchp/", "/commands/cons"):
+    for path in (
+        "/locks",
+        "/jobs",
+        "/actors",
+        "/commands/dump",
+        "/commands//wchp/",
+        "/commands/cons",
+    ):
         assert kind_of(path) is Kind.DATA
     names = (*zookeeper_commands._COMMANDS, *zookeeper_commands._BY_LETTERS)
     changes = {name for name in names if kind_of(f"/commands/{name}") is Kind.CHANGE}

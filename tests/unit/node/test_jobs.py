@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.node.admin import jobs
+from quorate.node.admin import jobs, search
 from quorate.protocol import zookeeper_client as zk
 from quorate.protocol.job_record import JobRecord, Occurrence, encode
 from quorate.protocol.job_status import LATE_MAX_MS, describe
@@ -71,7 +71,7 @@ def test_records_that_are_private_or_damaged():
 
 def test_a_large_directory_hides_only_jobs_that_never_had_a_process(monkeypatch):
     """A job stays in the list when its last process has gone."""
-    monkeypatch.setattr(jobs, "SEARCHED_MAX", 12)
+    monkeypatch.setattr(search, "SEARCHED_MAX", 12)
     site = Site()
     site.create("/big")
     for number in range(13):
@@ -89,5 +89,5 @@ def test_bounds(monkeypatch, bound):
     """Each bound is reported when it is reached."""
     site = Site()
     site.job("/a")
-    monkeypatch.setattr(jobs, bound, 0)
+    monkeypatch.setattr(search if bound == "SEARCHED_MAX" else jobs, bound, 0)
     assert site.states() == ({}, True)

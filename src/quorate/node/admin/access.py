@@ -33,7 +33,7 @@ _PAGES = {
     Kind.HEALTH: "/live /livez /ready /readyz",
     Kind.METRICS: "/metrics /metrics/zookeeper /metrics/targets",
     Kind.STATUS: "/ /status /cluster",
-    Kind.DATA: "/locks /jobs /shards",
+    Kind.DATA: "/locks /jobs /actors /shards",
 }
 _COMMANDS = {
     Kind.HEALTH: "ruok",

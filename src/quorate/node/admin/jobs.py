@@ -1,23 +1,22 @@
 """``/jobs``: the periodic jobs in this node's tree.
 
 The tree has no index of jobs, which every write would pay for. A job is found through the znodes of
-its processes, or by a search that opens small directories first, so that one large directory hides
-nothing beside it. Jobs that were found are remembered, and do not vanish with their processes.
+its processes, or by a search (``search.py``). Jobs that were found are remembered, and do not
+vanish with their processes.
 
 Invariant: the work per request is bounded; ``truncated`` says that something may be left out.
 """
 
 from __future__ import annotations
 
-from heapq import heappop, heappush
 from typing import Any
 
 from quorate.node.admin.locks import contended_paths, is_public
+from quorate.node.admin.search import small_directories
 from quorate.protocol import job_record, job_status
 from quorate.protocol.recipe_layout import EXCLUSIVE, queue
 from quorate.tree.tree import Tree
 
-SEARCHED_MAX = 2_000
 CHILDREN_MAX = 5_000
 JOBS_MAX = 100
 _RECORD = f"/{job_record.NAME}".encode()
@@ -33,7 +32,7 @@ class JobList:
     def answer(self, now_ms: int) -> dict[str, Any]:
         """The jobs by path."""
         znodes = self._tree.znodes
-        directories, is_truncated = self._search()
+        directories, is_truncated = small_directories(self._tree)
         contended, _ = contended_paths(self._tree)  # if the search is complete, it has them all
         candidates = {*self._known, *directories, *contended}
         group = self._tree.state.group
@@ -48,20 +47,6 @@ class JobList:
                 budget -= len(children)
                 jobs.append(self._describe(path, list(children), now_ms))
         return {"jobs": jobs, "truncated": is_truncated or len(jobs) < len(found)}
-
-    def _search(self) -> tuple[list[bytes], bool]:
-        """Paths of znodes with children, the root's being empty; and whether there are more."""
-        znodes = self._tree.znodes
-        found, budget = [b""], SEARCHED_MAX
-        waiting = [(len(znodes[b"/"].children or ()), b"/")]
-        while waiting and waiting[0][0] <= budget:
-            size, path = heappop(waiting)
-            budget -= size
-            for child in znodes[path].children or ():
-                if below := znodes[child].children:
-                    found.append(child)
-                    heappush(waiting, (len(below), child))
-        return found, bool(waiting)
 
     def _describe(self, path: bytes, children: list[bytes], now_ms: int) -> dict[str, Any]:
         znodes = self._tree.znodes

@@ -1,10 +1,11 @@
-// Polls /status, /cluster, /locks, /jobs and in a group /shards, and draws them. It sends only GET
-// requests, and inserts all text as text nodes.
+// Polls /status, /cluster, /locks, /jobs, /actors and in a group /shards, and draws them. It sends
+// only GET requests, and inserts all text as text nodes.
 
 const SAMPLES_MAX = 11;
 const ABSENCES_MAX = 200;
 const SHOWN_MS_MAX = 600_000;
 const STUCK_MS = 5000;
+const ACTORS_SEARCH_MS = 10_000;
 const RANGES = 256;
 const STAGES = {
   read: "other input",
@@ -25,6 +26,7 @@ const FAULTS = { // by kind of weakness
 
 const samples = new Map(); // by node: its latest statuses
 const absences = []; // { node, from, to }; `to` is null while the node is unreachable
+let actorsDue = 0; // without actors, the page seldom makes the node search for them
 
 const whyNot = (path) => (refused.has(path)
   ? `/${path} is shown only on the node's own machine, or with a credential.`
@@ -207,6 +209,31 @@ function showJobs(found, now) {
   fill("jobs-note", note);
 }
 
+function showActors(found, group) {
+  const classes = found?.classes ?? [];
+  const isShown = classes.length > 0 || Boolean(found?.truncated);
+  byId("actors-panel").hidden = !isShown;
+  actorsDue = isShown ? 0 : performance.now() + ACTORS_SEARCH_MS;
+  const small = (...words) => make("small", {}, ...words);
+  const number = (n) => n?.toLocaleString("en") ?? "hidden";
+  const alarming = (n) => (n ? trouble(number(n)) : number(n));
+  const holders = ({ workers, unheld, partitions }) => [
+    ...Object.keys(workers).sort().map((worker) => make("div", {}, `${workers[worker]} on `, make("bdi", {}, worker))),
+    unheld.length ? trouble(`${unheld.length} without a worker`) : "",
+    small(unheld.length < partitions ? unheld.slice(0, 16).join(", ") + (unheld.length > 16 ? ", …" : "") : ""),
+  ];
+  fillTable("actors", ["class", "partitions", "records", "waiting messages", "late reminders", "set aside"], classes.map((each) => [
+    [make("b", {}, each.name), small(make("bdi", {}, each.path))],
+    holders(each),
+    number(each.records),
+    number(each.waiting),
+    [alarming(each.late), small([each.late && `the oldest by ${duration(each.late_ms)}`, each.may_be_later && "not all were examined"].filter(Boolean).join("; "))],
+    alarming(each.failed),
+  ]));
+  fill("actors-note", found?.truncated ? "Some classes are left out. " : "", group ? "Only this group's partitions are shown. " : "",
+    "For more: quorate actors list, quorate actors failed");
+}
+
 function showLocks(found) {
   const contenders = (listed, total) => [
     ...listed.map((each) => make("div", {},
@@ -239,8 +266,9 @@ async function refresh() {
   }
   newest = own;
   const follows = own.leader && own.leader !== own.node_id;
-  const [answer, locks, jobs, shards] = await Promise.all(
-    [follows ? get("cluster") : own, get("locks"), get("jobs"), own.group && get("shards")]);
+  const asksActors = performance.now() >= actorsDue;
+  const [answer, locks, jobs, shards, actors] = await Promise.all([follows ? get("cluster") : own,
+    get("locks"), get("jobs"), own.group && get("shards"), asksActors && get("actors")]);
   const leader = Number.isInteger(answer?.tolerates ?? answer?.failures_tolerated) ? answer : null;
   // A leader of an earlier release reports no stages.
   const statuses = leader?.write_stages && leader.node_id !== own.node_id ? [own, leader] : [own];
@@ -252,6 +280,7 @@ async function refresh() {
   showNodes(members);
   showLanes(own, members);
   showStages(statuses);
+  if (asksActors) showActors(actors, own.group);
   showJobs(jobs, own.date_ms);
   showLocks(locks);
 }

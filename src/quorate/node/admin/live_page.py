@@ -16,6 +16,7 @@ from hashlib import sha256
 from pathlib import Path
 from string import Template
 
+from quorate.node.admin.actors import ActorList
 from quorate.node.admin.jobs import JobList
 from quorate.node.admin.locks import list_locks
 from quorate.node.admin.measures import Measures
@@ -28,8 +29,12 @@ SHARDS_LISTED_MAX = 50
 
 
 def add_live_pages(pages: AdminPages, tree: Tree, *, shows_notes: bool) -> None:
-    """Add ``/``, ``/locks``, ``/jobs`` and ``/shards``."""
+    """Add ``/``, ``/locks``, ``/jobs``, ``/actors`` and ``/shards``."""
     job_list = JobList(tree, shows_records=shows_notes)
+    actor_list = ActorList(tree, shows_data=shows_notes)
+
+    def actors() -> str:
+        return json.dumps(actor_list.answer(time.time_ns() // 1_000_000)) + "\n"
 
     def jobs() -> str:
         return json.dumps(job_list.answer(time.time_ns() // 1_000_000)) + "\n"
@@ -40,6 +45,7 @@ def add_live_pages(pages: AdminPages, tree: Tree, *, shows_notes: bool) -> None:
     pages.more["/"] = html_page("live_page")
     pages.more["/locks"] = partial(_get, "application/json", locks)
     pages.more["/jobs"] = partial(_get, "application/json", jobs)
+    pages.more["/actors"] = partial(_get, "application/json", actors)
     pages.more["/shards"] = partial(_get, "application/json", partial(_shards, tree))
 
 

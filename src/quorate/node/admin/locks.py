@@ -23,11 +23,14 @@ LOCKS_MAX = 100
 LISTED_MAX = 10
 _NOTE_BYTES_MAX = 80
 _SEEMS = re.compile(rb"(?:lock__|lock-|latch-|__READ__|__WRIT__)-?[0-9]{9}").search
+PARTITION_LOCK = re.compile(rb"(?s)(.*/actors/[^/]+)/[0-9]+/lock").fullmatch
 
 
 def list_locks(tree: Tree, *, shows_notes: bool) -> dict[str, Any]:
     """The locks by path. With ``shows_notes``, notes that every client may read are included."""
     parents, has_more = contended_paths(tree)
+    # One class of actors has enough locks to crowd out all others; ``actors.py`` shows them.
+    parents = {path for path in parents if not PARTITION_LOCK(path)}
     is_truncated = has_more or len(parents) > LOCKS_MAX
     locks, budget = [], CHILDREN_MAX
     for parent in sorted(parents)[:LOCKS_MAX]:
