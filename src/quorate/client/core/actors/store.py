@@ -200,6 +200,7 @@ class Watch:
             lambda: [watch(self._inbox, self._path, self._wake)]
         )
         value_of(answers[0])
+        self._inbox.is_armed = True  # or a reconnection would not report what it has missed
 
     def events(self) -> Steps[list[Event]]:
         """Wait for events, and take them all."""
