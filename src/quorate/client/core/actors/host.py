@@ -52,7 +52,7 @@ class Host(Protocol):
         """The wall clock, which may be wrong and may jump."""
         ...
 
-    def unique(self, size: int) -> bytes:
+    def unique(self, size: int, /) -> bytes:
         """Bytes that nobody can guess."""
         ...
 
