@@ -9,8 +9,8 @@ from decimal import Decimal
 import pytest
 
 import quorate
+from process.actors.stage import stage, staged, until
 from quorate.testing import QuorateServer
-from support.actor_stage import stage, staged, until
 
 pytestmark = pytest.mark.process
 

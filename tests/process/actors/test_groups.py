@@ -6,9 +6,9 @@ from dataclasses import dataclass
 import pytest
 
 import quorate
+from process.actors.stage import stage, staged
 from quorate.protocol.actor_layout import FOLDERS
 from quorate.testing import QuorateServer
-from support.actor_stage import stage, staged
 
 pytestmark = pytest.mark.process
 

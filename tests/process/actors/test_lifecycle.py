@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 import pytest
 
 import quorate
+from process.actors.stage import stage, staged, until
 from quorate.protocol.actor_layout import partition_of
 from quorate.testing import QuorateServer
-from support.actor_stage import stage, staged, until
 from support.harness import environment
 
 pytestmark = pytest.mark.process

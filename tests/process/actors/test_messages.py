@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 import pytest
 
 import quorate
+from process.actors.stage import stage, staged, until
 from quorate.protocol import actor_records as records
 from quorate.testing import QuorateServer
-from support.actor_stage import stage, staged, until
 
 pytestmark = pytest.mark.process
 

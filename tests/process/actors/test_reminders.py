@@ -9,8 +9,8 @@ from zoneinfo import ZoneInfo
 import pytest
 
 import quorate
+from process.actors.stage import stage, staged, until
 from quorate.testing import QuorateServer
-from support.actor_stage import stage, staged, until
 
 HOUR_MS = 3_600_000
 HOUR = timedelta(hours=1)

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 import pytest
 
 import quorate
+from process.actors.stage import stage, staged, until
 from quorate.testing import QuorateServer
-from support.actor_stage import stage, staged, until
 
 pytestmark = pytest.mark.process
 
@@ -68,6 +68,11 @@ class Account:
     async def stall(self) -> None:
         self.balance += 1
         await stage().gate("stall")
+
+    @quorate.command
+    async def stall_twice(self, other: str) -> None:
+        for _ in range(2):
+            await quorate.actor(other, Account).stall()
 
     @quorate.command
     async def scatter(self, keys: list[str]) -> list[int]:
@@ -203,6 +208,20 @@ async def test_a_transaction_whose_worker_ends_runs_again_as_a_whole(on, victim)
     on.open("after")
     await call
     assert (await balances(on, a, b), len(on.notes["after"])) == ([70, 130], 2)
+
+
+@staged
+async def test_an_awaited_command_keeps_its_id_when_its_transaction_runs_again(on):
+    """So it can be an idempotency key; that of another call differs."""
+    first, ann = await on.worker(Account), on.client.actor("ann", Account)
+    call = asyncio.create_task(ann.stall_twice("bob"))
+    await on.noted("stall")
+    first.abort()
+    on.open("stall")
+    await on.worker(Account)
+    await call
+    cut_short, again, second = (each.id for each in on.notes["stall"])
+    assert cut_short == again != second
 
 
 @staged
