@@ -17,6 +17,7 @@ pytestmark = pytest.mark.process
 
 PROGRAMS = [
     *sorted((ROOT / "examples").glob("*.py")),
+    *(ROOT / "examples" / "shop" / f"{name}.py" for name in ("customer", "providers", "shop")),
     *sorted(Path(__file__).parent.glob("typed_*.py")),
 ]
 
