@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import dis
+import inspect
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable
 from functools import lru_cache
@@ -28,7 +29,8 @@ class ActorClass:
 
     Attributes:
         methods: by their names in calls.
-        blank: the state of every new actor; None if a default factory may give another each time.
+        blank: the state of every new actor; None if each may have another.
+        has_only_fields: no dataclass in its state saves an attribute that msgspec would skip.
         whole: reads and fills an instance, with the attributes that are not saved.
 
     Raises:
@@ -42,6 +44,11 @@ class ActorClass:
         self.methods = {name.encode(): each for name, each in interface.methods.items()}
         self._awaiting = {name for name, each in self.methods.items() if suspends(each.function)}
         self.layout, self.whole = _layout_of(self.cls, self.name), Record(self.cls)
+        self.has_only_fields = all(
+            each.attributes == {name for name in each.fields if name[0] != "_"}
+            for each in self.layout.catalog.by_class.values()
+            if each.fields
+        )
         if hasattr(self.cls, "upgrade") and self.version == 1:
             raise InvalidClass(
                 f"{self.name}.upgrade runs when the version of an actor rises; declare one with "
@@ -55,7 +62,10 @@ class ActorClass:
             reason = "the first call creates the actor, so give every field a default"
             raise InvalidClass(f"{self.cls.__name__}() raised {error!r}; {reason}") from error
         is_constant = all(map(_is_constant, self.layout.record.factories.values()))
-        self.blank = new if is_constant else None
+        has_code = (
+            hasattr(self.cls, "__post_init__") or self.cls.__init__.__code__.co_filename[:1] != "<"
+        )
+        self.blank = new if is_constant and not has_code else None
 
     def method_of(self, asked: bytes) -> tuple[Method | None, bytes]:
         """The method of a call, and its encoded arguments."""
@@ -131,5 +141,6 @@ def _is_constant(factory: Any) -> bool:
     """Whether a default factory is known to give equal values: ``lambda: defaultdict(int)``."""
     code = getattr(factory, "__code__", None)
     names = {each.__name__ for each in (*_EMPTY, defaultdict, int, float, str, bool, bytes)}
-    is_literal = code is not None and not code.co_freevars and names.issuperset(code.co_names)
-    return is_literal or factory in _EMPTY
+    if code is None or code.co_freevars or any(map(inspect.iscode, code.co_consts)):
+        return factory in _EMPTY
+    return names.issuperset(code.co_names)

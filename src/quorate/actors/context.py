@@ -44,7 +44,8 @@ class ThisCall(NamedTuple):
 class Running:
     """What the tasks of one run of a method share. ``future`` makes what they can await."""
 
-    __slots__ = ("_future", "caller", "kind", "turn")
+    has_kept_task = False
+    """It has failed, but one of its tasks is in an attribute of the actor, and goes on."""
 
     def __init__(self, turn: Turn, kind: ActorClass, future: Callable[[], Any]) -> None:
         self.turn, self.kind, self.caller, self._future = turn, kind, turn.worker.caller, future
@@ -62,13 +63,19 @@ class Running:
             return turn.call(kind, key, asked, timeout_ms, then)
         if turn.job.is_query and not turn.is_over:
             raise UsageError(f"a query changes nothing, so it cannot call {stub.method.title}")
+        self._refuse_if_undone()
         return stub.begin(self.caller, asked, then)
 
     def send(self, kind: str, key: str, asked: bytes) -> bool:
         """Send a message with the command's save; False if no command is running."""
         if self.turn.is_open:
             self.turn.send(kind, key, asked)
+        self._refuse_if_undone()
         return self.turn.is_open
+
+    def _refuse_if_undone(self) -> None:
+        if self.turn.is_command and self.turn.has_failed and not self.has_kept_task:
+            raise UsageError(f"{self.turn.job.method} has failed, so its tasks can change no actor")
 
 
 def _running(what: str) -> Running:

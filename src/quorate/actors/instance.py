@@ -5,10 +5,11 @@ It needs no event loop: a ``Runner`` runs the coroutines that can suspend, and t
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from contextvars import Context
-from dataclasses import is_dataclass
+from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import partial
 from typing import Any, Protocol
@@ -19,20 +20,20 @@ from quorate.actors.classes import ActorClass
 from quorate.actors.context import Running
 from quorate.actors.core.code import Done, Outcome
 from quorate.actors.core.turn import Turn
+from quorate.actors.strays import end_strays
 from quorate.client.actor_handles import RUNNING
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
 from quorate.errors import CallFailed, OutcomeUnknown, Refused
 from quorate.objects.interface import Method, raised
 from quorate.objects.values import Unfit
-from quorate.objects.values.records import Record
 from quorate.objects.wire import ANSWER_BYTES_MAX, RESULT, failed
 from quorate.protocol.actor_records import STATE_BYTES_MAX, State
 
 Ended = Callable[[Any, BaseException | None], None]
 """Gets what a coroutine has returned, or what it has raised."""
 
-_print = msgpack.Encoder().encode
+_encode = msgpack.Encoder(enc_hook=lambda it: list(it) if type(it) is deque else vars(it)).encode
 
 
 class Runner(Protocol):
@@ -70,7 +71,8 @@ class Instance:
     def __init__(self, kind: Kind) -> None:
         self._kind = kind
         self._it: Any = None
-        self._state: State | None = None  # that its fields have; None: no saved one
+        self._state: State | None = None  # that its fields have, with their print
+        self._print: object = None
         self._copy: tuple[State, Any, object] | None = None  # for queries, with its print
 
     def enter(self, state: State, turn: Turn, done: Done) -> Stop | None:
@@ -78,7 +80,8 @@ class Instance:
 
         def ended(_: Any, error: BaseException | None) -> None:
             reason = "" if error is None else f"__aenter__ {self._describe(turn, error)}"
-            reason = reason or self._change_in(self._it, state, "__aenter__")
+            if not reason and self._print_of(self._it) != self._print:
+                reason = self._change_in(self._it, state, "__aenter__")
             done(_failure(reason) if reason else Outcome(RESULT, state))
 
         try:
@@ -100,6 +103,7 @@ class Instance:
                 self._describe(turn, error)
             done(Outcome(RESULT))
 
+        self._is_changed_by_task(turn)
         if hasattr(self._it, "__aexit__"):
             leave = partial(self._it.__aexit__, None, None, None)
             return self._start(turn, leave, ended, suspends=True)
@@ -112,6 +116,7 @@ class Instance:
         def finish(answer: bytes) -> Outcome:
             size_max = max(STATE_BYTES_MAX, len(state.base))  # one that is too large may shrink
             self._state = self._kind.state_of(self._it, state.kept, size_max)
+            self._print = self._print_of(self._it)
             return Outcome(answer, self._state)
 
         def end(outcome: Outcome) -> None:
@@ -119,7 +124,7 @@ class Instance:
                 self._restore(state)
             done(outcome)
 
-        if state is not self._state and state != self._state:
+        if self._is_changed_by_task(turn) or (state is not self._state and state != self._state):
             self._restore(state)
         return self._call(turn, self._it, finish, end)
 
@@ -154,30 +159,42 @@ class Instance:
 
     def _print_of(self, it: Any) -> object:
         """Differs once the fields have changed. Their exact encoding takes many times as long."""
+        layout = self._kind.layout
+        if self._kind.has_only_fields:
+            with suppress(Exception):  # such as for a cycle
+                return _encode(layout.record.state(it))
         try:
-            return _print(self._kind.layout.record.state(it))
-        except Exception:
-            try:
-                return self._kind.layout.save(it, 2 * STATE_BYTES_MAX)[0]
-            except Unfit:
-                return object()
+            return layout.save(it, 2 * STATE_BYTES_MAX)[0]
+        except Unfit:
+            return object()
 
     def _restore(self, state: State) -> None:
         layout, it = self._kind.layout, self._it
-        fields = layout.record.state(layout.load(state.base)[0])
-        for name in layout.record.state(it).keys() - fields.keys():
+        saved = layout.record.state(layout.load(state.base)[0])
+        for name in layout.record.state(it).keys() - saved.keys():
             object.__delattr__(it, name)
-        layout.record.fill(it, fields.items())
-        self._state = state
+        layout.record.fill(it, saved.items())
+        self._state, self._print = state, self._print_of(it)
+
+    def _is_changed_by_task(self, turn: Turn) -> bool:
+        """Whether a field has changed since the last command. Nothing would undo or save that."""
+        if self._state is None or self._print_of(self._it) == self._print:
+            return False
+        if reason := self._change_in(self._it, self._state, "a task"):
+            turn.worker.host.report(f"{turn.actor}: {reason}; that change is not saved")
+        return True
 
     def _change_in(self, it: Any, state: State, who: str) -> str:
         """What has changed that only a command may change."""
         layout = self._kind.layout
+        with suppress(Unfit):
+            if layout.save(it, len(state.base))[0] == state.base:
+                return ""
         old, new = layout.record.state(layout.load(state.base)[0]), layout.record.state(it)
         for name, value in new.items():
             if name not in old:
                 return f"{who} has set {name}, which is no field; declare it, or call it _{name}"
-            if not _is_alike(old[name], value, 0):
+            if not _is_alike(old[name], value, {}):
                 return f"{who} has changed the field {name}, and only a command can"
         return ""
 
@@ -217,9 +234,12 @@ class Instance:
     ) -> Stop | None:
         runner = self._kind.runner
         context = runner.context.copy()
-        context.run(RUNNING.set, Running(turn, self._kind, runner.future))
+        running = Running(turn, self._kind, runner.future)
+        context.run(RUNNING.set, running)
         if suspends:
-            return runner.spawn(_guarded(begin), context, partial(_unpack, ended))
+            return runner.spawn(
+                self._guarded(running, begin), context, partial(_unpack, turn, ended)
+            )
         try:
             context.run(begin().send, None)
         except StopIteration as stop:
@@ -229,6 +249,21 @@ class Instance:
         except BaseException as error:
             ended(None, error)
         return None
+
+    async def _guarded(
+        self, running: Running, begin: Callable[[], Any]
+    ) -> tuple[Any, BaseException | None]:
+        """The value or the error of a method. ``sys.exit()`` in a task would end the event loop."""
+        value, failure, turn = None, None, running.turn
+        try:
+            value = await begin()
+        except (KeyboardInterrupt, GeneratorExit):
+            raise
+        except BaseException as error:
+            failure = error
+        if turn.is_command and (failure is not None or turn.doom or turn.waiting):
+            running.has_kept_task = await end_strays(self._it, self._private(self._it).values())
+        return value, failure
 
     def _outcome_of(self, turn: Turn, method: Method, error: BaseException) -> Outcome:
         reason = "it " + self._describe(turn, error)
@@ -255,37 +290,34 @@ class Instance:
         return text
 
 
-async def _guarded(begin: Callable[[], Any]) -> tuple[Any, BaseException | None]:
-    """``sys.exit()`` in a task would end the event loop."""
+def _unpack(turn: Turn, ended: Ended, pair: Any, error: BaseException | None) -> None:
     try:
-        return await begin(), None
-    except SystemExit as error:
-        return None, error
-
-
-def _unpack(ended: Ended, pair: Any, error: BaseException | None) -> None:
-    ended(*(pair if error is None else (None, error)))
+        ended(*(pair if error is None else (None, error)))
+    except Exception as bug:  # no fiber would hear of it, and the actor would wait for ever
+        turn.partition.give_up(bug)
 
 
 def _failure(reason: str) -> Outcome:
+    reason = reason.encode(errors="replace").decode()
     return Outcome(failed(reason), reason=reason)
 
 
-def _is_alike(old: Any, new: Any, depth: int) -> bool:
+def _is_alike(old: Any, new: Any, seen: dict[tuple[int, int], Any]) -> bool:
     """Whether two values are equal but for the keys that reading a defaultdict has added."""
-    if type(old) is not type(new) or depth > 64:
+    if type(old) is not type(new) or (id(old), id(new)) in seen:
         return type(old) is type(new)
+    seen[id(old), id(new)] = old, new  # kept alive, so that no other value gets these ids
     if isinstance(old, dict):
         added = [key for key in new if key not in old]
         factory = new.default_factory if isinstance(new, defaultdict) else None
         return all(
-            key in new and _is_alike(each, new[key], depth + 1) for key, each in old.items()
-        ) and all(factory and _is_alike(factory(), new[key], depth + 1) for key in added)
-    if isinstance(old, (list, tuple)):
-        return len(old) == len(new) and all(map(partial(_is_alike, depth=depth + 1), old, new))
-    if is_dataclass(old):
-        record = Record(type(old))
-        return _is_alike(record.state(old), record.state(new), depth + 1)
+            key in new and _is_alike(each, new[key], seen) for key, each in old.items()
+        ) and all(factory and _is_alike(factory(), new[key], seen) for key in added)
+    if isinstance(old, (list, tuple, deque)):
+        return len(old) == len(new) and all(map(partial(_is_alike, seen=seen), old, new))
+    if is_dataclass(old) and not hasattr(old, "__dict__"):
+        names = [each.name for each in fields(old)]
+        return all(_is_alike(getattr(old, it, None), getattr(new, it, None), seen) for it in names)
     if hasattr(old, "__dict__") and not isinstance(old, Enum):
-        return _is_alike(vars(old), vars(new), depth + 1)
+        return _is_alike(vars(old), vars(new), seen)
     return bool(old == new) or repr(old) == repr(new)

@@ -129,9 +129,11 @@ class DriverHost:
             end(TimedOutBefore(f"{what}: no node has answered; {driver.front.last_failure}"))
 
         fibers = Fibers(end)
-        stop = _nothing if due_ms is None else self.later(max(due_ms - now_ms(), 1), time_out)
+        fibers.advance(whole())
+        stop: Stop = _nothing
+        if due_ms is not None and not future.done():
+            stop = self.later(max(due_ms - now_ms(), 1), time_out)
         try:
-            fibers.advance(whole())
             outcome = await future
         finally:
             fibers.is_stopped = True
@@ -145,9 +147,7 @@ class DriverHost:
         store, what = self.caller.store, f"send to {kind}({key!r})"
         letter = records.encode(records.Letter(self.unique(12).hex(), asked, self.date_ms()))
         for is_last in (False, True):
-            partitions = store.prepared.get(kind) or await self.run(
-                store.prepare(kind), due_ms, what
-            )
+            partitions = await self.run(store.prepare(kind), due_ms, what)
             actor = Actor(kind, partition_of(key, partitions), key)
             request = store.creation(actor.path("inbox") + "-", letter, sequential=True)
             request.due_ms = due_ms

@@ -63,7 +63,7 @@ class Method:
         elif inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function):
             raise InvalidClass(f"{self.title} must be a plain def; to wait, raise quorate.NotYet")
         self.function: Callable[..., Any] = function
-        self.is_query = is_query
+        self.is_query, self._runner = is_query, "worker" if is_async else "node"
         parameters = list(inspect.signature(function).parameters.values())[1:]
         self.signature = inspect.Signature(parameters)
         self.hints: dict[str, Any] = get_type_hints(function, include_extras=True)
@@ -189,7 +189,7 @@ class Method:
             except (msgspec.DecodeError, Unfit):  # the exact form, or a wrong annotation
                 return self._result.read(answer[1:])
         namespace = inspect.unwrap(self.function).__globals__
-        raise error_in(answer, self.title, namespace, self.error_parts)
+        raise error_in(answer, self.title, namespace, self.error_parts, self._runner)
 
     # ---- a node at level 1 ---------------------------------------------------------------------
 

@@ -66,7 +66,7 @@ def _plain_parts(parts: list[Any]) -> tuple[Any, bool]:
 
 
 def error_in(
-    answer: bytes, title: str, namespace: Mapping[str, Any], carrier: Carrier
+    answer: bytes, title: str, namespace: Mapping[str, Any], carrier: Carrier, runner: str = "node"
 ) -> Exception:
     """The exception for an answer; its class is first looked for in ``namespace``."""
     if answer[:1] != RAISED:
@@ -75,7 +75,7 @@ def error_in(
     if _EXACT_PARTS in attributes:
         args, attributes = carrier.read(attributes[_EXACT_PARTS])
     if args is None:
-        args = [f"in {title}; nothing changed, and the log of the node has the traceback"]
+        args = [f"in {title}; nothing changed, and the log of the {runner} has the traceback"]
     for kind in _candidates(name, namespace):
         if isinstance(kind, type) and issubclass(kind, Exception):
             try:

@@ -138,9 +138,8 @@ class Activation:
                 yield from self._rest(ledger)
                 has_rested = True
             elif self.joins.queue:
-                if not (yield from self.joins.serve(ledger)):
-                    self.ledger = None
-            elif partition.is_closing or self._resume_ms > self._host.now_ms():
+                yield from self.joins.serve(ledger)
+            elif partition.is_closing or self._is_deferred():
                 break
             elif self.backlog.has_unread:
                 yield from self.backlog.read()
@@ -151,6 +150,11 @@ class Activation:
                 break
         self._fall_asleep()
 
+    def _is_deferred(self) -> bool:
+        if self._resume_ms and self._resume_ms <= self._host.now_ms():
+            self._resume_ms = 0
+        return self._resume_ms > 0
+
     def _is_wanted(self) -> bool:
         has_calls = self.backlog.calls or self.joins.queue or self._queries
         return bool(has_calls) or self._is_rung or self.backlog.has_unread
@@ -158,19 +162,21 @@ class Activation:
     def _fall_asleep(self) -> None:
         agenda, key = self.partition.agenda, self.actor.key
         self.is_working = False
+        if self.ledger is not None and not self._resume_ms:
+            agenda.review(key, self.ledger.record.reminders)
         if self.partition.is_closing:
             self.backlog.refuse_calls()
         elif self.ledger is None:
             del self.partition.active[key], self._worker.active[self]
-        elif (left_ms := self._resume_ms - self._host.now_ms()) > 0:
-            self._host.later(left_ms, self._resume)
+        elif self._resume_ms:
+            self._host.later(max(self._resume_ms - self._host.now_ms(), 1), self._resume)
         elif self.ledger.defect:  # the next job reads it again; somebody may repair it
             if self.ledger.is_foreign and key in agenda.alarms:
                 agenda.pause(key, MAIL)
             self.ledger = None
         if self._is_rung and agenda.alarms.get(key, 0) > self._host.date_ms():
             agenda.expect(key, agenda.alarms[key])  # the clock may have been set back
-        self._is_rung = False
+        self._is_rung &= self._resume_ms > 0
         agenda.on_woken(key)
 
     def _resume(self) -> None:
@@ -208,6 +214,8 @@ class Activation:
 
     def _rest(self, ledger: Ledger) -> Steps[None]:
         instance, self._instance, self.wants_rest = self._instance, None, False
+        self.backlog.forget_letters()
+        self.partition.agenda.review(self.actor.key, ledger.record.reminders)
         if instance is not None:
             yield partial(self._call, instance.exit, b"__aexit__")
         if ledger.is_superfluous and not self.partition.has_doubted:
@@ -253,6 +261,8 @@ class Activation:
             if outcome.state is None:
                 return _unloadable(outcome.reason)
             self._instance = instance
+            for job in self._waiting_queries():
+                self._begin_query(job, ledger)
         return self._instance
 
     def execute(self, ledger: Ledger, job: Job) -> Steps[tuple[Turn, Outcome, bool]]:
@@ -297,9 +307,12 @@ class Activation:
 
     # ---- queries -------------------------------------------------------------------------------
 
+    def _waiting_queries(self) -> list[Job]:
+        return [job for job, has_begun in self._queries.items() if not has_begun]
+
     def _admit_queries(self, ledger: Ledger) -> Steps[None]:
         instance = yield from self._open(ledger)
-        for job in [job for job, has_begun in self._queries.items() if not has_begun]:
+        for job in self._waiting_queries():
             if isinstance(instance, Outcome):
                 self._answer(job, instance)
             else:

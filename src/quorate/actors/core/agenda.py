@@ -20,6 +20,7 @@ from quorate.client.core.actors.store import Watch
 from quorate.client.errors import NoNode
 from quorate.client.values import Event, EventKind
 from quorate.protocol import actor_layout as layout
+from quorate.protocol.actor_records import Reminder
 
 if TYPE_CHECKING:
     from quorate.actors.core.partition import Partition
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 WAKING_MAX: Final = 8
 MAIL: Final = ""
 """In place of a reminder's name: the actor's first message."""
+_OTHERS: Final = " "  # in place of a name: the next of the reminders that are not paused
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 60_000
 _NEAR_MS: Final = 1_100  # the worker's tick covers later dates, and jumps of the clock
@@ -48,11 +50,12 @@ class Agenda:
         self.alarms: dict[str, int] = {}
         self.trials: dict[str, None] = {}
         self.waking: dict[str, None] = {}
-        self.began_ms = 0
+        self.began_ms = self._rung_ms = 0
         self._partition, self._host, self._store = partition, partition.host, partition.store
         self._inbox = self._folder("inbox")
         self._watch = Watch(self._store, self._inbox, recursive=True)
         self._last = self._last_inherited = -1  # numbers of messages
+        self._listed: dict[str, None] = {}  # the next events may be older than that listing
         self._pauses: dict[str, dict[str, tuple[int, int]]] = {}  # length and end, by key and job
         self._dates: list[tuple[int, str]] = []  # a heap; some are out of date
         self._due: OrderedDict[str, None] = OrderedDict()
@@ -82,7 +85,10 @@ class Agenda:
         """Wake actors as their messages arrive."""
         while True:
             self.ring()
-            if not all(map(self._on_event, (yield from self._watch.events()))):
+            events = yield from self._watch.events()
+            is_complete = False not in [self._on_event(event) for event in events]
+            self._listed = {}
+            if not is_complete:
                 (names,) = yield from self._store.read(requests.children, self._inbox)
                 if names is None:
                     raise NoNode(f"{self._inbox} was deleted")
@@ -98,29 +104,33 @@ class Agenda:
         """Return False if a message may have been missed."""
         folder, _, name = event.path.rpartition("/")
         if folder != self._inbox:
-            if event.kind is EventKind.DELETED and event.path == self._inbox:
-                self._last = self._last_inherited = -1  # its numbers begin again
             return False
         if event.kind is EventKind.CREATED and (found := layout.parse_letter(name)):
-            if found[0] > self._last + 1:
-                return False
-            self._take_letters([name])
+            if found[0] != self._last + 1:
+                return name in self._listed
+            self._add(*found, name)
         elif event.kind is EventKind.DELETED and self._pauses:  # dropped by an operator
             found = layout.parse_letter(name)
             if found and found[1] in self._pauses and name in self.mail.get(found[1], ()):
                 self.consume(found[1], name)
                 self.forgive(found[1], MAIL)
-                self._due[found[1]] = None
+                self._wake(found[1])
         return True
 
     def _take_letters(self, names: list[str]) -> None:
-        found = [(*parsed, name) for name in names if (parsed := layout.parse_letter(name))]
-        for number, key, name in sorted(found):
-            if number > self._last:
-                self._last = number
-                self.mail.setdefault(key, deque()).append(name)
-                if not self.is_paused(key, MAIL):
-                    self._due[key] = None
+        known = {name for each in self.mail.values() for name in each}
+        self._listed = dict.fromkeys(names)
+        found = sorted((*parsed, name) for name in names if (parsed := layout.parse_letter(name)))
+        for number, key, name in found:
+            if name not in known:
+                self._add(number, key, name)
+            self._last = number
+
+    def _add(self, number: int, key: str, name: str) -> None:
+        self._last = number
+        self.mail.setdefault(key, deque()).append(name)
+        if not self.is_paused(key, MAIL):
+            self._wake(key)
 
     def consume(self, key: str, name: str) -> None:
         """Forget a message whose znode is gone."""
@@ -172,20 +182,30 @@ class Agenda:
             if not self._pauses[key]:
                 del self._pauses[key]
 
+    def review(self, key: str, reminders: dict[str, Reminder]) -> None:
+        """While a reminder is paused, the alarm is past; wake the actor for its others too."""
+        for job in [job for job in self._pauses.get(key, ()) if job and job not in reminders]:
+            self.forgive(key, job)
+        if key in self._pauses:
+            dates = [it.due_ms for name, it in reminders.items() if not self.is_paused(key, name)]
+            if dates:
+                self._pauses[key][_OTHERS] = 0, min(dates)
+                self.expect(key, min(dates))
+
     def is_paused(self, key: str, job: str) -> bool:
         """Whether a job must wait. A clock that is set back does not prolong that."""
         pause_ms, until_ms = self._pauses[key].get(job, (0, 0)) if key in self._pauses else (0, 0)
         return until_ms > 0 and 0 < until_ms - self._host.date_ms() <= pause_ms
 
-    @property
-    def next_ms(self) -> int | None:
-        """The next date at which something may be due."""
-        return self._dates[0][0] if self._dates else None
-
     def pauses(self) -> list[tuple[str, str, int, int]]:
         """The key, job, length and end of each pause that lasts."""
         found = [(key, job, *it) for key, jobs in self._pauses.items() for job, it in jobs.items()]
         return [each for each in found if self.is_paused(each[0], each[1])]
+
+    @property
+    def next_ms(self) -> int | None:
+        """The next date at which something may be due."""
+        return self._dates[0][0] if self._dates else None
 
     @property
     def has_due(self) -> bool:
@@ -197,10 +217,13 @@ class Agenda:
         partition, date_ms = self._partition, self._host.date_ms()
         if not partition.is_serving or partition.is_closing:
             return
+        for key in list(self._pauses) if date_ms < self._rung_ms else ():  # it was set back
+            self._wake(key)
+        self._rung_ms = date_ms
         while self._dates and self._dates[0][0] <= date_ms:
             due_ms, key = heappop(self._dates)
             if self.alarms.get(key) == due_ms or key in self._pauses:
-                self._due[key] = None
+                self._wake(key)
         while self._due:
             key = next(iter(self._due))
             if key not in partition.active:
@@ -213,6 +236,12 @@ class Agenda:
             del self._due[key]
             partition.activation(key).on_rung()
         self._set_timer()
+
+    def _wake(self, key: str) -> None:
+        if key in self._partition.active:  # it need not wait behind those that sleep
+            self._partition.active[key].on_rung()
+        else:
+            self._due[key] = None
 
     def on_woken(self, key: str) -> None:
         """An actor has done some of its work, or has none; the next may begin."""

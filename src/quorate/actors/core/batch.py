@@ -37,7 +37,8 @@ REFUSALS_MAX: Final = 20
 ASIDE: Final = b"a"
 """Begins the kept answer of a call that was set aside."""
 
-_CURABLE: Final = (BadVersion, NoNode, NodeExists, Conflict, *TRANSIENT)
+_OUTDATED: Final = (BadVersion, NoNode, NodeExists)
+_CURABLE: Final = (*_OUTDATED, Conflict, *TRANSIENT)
 _FORGOTTEN: Final = b"it was sent again too late to tell whether it has happened"
 _ENDS_WORKERS: Final = "workers have ended while they ran it, several times"
 
@@ -56,27 +57,30 @@ class Batch:
         self._consumed: list[str] = []
         self._asides: list[str] = []
         self._turn: Turn | None = None  # the one with joined actors
-        self._size_bytes = 0
+        self._size_bytes, self._has_run = 0, False
 
     def run(self) -> Steps[bool]:
         """Run the next jobs, save them, and answer their callers."""
         activation, backlog, awaits = self._activation, self._backlog, self._partition.code.awaits
-        job = backlog.peek(self._ledger)
-        assert job is not None
-        is_tried, is_alone = job.is_suspect, awaits(job.asked) or activation.refusals > 0
-        while job is not None:
+        is_tried = False
+        while (job := backlog.peek(self._ledger)) is not None and not self._is_full():
+            is_alone = awaits(job.asked) or activation.refusals > 0
+            if self._has_run and (is_alone or job.is_suspect > is_tried):
+                break
             backlog.take(job)
             self.jobs.append(job)
-            if job.is_suspect and len(self.jobs) == 1:
+            if self._is_known(job):  # under a trial, it could be set aside although it has happened
+                continue
+            if job.is_suspect and not self._has_run:
+                is_tried = True
                 is_alone |= yield from activation.trials.begin(job)
+            self._has_run = True
             if not (yield from self._run(job)) or is_alone or activation.wants_rest:
                 break
-            if len(self.jobs) >= BATCH_MAX or self._size_bytes >= BATCH_BYTES_MAX:
-                break
-            job = backlog.peek(self._ledger)
-            if job is not None and (awaits(job.asked) or job.is_suspect > is_tried):
-                break
         return (yield from self._save())
+
+    def _is_full(self) -> bool:
+        return len(self.jobs) >= BATCH_MAX or self._size_bytes >= BATCH_BYTES_MAX
 
     def tidy(self, trial: Trial | None) -> Steps[bool]:
         """Save what loading has found: a wrong alarm, or the trial of an earlier holder."""
@@ -91,8 +95,6 @@ class Batch:
     def _run(self, job: Job) -> Steps[bool]:
         """Return whether another job may follow it in this batch."""
         ledger, posted = self._ledger, len(self._ledger.posts)
-        if self._is_known(job):
-            return True
         if len(job.lost) >= LOSSES_MAX:
             self._set_aside(job.as_letter(_ENDS_WORKERS), job.mail, is_fatal=True)
             self._is_known(job)
@@ -145,6 +147,12 @@ class Batch:
             due_ms = self._partition.code.following(reminder, max(date_ms, reminder.due_ms))
             following = None if due_ms is None else replace(reminder, due_ms=due_ms)
             self._ledger.set_reminder(job.method, following)
+        elif (
+            new := self._ledger.record.reminders.get(job.method)
+        ) and new.due_ms <= reminder.due_ms:
+            # The same occurrence again would save nothing, and so run without a pause.
+            due_ms = max(self._partition.host.date_ms(), reminder.due_ms + 1)
+            self._ledger.set_reminder(job.method, replace(new, due_ms=due_ms))
 
     def _on_failure(self, job: Job, turn: Turn, outcome: Outcome) -> None:
         if turn.is_conflict:
@@ -214,7 +222,9 @@ class Batch:
             activation.is_telling = False
         activation.trials.end(is_saved=error is None)
         if turn is not None:
-            turn.tell(Ending.COMMITTED if error is None else Ending.ABORTED)
+            # The record that has changed may be a callee's, which must then be read again.
+            refused = Ending.UNKNOWN if isinstance(error, _OUTDATED) else Ending.ABORTED
+            turn.tell(Ending.COMMITTED if error is None else refused)
         if error is not None:
             activation.ledger = None
             yield from self._on_refused(error, changes)
@@ -226,7 +236,8 @@ class Batch:
 
     def _on_saved(self, *, is_backed: bool) -> None:
         key, is_right = self._actor.key, is_backed or self._partition.is_sure
-        self._activation.refusals = 0
+        if self._has_run:
+            self._activation.refusals = 0
         for mail in self._consumed:
             self._agenda.consume(key, mail)
         for text in self._asides:

@@ -134,13 +134,13 @@ class Joins:
 
     # ---- a transaction -------------------------------------------------------------------------
 
-    def serve(self, ledger: Ledger) -> Steps[bool]:
-        """Take part in the first waiting transaction; return whether the ledger is still right."""
+    def serve(self, ledger: Ledger) -> Steps[None]:
+        """Take part in the first waiting transaction."""
         activation, job = self._activation, next(iter(self.queue))
         if job.is_cut_off or ledger.defect:
             del self.queue[job]
             job.reply(Status.DONE, failed(f"it cannot be loaded: {ledger.defect}"))
-            return True
+            return
         before = ledger.state, ledger.record.state, ledger.record.reminders
         self.joint, self._ending, joining = job.joint, None, self._host.unique(8)
         event: Job | Ending = job
@@ -158,8 +158,9 @@ class Joins:
             ledger.state, ledger.record.state, ledger.record.reminders = before
             ledger.posts, ledger.is_dirty = [], False
         else:
+            activation.ledger = None  # queries wait for what comes of it
+            activation.refusals = activation.refusals or 1
             yield from self._resolve(ledger)
-        return event is not Ending.UNKNOWN
 
     def _step(self, ledger: Ledger, job: Job, joining: bytes) -> Steps[Change]:
         activation = self._activation

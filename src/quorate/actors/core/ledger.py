@@ -48,7 +48,7 @@ class Ledger:
     def set_state(self, state: State) -> bool:
         """Take a command's state; return whether it must be saved."""
         # A default such as a random id is fixed by the first command, even if that changes nothing.
-        if state == self.state and (self.record.state is not None or state == self._blank):
+        if state == (self.record.state or self._blank):
             return False
         self.state = self.record.state = state
         self.is_dirty = True

@@ -22,7 +22,7 @@ from quorate.client.core.participant import TRANSIENT, Stage
 from quorate.client.core.requests import Multi, Request
 from quorate.client.errors import ClientClosed, SessionExpired
 from quorate.errors import DidNotHappen, QuorateError, UsageError
-from quorate.protocol.actor_layout import Actor, folder_of
+from quorate.protocol.actor_layout import Actor, folder_of, partition_of
 
 if TYPE_CHECKING:
     from quorate.actors.core.peer import Peer
@@ -60,6 +60,7 @@ class Partition:
         self.is_serving = self.is_closing = self.has_doubted = False
         self._has_begun = self._is_draining = False
         self._takes_joins = True
+        self._partitions = self.store.prepared.get(code.name, worker.settings.partitions)
         self._due_ms = 0  # of the drain
 
     def __str__(self) -> str:
@@ -113,6 +114,8 @@ class Partition:
             if not self._takes_joins:
                 return Status.CONFLICT
         if found is None:
+            if partition_of(ask.actor.key, self._partitions) != self.number:
+                return Status.MOVED  # or the key would have a second actor
             return None if self.worker.has_room() else Status.BUSY
         return Status.BUSY if found.queued(ask) >= QUEUE_MAX else None
 

@@ -47,10 +47,14 @@ class Peer(wire.Channel):
 
     def _shake_hands(self, frame: wire.Frame) -> None:
         worker = self._worker
-        is_hello = isinstance(frame, wire.Hello) and frame.protocol == wire.PROTOCOL
-        if is_hello and isinstance(frame, wire.Hello) and worker.secret and not self._expected:
+        if (
+            isinstance(frame, wire.Hello)
+            and frame.protocol == wire.PROTOCOL
+            and worker.secret
+            and not self._expected
+        ):
             nonce = self._host.unique(wire.NONCE_BYTES)
-            proven = (worker.address, frame.nonce + nonce)
+            proven = (worker.address, frame.nonce, nonce)
             self.caller, self._expected = frame.caller, wire.digest(worker.secret, b"c", *proven)
             self.put(wire.Proof(nonce, wire.digest(worker.secret, b"w", *proven)))
         elif (

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from hashlib import blake2b
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -29,7 +30,7 @@ from quorate.client.core.actors.wire import (
 from quorate.errors import CallFailed, UsageError
 from quorate.objects.wire import FAILED, failed
 from quorate.protocol.actor_layout import KEY_BYTES_MAX, Actor
-from quorate.protocol.actor_records import Letter, Reminder, method_of
+from quorate.protocol.actor_records import Letter, Reminder, encode, method_of
 
 if TYPE_CHECKING:
     from quorate.actors.core.activation import Activation
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from quorate.actors.core.worker import WorkerCore
 
 SENT_BYTES_MAX: Final = 1 << 20
+_INSIST_MS: Final = 5_000
 _PASSED_MAX: Final = 1_000
 _JOB_BYTES: Final = 512  # what a queued call costs besides its arguments
 
@@ -90,7 +92,8 @@ class Job:
 
     def as_letter(self, reason: str = "") -> Letter:
         """For setting it aside."""
-        return Letter(self.id, self.asked, self.date_ms, reason, self.reminder)
+        letter = self.letter or Letter(self.id, self.asked, self.date_ms, reminder=self.reminder)
+        return replace(letter, reason=reason)
 
     def reply(self, status: Status, answer: bytes = b"", keeper: Activation | None = None) -> None:
         """Answer a call; ``keeper`` may have the answer in its record."""
@@ -117,7 +120,8 @@ class Turn:
         wants_rest: it has called ``deactivate``.
     """
 
-    is_conflict = is_over = wants_rest = False
+    is_conflict = is_over = has_failed = wants_rest = False
+    _was_cancelled = False
     doom, _sent_bytes = b"", 0
     _stop: Stop | None = None
     _stop_timer: Stop | None = None
@@ -132,6 +136,7 @@ class Turn:
         self.changes: dict[Actor, Change] = {}
         self.waiting: dict[Call, Callable[[Reply | Exception | None], None]] = {}
         self._calls: list[Call] = []
+        self._called: dict[tuple[str, ...], int] = {}
         self._passed: dict[tuple[Call, Actor], None] = {}
 
     # ---- for the activation --------------------------------------------------------------------
@@ -152,14 +157,22 @@ class Turn:
         timeout_ms = self.worker.settings.call_timeout_ms
         self.doom = self.doom or failed(f"it ran for more than {timeout_ms} ms; nothing changed")
         self.worker.counts["timeouts"] += 1
+        self._stop_timer = self.worker.host.later(_INSIST_MS, self._insist)
         self.cancel()
+
+    def _insist(self) -> None:
+        """Its ``finally`` may wait for the same thing as the rest did."""
+        self.worker.host.report(f"{self.actor}.{self.job.method} goes on; it is cancelled again")
+        self._stop_timer = self.worker.host.later(_INSIST_MS, self._insist)
+        if self._stop is not None:
+            self._stop()
 
     def cancel(self) -> None:
         """Interrupt the method; it ends as a failure."""
         self.doom = self.doom or failed("it was cancelled; nothing changed")
-        if self._stop is not None and not self.is_over:
-            stop, self._stop = self._stop, None
-            stop()
+        if self._stop is not None and not self.is_over and not self._was_cancelled:
+            self._was_cancelled = True
+            self._stop()
 
     def _on_done(self, then: Callable[[Outcome], None], outcome: Outcome) -> None:
         self.is_over = True
@@ -173,6 +186,7 @@ class Turn:
             outcome = Outcome(self.doom, reason=_reason_of(self.doom))
         elif not outcome.answer:
             outcome = Outcome(failed(outcome.reason), reason=outcome.reason)
+        self.has_failed = outcome.state is None
         then(outcome)
 
     def tell(self, ending: Ending) -> None:
@@ -248,11 +262,17 @@ class Turn:
             is_query=False,
             timeout_ms=timeout_ms,
             joint=replace(self.joint, chain=chain, held=held),
+            name=self._name_of_call(kind, key, method_of(asked)),
         )
         self.waiting[call] = then
         self._calls.append(call)
         self.activation.joins.judge()
         return partial(self._give_up, call, "it has cancelled its call of")
+
+    def _name_of_call(self, *callee: str) -> str:
+        """The same in every run of the job, so that the callee can use it as an idempotency key."""
+        count = self._called[callee] = self._called.get(callee, 0) + 1
+        return blake2b(encode([self.job.id, callee, count]), digest_size=16).hexdigest()
 
     def _give_up(self, call: Call, why: str) -> None:
         if self.waiting.pop(call, None) is not None:

@@ -20,12 +20,12 @@ from quorate.client.core import requests
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Stop
-from quorate.client.core.actors.store import Watch, value_of
+from quorate.client.core.actors.store import ACL_MS, Watch, value_of
 from quorate.client.core.actors.wire import Ask, Behind, Over, Reply, Status
 from quorate.client.core.participant import Stage
 from quorate.client.core.parties import MemberCore
 from quorate.client.errors import NodeExists
-from quorate.client.values import OPEN_ACL, AclEntry
+from quorate.client.values import AclEntry
 from quorate.errors import UsageError
 from quorate.protocol import actor_layout as layout
 from quorate.protocol.actor_layout import ROOT, SECRET
@@ -107,13 +107,8 @@ class WorkerCore:
         Raises:
             UsageError: those that exist are open to more clients than they should be.
         """
-        store, given = self.store, self.settings.acl
-        yield from store.prepare_root(OPEN_ACL if given is None else given)
-        if given is not None and _is_open(store.acl, Permission.WRITE) > _is_open(given):
-            raise UsageError(
-                f"{ROOT} exists and everybody may write it, so acl= would protect nothing; "
-                f"set the ACL of {ROOT} and of all below it, or delete it"
-            )
+        store = self.store
+        yield from self._read_acl()
         yield from self._read_secret()
         (acl,) = yield from store.read(requests.get_acl, SECRET)
         if acl and _is_open(acl.entries, Permission.READ) > _is_open(store.acl):
@@ -128,6 +123,7 @@ class WorkerCore:
         """Join the groups, after ``prepare``."""
         self.caller.own_workers[self.address] = self.accept
         self._fibers.advance(self._follow_secret())
+        self._fibers.advance(self._follow_acl())
         self._fibers.advance(self._tick())
         for code in self.codes:
             path, note = f"{ROOT}/{code.name}/workers", f"{self.address} {code.version}".encode()
@@ -179,11 +175,26 @@ class WorkerCore:
         yield from watch.open()
         return watch
 
+    def _read_acl(self) -> Steps[None]:
+        store, given = self.store, self.settings.acl
+        yield from store.prepare_root(given)
+        if given is not None and _is_open(store.acl) > _is_open(given):
+            raise UsageError(
+                f"{ROOT} exists and everybody may write it, so acl= would protect nothing; "
+                f"set the ACL of {ROOT} and of all below it, or delete it"
+            )
+
+    def _follow_acl(self) -> Steps[None]:
+        """No watch tells of a new ACL."""
+        while True:
+            yield self.store.sleep(ACL_MS)
+            yield from self._read_acl()
+
     def _read_secret(self) -> Steps[None]:
         """Only those who may write get to read it; the others must not call commands."""
         store = self.store
         while (secret := (yield from store.read_latest(SECRET))) is None:
-            yield from store.prepare_root(self.settings.acl or store.acl)
+            yield from self._read_acl()
             acl = [each for each in store.acl if each.permissions & Permission.WRITE]
             part = requests.create_part(store.at(SECRET)[0], self.host.unique(SECRET_BYTES), acl)
             (answer,) = yield from store.insist(
@@ -192,8 +203,11 @@ class WorkerCore:
             if not isinstance(answer, NodeExists):
                 value_of(answer)
         if len(secret) < SECRET_BYTES:
-            raise UsageError(f"{SECRET} has fewer than {SECRET_BYTES} bytes; delete it")
-        if secret != self.secret:
+            error = UsageError(f"{SECRET} has fewer than {SECRET_BYTES} bytes; delete it")
+            if not self.secret:
+                raise error
+            self.host.report(str(error))
+        elif secret != self.secret:
             self.secret = secret
             for peer in list(self._peers):
                 peer.close("the secret has changed")

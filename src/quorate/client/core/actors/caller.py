@@ -98,6 +98,7 @@ class Caller:
         is_query: bool,
         timeout_ms: int,
         joint: Joint | None = None,
+        name: str = "",
     ) -> Call:
         """Begin a call. ``then`` gets an error, or a reply: DONE, or for a joined call CONFLICT.
 
@@ -112,7 +113,8 @@ class Caller:
         host, partitions = self.host, self.store.partitions.get(kind)
         self._serial += 1
         actor = Actor(kind, partition_of(key, partitions or 1), key)
-        ask = Ask(f"{self.id}-{self._serial}", host.date_ms(), actor, asked, is_query, joint)
+        name = name or f"{self.id}-{self._serial}"
+        ask = Ask(name, host.date_ms(), actor, asked, is_query, joint)
         call = Call(ask, host.now_ms() + timeout_ms, then)
         call.stop_timer = host.later(timeout_ms, partial(self._time_out, call))
         self._calls[call] = None

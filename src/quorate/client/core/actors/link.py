@@ -89,7 +89,7 @@ class Link(wire.Channel):
             self.close("it has sent an unexpected frame")
 
     def _on_proof(self, proof: wire.Proof) -> None:
-        proven = (self.address, self._nonce + proof.nonce)
+        proven = (self.address, self._nonce, proof.nonce)
         if not hmac.compare_digest(proof.digest, wire.digest(self._secret, b"w", *proven)):
             self.close(f"it is another worker, or does not know {SECRET}")
             return

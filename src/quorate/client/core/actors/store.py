@@ -24,6 +24,8 @@ from quorate.protocol.actor_layout import FOLDERS, PARTITIONS, ROOT
 T = TypeVar("T")
 
 PARTITIONS_MAX: Final = 1_024
+ACL_MS: Final = 5_000
+"""How often a worker reads the ACL of ``/actors``; a sender reads it half as often."""
 _PASSING: Final = (*TRANSIENT, Conflict)
 
 
@@ -39,6 +41,7 @@ class Store:
     def __init__(self, host: Host) -> None:
         self.host = host
         self.acl: Sequence[AclEntry] = OPEN_ACL
+        self._acl_until_ms = 0
         self.partitions: dict[str, int] = {}
         self.prepared: dict[str, int] = {}
 
@@ -118,7 +121,7 @@ class Store:
         """The number of a class's partitions; 0 if it has no znodes yet."""
         if kind not in self.partitions:
             (znode,) = yield from self.read(requests.get, f"{ROOT}/{kind}")
-            if znode is None:
+            if znode is None or not znode.data:  # a spread, or a lock below, has created it
                 return 0
             if not (znode.data[:5].isdigit() and 0 < int(znode.data[:5]) <= PARTITIONS_MAX):
                 raise UsageError(f"{ROOT}/{kind} is not the znode of a class of actors; delete it")
@@ -127,19 +130,30 @@ class Store:
 
     def prepare(self, kind: str, partitions: int = PARTITIONS) -> Steps[int]:
         """Create a class's znodes unless they exist; return the number of its partitions."""
+        if not self.has_acl:
+            yield from self.prepare_root()
         if kind not in self.prepared:
-            yield from self.prepare_root(OPEN_ACL)
             while not (yield from self.count(kind)):
-                (answer,) = yield from self.insist(lambda: [self._tree(kind, partitions)])
-                if not isinstance(answer, NodeExists):
-                    value_of(answer)
+                yield from self._create_class(kind, partitions)
             self.prepared[kind] = self.partitions[kind]
         return self.prepared[kind]
 
-    def _tree(self, kind: str, partitions: int) -> requests.Multi:
-        paths = [path for number in range(partitions) for path in _paths_of(kind, number)]
-        top = self.creation(f"{ROOT}/{kind}", b"%d" % partitions)
-        return requests.Multi([top, *map(self.creation, [f"{ROOT}/{kind}/workers", *paths])])
+    def _create_class(self, kind: str, partitions: int) -> Steps[None]:
+        top, data = f"{ROOT}/{kind}", b"%d" % partitions
+        paths = [f"{top}/workers", *(it for n in range(partitions) for it in _paths_of(kind, n))]
+        (answer,) = yield from self.insist(
+            lambda: [requests.Multi([self.creation(top, data), *map(self.creation, paths)])]
+        )
+        if isinstance(answer, NoNode):
+            yield from self.prepare_root()
+        elif not isinstance(answer, NodeExists):
+            value_of(answer)
+        elif not (yield from self.count(kind)):
+            yield from self.ensure(*paths)
+            (answer,) = yield from self.insist(
+                lambda: [requests.set_data(*self.at(top), data, None)]
+            )
+            value_of(answer)
 
     def repair(self, kind: str, partition: int) -> Steps[None]:
         """Create again what somebody has deleted of a partition's folders, or above them."""
@@ -147,14 +161,19 @@ class Store:
         yield from self.prepare(kind, self.partitions.pop(kind, PARTITIONS))
         yield from self.ensure(*_paths_of(kind, partition))
 
-    def prepare_root(self, acl: Sequence[AclEntry]) -> Steps[None]:
-        """Create ``/actors`` with this ACL unless it exists, and take over the ACL that it has."""
+    @property
+    def has_acl(self) -> bool:
+        """Whether ``acl`` was read recently; an operator may change it."""
+        return self.host.now_ms() < self._acl_until_ms
+
+    def prepare_root(self, acl: Sequence[AclEntry] | None = None) -> Steps[None]:
+        """Create ``/actors`` unless it exists, by default as it was; take over its ACL."""
         while (found := (yield from self.read(requests.get_acl, ROOT))[0]) is None:
-            answers = yield from self.insist(partial(self._way_to_root, acl))
+            answers = yield from self.insist(partial(self._way_to_root, acl or self.acl))
             if not isinstance(answers[-1], NodeExists):
                 refusals = [each for each in answers if isinstance(each, NoAuth)]
                 value_of(refusals[-1] if isinstance(answers[-1], NoNode) else answers[-1])
-        self.acl = copyable(found.entries)
+        self.acl, self._acl_until_ms = copyable(found.entries), self.host.now_ms() + 2 * ACL_MS
 
     def _way_to_root(self, acl: Sequence[AclEntry]) -> list[Request[Any]]:
         names = (self.host.root + ROOT).split("/")

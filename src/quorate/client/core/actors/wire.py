@@ -190,9 +190,9 @@ Frame: TypeAlias = Hello | Proof | Ask | Over | Heard | Reply | Behind
 _decode: Final = msgpack.Decoder(Frame).decode
 
 
-def digest(secret: bytes, role: bytes, address: str, nonces: bytes) -> bytes:
+def digest(secret: bytes, role: bytes, address: str, *nonces: bytes) -> bytes:
     """A proof. It covers the address, so whoever has an old worker's port cannot pass it on."""
-    return hmac.digest(secret, role + nonces + address.encode(), "sha256")
+    return hmac.digest(secret, msgpack.encode([role, address, nonces]), "sha256")
 
 
 class Channel(ABC):

@@ -1,0 +1,251 @@
+"""Who may call actors: the secret, ACLs and TLS; and what a worker does with bad frames."""
+
+import asyncio
+import os
+import ssl
+from dataclasses import dataclass
+
+import pytest
+from msgspec import msgpack
+
+import quorate
+from quorate import AclEntry, Permission
+from quorate.actors.core.worker import STRANGERS_MAX
+from quorate.cli.dev_authority import DevAuthority
+from quorate.client.core.actors import wire
+from quorate.protocol.actor_layout import SECRET, Actor, folder_of, partition_of
+from quorate.testing import QuorateServer
+from support.certificates import client_context
+from support.harness import PATIENCE
+from support.ports import HOST, free_ports
+
+pytestmark = [pytest.mark.process, pytest.mark.short]
+
+ANN = ("ann", "her password")
+
+
+@dataclass
+class Safe:
+    coins: int = 0
+
+    @quorate.command
+    async def add(self) -> int:
+        self.coins += 1
+        return self.coins
+
+
+@pytest.fixture(scope="module")
+def server():
+    with QuorateServer() as server:
+        yield server
+
+
+@pytest.fixture
+def hosts(server):
+    return f"{server.hosts}/{os.urandom(4).hex()}"
+
+
+def run(main):
+    return asyncio.run(asyncio.wait_for(main, PATIENCE))
+
+
+def worker(client, **options):
+    return quorate.worker(client, [Safe], listen=f"{HOST}:{free_ports(1)[0]}", **options)
+
+
+def frame(message):
+    data = msgpack.encode(message)
+    return len(data).to_bytes(4) + data
+
+
+async def is_closed_after(address, data, secret=None, proven=None):
+    """Send bytes, after a handshake if there is a secret; whether the worker hangs up at once."""
+    host, port = address.split(":")
+    reader, writer = await asyncio.open_connection(host, port)
+    try:
+        if secret is not None:
+            writer.write(frame(wire.Hello(wire.PROTOCOL, "test", b"n" * 16)))
+            size = int.from_bytes(await reader.readexactly(4))
+            nonces = (
+                b"n" * 16,
+                msgpack.decode(await reader.readexactly(size), type=wire.Proof).nonce,
+            )
+            writer.write(
+                frame(wire.Proof(b"", wire.digest(secret, b"c", proven or address, *nonces)))
+            )
+        writer.write(data)
+        return not await reader.read(1)
+    except ConnectionError:
+        return True
+    finally:
+        writer.close()
+
+
+def test_only_who_knows_the_secret_is_served(hosts):
+    """A well-formed call runs after a right proof, and after nothing else."""
+
+    async def main():
+        async with quorate.connect(hosts) as client, worker(client) as it:
+            assert await client.actor("a", Safe).add() == 1
+            actor, secret = (
+                Actor("Safe", partition_of("a", 64), "a"),
+                (await client.get(SECRET)).data,
+            )
+            leader = await client.election(folder_of("Safe", actor.partition, "lock")).leader()
+            ask = wire.Ask("x", 1, actor, b"add \x80", False, None, 1, 0, leader.fence, 9_000)
+            assert await is_closed_after(it.address, frame(ask))
+            assert await is_closed_after(it.address, frame(wire.Proof(b"", b"")) + frame(ask))
+            assert await is_closed_after(it.address, frame(ask), b"a guess")
+            assert await is_closed_after(it.address, frame(ask), secret, "127.0.0.1:1")
+            assert await client.actor("a", Safe).add() == 2
+            assert not await is_closed_after(it.address, frame(ask), secret)
+            assert await client.actor("a", Safe).add() == 4
+
+    run(main())
+
+
+def test_bad_frames_end_only_their_connection(hosts):
+    """The length alone is enough to refuse a frame; nothing is buffered for it."""
+
+    async def main():
+        async with quorate.connect(hosts) as client, worker(client) as it:
+            secret = (await client.get(SECRET)).data
+            assert await is_closed_after(it.address, (257).to_bytes(4))
+            assert await is_closed_after(it.address, b"GET / HTTP/1.1\r\n\r\n")
+            for data in [
+                (wire.FRAME_BYTES_MAX + 1).to_bytes(4),
+                frame([99]),
+                frame(wire.Reply(1, wire.Status.DONE)),
+                (100_000).to_bytes(4) + b"\x91" * 100_000,
+            ]:
+                assert await is_closed_after(it.address, data, secret)
+            assert await client.actor("a", Safe).add() == 1
+
+    run(main())
+
+
+def test_silent_connections_displace_each_other_and_no_caller(hosts):
+    """The oldest is closed when there are too many."""
+
+    async def main():
+        async with quorate.connect(hosts) as a, quorate.connect(hosts) as b, worker(a) as it:
+            host, port = it.address.split(":")
+            silent = [await asyncio.open_connection(host, port) for _ in range(STRANGERS_MAX + 1)]
+            assert await asyncio.wait_for(silent[0][0].read(1), 3) == b""
+            assert await b.actor("a", Safe).add() == 1
+            for _, writer in silent:
+                writer.close()
+
+    run(main())
+
+
+def test_a_client_that_may_only_read_can_neither_call_nor_send(hosts):
+    """It can read the state, but not the secret."""
+    acl = [*quorate.CREATOR_ACL, AclEntry(Permission.READ, "world", "anyone")]
+
+    async def main():
+        ann, guest = quorate.connect(hosts, auth=ANN), quorate.connect(hosts)
+        async with ann, guest, worker(ann, acl=acl):
+            assert await ann.actor("a", Safe).add() == 1
+            assert await guest.get(Actor("Safe", partition_of("a", 64), "a").path("state"))
+            with pytest.raises(quorate.NoAuth):
+                await guest.actor("a", Safe).add()
+            with pytest.raises((quorate.NoAuth, quorate.UsageError)):
+                await guest.send(guest.actor("a", Safe).add)
+            assert await ann.actor("a", Safe).add() == 2
+
+    run(main())
+
+
+def test_a_worker_refuses_znodes_that_are_more_open_than_it_was_told(hosts):
+    """A sender has created them first; and then an operator has protected only the top."""
+
+    async def main():
+        async with quorate.connect(hosts, auth=ANN) as ann:
+            await ann.send(ann.actor("a", Safe).add)
+            with pytest.raises(quorate.UsageError, match="would protect nothing"):
+                await worker(ann, acl=quorate.CREATOR_ACL).open()
+            async with worker(ann):
+                await ann.set_acl("/actors", quorate.CREATOR_ACL)
+            with pytest.raises(quorate.UsageError, match="everybody may read"):
+                await worker(ann).open()
+
+    run(main())
+
+
+def test_deleting_the_secret_replaces_it(hosts):
+    """The old one is refused, and callers go on."""
+
+    async def main():
+        async with quorate.connect(hosts) as a, quorate.connect(hosts) as b, worker(a) as it:
+            assert await b.actor("a", Safe).add() == 1
+            old = (await a.get(SECRET)).data
+            await a.delete(SECRET)
+            while it.core.secret == old:
+                await asyncio.sleep(0.01)
+            assert await is_closed_after(it.address, frame(wire.Heard(0, True)), old)
+            assert await b.actor("a", Safe).add() == 2
+
+    run(main())
+
+
+def test_calls_over_tls(tmp_path):
+    """Both clients check the worker's certificate; one without TLS is told what it lacks."""
+    authority, other = DevAuthority(tmp_path / "own"), DevAuthority(tmp_path / "other")
+    pair, secure = authority.node(1), f"{HOST}:{free_ports(1)[0]}"
+    files = {"tls_ca": authority.own.cert, "tls_cert": pair.cert, "tls_key": pair.key}
+    tls = client_context(authority, authority.client())
+
+    def serving(pair):
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(pair.cert, pair.key)
+        return context
+
+    def add_blocking():
+        with quorate.connect_sync(secure, tls=tls) as client:
+            return client.actor("a", Safe).add()
+
+    async def main(plain):
+        async with quorate.connect(plain) as own, quorate.connect(secure, tls=tls) as caller:
+            async with worker(own, tls=serving(pair)), quorate.connect(plain) as without:
+                assert await caller.actor("a", Safe).add() == 1
+                assert await asyncio.to_thread(add_blocking) == 2
+                with pytest.raises(quorate.UsageError, match="speaks TLS"):
+                    await without.actor("a", Safe).add()
+            async with worker(own, tls=serving(other.node(1))):
+                assert await own.actor("a", Safe).add() == 3
+                with pytest.raises(quorate.TimedOutBefore, match="certificate"):
+                    await caller.actor("a", Safe, timeout_ms=1_500).add()
+
+    with QuorateServer(client_tls_listen=secure, **files) as server:
+        run(main(server.hosts))
+
+
+def test_new_znodes_get_an_acl_that_was_set_meanwhile(hosts, monkeypatch):
+    """The worker is not restarted."""
+    monkeypatch.setattr("quorate.actors.core.worker.ACL_MS", 20)
+
+    async def main():
+        async with quorate.connect(hosts, auth=ANN) as ann, worker(ann) as it:
+            await ann.set_acl("/actors", quorate.CREATOR_ACL)
+            while it.core.store.acl[0].scheme == "world":
+                await asyncio.sleep(0.01)
+            await ann.actor("a", Safe).add()
+            acl = await ann.get_acl(Actor("Safe", partition_of("a", 64), "a").path("state"))
+            assert [each.scheme for each in acl.entries] == ["digest"]
+
+    run(main())
+
+
+def test_a_short_secret_stops_no_running_worker(hosts, caplog):
+    """It says so, and callers come back once the secret is deleted."""
+
+    async def main():
+        async with quorate.connect(hosts) as a, quorate.connect(hosts) as b, worker(a):
+            await a.set(SECRET, b"short")
+            while "fewer than 32 bytes" not in caplog.text:
+                await asyncio.sleep(0.01)
+            await a.delete(SECRET)
+            assert await b.actor("a", Safe).add() == 1
+
+    run(main())

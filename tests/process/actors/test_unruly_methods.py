@@ -1,0 +1,270 @@
+"""Methods that leave tasks behind, hang, or go round in circles cost no data and stop no worker."""
+
+import asyncio
+import uuid
+from collections import defaultdict
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+import pytest
+
+import quorate
+from quorate.actors.core import turn
+from quorate.protocol.actor_layout import Actor, partition_of
+from quorate.protocol.actor_records import Letter, encode
+from quorate.testing import QuorateServer
+from support.harness import PATIENCE
+from support.ports import HOST, free_ports
+
+pytestmark = [pytest.mark.process, pytest.mark.short]
+
+
+@pytest.fixture(scope="module")
+def server():
+    with QuorateServer() as server:
+        yield server
+
+
+@pytest.fixture
+def run(server, request):
+    """Runs ``main(client)`` beside a worker of one class."""
+
+    @asynccontextmanager
+    async def serving(cls, options):
+        client = quorate.connect(f"{server.hosts}/{quorate.escape(request.node.name)}")
+        listen = f"{HOST}:{free_ports(1)[0]}"
+        worker = quorate.worker(client, [cls], listen=listen, **options)
+        async with asyncio.timeout(PATIENCE), client, worker:
+            yield client
+
+    async def whole(cls, main, options):
+        async with serving(cls, options) as client:
+            await main(client)
+
+    return lambda cls, main, **options: asyncio.run(whole(cls, main, options))
+
+
+@dataclass
+class Purse:
+    coins: int = 100
+
+    async def _pay(self, to, pause):
+        await asyncio.sleep(pause)
+        if not to:
+            raise quorate.Refused("nobody")
+        self.coins -= 10
+        await quorate.actor(to, Purse).add(10)
+
+    async def add(self, coins: int, pause: float = 0) -> int:
+        await asyncio.sleep(pause)
+        self.coins += coins
+        return self.coins
+
+    async def pay_two(self) -> None:
+        await asyncio.gather(self._pay("", 0), self._pay("bob", 0.05))
+
+    async def pay_two_from_outside(self) -> None:
+        await asyncio.gather(self._pay("", 0), give_later("bob"))
+
+    async def pay(self, to: str) -> None:
+        await self._pay(to, 0)
+
+    async def leak(self) -> None:
+        asyncio.get_running_loop().call_soon(setattr, self, "coins", 0)
+
+    async def name(self) -> str:
+        return quorate.this_call().id
+
+    async def name_twice(self, to: str) -> list[str]:
+        self._names = [*getattr(self, "_names", ()), await quorate.actor(to, Purse).name()]
+        self.coins += 1
+        return self._names
+
+
+async def give_later(to):
+    await asyncio.sleep(0.05)
+    with pytest.raises(quorate.UsageError, match="has failed"):
+        await quorate.actor(to, Purse).add(10)
+
+
+@pytest.mark.parametrize("method", ["pay_two", "pay_two_from_outside"])
+def test_the_other_branch_of_a_failed_gather_changes_nothing(run, method):
+    """Not even while the next command is running, and not in another actor."""
+
+    async def main(client):
+        ann, bob = client.actor("ann", Purse), client.actor("bob", Purse)
+        with pytest.raises(quorate.Refused, match="nobody"):
+            await getattr(ann, method)()
+        assert (await ann.add(1, 0.2), await bob.add(0)) == (101, 100)
+
+    run(Purse, main)
+
+
+def test_a_change_between_commands_is_undone_with_a_warning(run, caplog):
+    """Otherwise it would be saved or lost, depending on the next command."""
+
+    async def main(client):
+        await client.actor("ann", Purse).leak()
+        assert await client.actor("ann", Purse).add(1) == 101
+
+    run(Purse, main)
+    assert "a task has changed the field coins" in caplog.text
+
+
+def test_a_callee_whose_record_was_set_loads_it_and_keeps_its_id(run):
+    """The transaction runs again, and the callee's idempotency key is the same."""
+
+    async def main(client):
+        ann, path = client.actor("ann", Purse), Actor("Purse", partition_of("bob", 64), "bob")
+        await ann.pay("bob")
+        await client.set(path.path("state"), (await client.get(path.path("state"))).data)
+        first, second = await ann.name_twice("bob")
+        assert first == second != (await ann.name_twice("bob"))[2]
+
+    run(Purse, main)
+
+
+@dataclass
+class Timed:
+    ticks: int = 0
+
+    async def start(self) -> None:
+        quorate.remind(self.broken, after_ms=0)
+        quorate.remind(self.tick, every_ms=20)
+
+    async def broken(self) -> None:
+        raise RuntimeError
+
+    async def tick(self) -> None:
+        self.ticks += 1
+
+    async def again(self) -> None:
+        quorate.remind(self.again, at=datetime(2020, 1, 1, tzinfo=UTC))
+
+    async def count(self) -> int:
+        return self.ticks
+
+
+def test_a_failing_reminder_delays_no_other(run):
+    """Its pauses double, so it runs five times in 3 s at most."""
+
+    async def main(client):
+        await client.actor("a", Timed).start()
+        await asyncio.sleep(1.5)
+        assert await client.actor("a", Timed).count() > 10
+
+    run(Timed, main)
+
+
+def test_a_reminder_that_sets_itself_for_a_past_date_does_not_freeze_the_worker(run):
+    """It changes nothing else, so no save would come between its runs."""
+
+    async def main(client):
+        await client.actor("a", Timed).again()
+        await asyncio.sleep(0.1)
+        assert await client.actor("a", Timed).count() == 0
+
+    run(Timed, main)
+
+
+@dataclass(eq=False)
+class Town:
+    roads: list["Town"] = field(default_factory=list)
+
+
+@dataclass
+class Atlas:
+    token: str = ""
+    towns: list[Town] = field(default_factory=list)
+    visits: defaultdict[str, int] = field(default_factory=lambda: defaultdict(int))
+
+    def __post_init__(self):
+        self.token = self.token or uuid.uuid4().hex
+
+    @quorate.command
+    async def build(self) -> str:
+        self.towns = [Town() for _ in range(4)]
+        for town in self.towns:
+            town.roads = [other for other in self.towns if other is not town]
+        return self.token
+
+    @quorate.query
+    async def visited(self, name: str, count: int = 0) -> int:
+        self.visits[name] += count
+        return len(self.visits)
+
+
+def test_a_query_may_read_a_defaultdict_but_not_change_it(run):
+    """The comparison also ends for values that refer to each other."""
+
+    async def main(client):
+        atlas = client.actor("a", Atlas)
+        assert await atlas.build() != await client.actor("b", Atlas).build()
+        assert [await atlas.visited(name) for name in "xy"] == [1, 1]
+        with pytest.raises(quorate.CallFailed, match="has changed the field visits"):
+            await atlas.visited("x", 1)
+
+    run(Atlas, main)
+
+
+@dataclass
+class Slow:
+    async def __aenter__(self):
+        await asyncio.sleep(0.1)
+
+    @quorate.command
+    async def hang(self) -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.Event().wait()
+
+    @quorate.query
+    async def ping(self) -> bool:
+        return True
+
+
+def test_a_method_that_hangs_twice_is_cancelled_twice_and_delays_no_query(run, monkeypatch):
+    """The query has arrived during ``__aenter__``."""
+    monkeypatch.setattr(turn, "_INSIST_MS", 100)
+
+    async def main(client):
+        hanging = asyncio.ensure_future(client.actor("a", Slow).hang())
+        await asyncio.sleep(0.05)
+        assert await client.actor("a", Slow).ping()
+        assert not hanging.done()
+        with pytest.raises(quorate.CallFailed, match="more than 1500 ms"):
+            await hanging
+
+    run(Slow, main, call_timeout_ms=1_500)
+
+
+def test_a_class_whose_znodes_are_deleted_begins_again(run):
+    """The worker's locks may create the class's znode first, and empty."""
+
+    async def main(client):
+        assert await client.actor("ann", Purse).add(1) == 101
+        below = sorted(await client.descendants("/actors/Purse"), reverse=True)
+        async with client.transaction() as change:
+            for path in [*below, "/actors/Purse"]:
+                change.delete(path)
+        assert await client.actor("ann", Purse).add(2) == 102
+        assert (await client.get("/actors/Purse")).data == b"64"
+
+    run(Purse, main)
+
+
+def test_a_message_that_was_copied_with_a_high_number_hides_no_other(run):
+    """Its number is ahead of the inbox's counter."""
+
+    async def main(client):
+        ann, actor = client.actor("ann", Purse), Actor("Purse", partition_of("ann", 64), "ann")
+        letter = Letter("copied", b"add " + encode({"coins": 1}), 0)
+        await client.create(actor.path("inbox") + "-0000000042", encode(letter))
+        for coins in (101, 103):
+            while await ann.add(0) != coins:
+                await asyncio.sleep(0.01)
+            await client.send(ann.add, 2)
+
+    run(Purse, main)

@@ -1,0 +1,251 @@
+"""An actor's state: what is saved, and what two texts of its class make of each other's."""
+
+import asyncio
+import enum
+import uuid
+from collections import defaultdict, deque
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from decimal import Decimal
+
+import pytest
+
+import quorate
+from quorate.actors.classes import ActorClass
+from quorate.objects.values import Unfit
+
+
+class Base:
+    async def touch(self) -> None: ...
+
+
+class Tier(enum.Enum):
+    LOW = 1
+    HIGH = 2
+
+
+@dataclass
+class Line:
+    item: str = ""
+
+
+@dataclass
+class Coupon:
+    code: str
+    until: datetime
+
+
+@dataclass
+class Old(Base):
+    lines: list[Line] = field(default_factory=list)
+    total: int = 0
+
+
+@dataclass
+class New(Base):
+    coupons: dict[str, Coupon] = field(default_factory=dict)
+    lines: list[Line] = field(default_factory=list)
+    total: int = 0
+    tier: Tier = Tier.LOW
+    seen: set[Decimal] = field(default_factory=set)
+
+
+def saved(it, kept=None):
+    return ActorClass(type(it)).state_of(it, kept or {})
+
+
+def through(cls, state, change=lambda it: None):
+    """Load a state with this class, change it, and save it: the object and the new state."""
+    kind = ActorClass(cls)
+    fitted = kind.fit(state)
+    assert not isinstance(fitted, str), fitted
+    it = kind.layout.load(fitted.base)[0]
+    change(it)
+    return it, kind.state_of(it, fitted.kept)
+
+
+def rich():
+    coupon = Coupon("A", datetime(2030, 1, 1, tzinfo=UTC))
+    return New({"a": coupon}, [Line("pear")], 3, Tier.HIGH, {Decimal("1.10")})
+
+
+def test_old_code_keeps_the_fields_of_new_code():
+    """Also those with classes that it does not know, and through several of its saves."""
+    _, state = through(Old, saved(rich()), lambda it: it.lines.append(Line("fig")))
+    _, state = through(Old, state, lambda it: setattr(it, "total", 4))
+    it, state = through(New, state)
+    expected = rich()
+    expected.lines.append(Line("fig"))
+    expected.total = 4
+    assert it == expected
+    assert state.kept == {}
+
+
+def test_a_third_text_takes_only_the_kept_fields_that_it_has():
+    """The others stay kept, and what it changes is not overwritten by an older value."""
+
+    @dataclass
+    class Middle(Base):
+        total: int = 0
+        tier: Tier = Tier.LOW
+
+    _, state = through(Old, saved(rich()))
+    it, state = through(Middle, state, lambda it: setattr(it, "tier", Tier.LOW))
+    assert sorted(state.kept) == ["coupons", "lines", "seen"]
+    it, _ = through(New, state)
+    assert (it.tier, it.lines, it.coupons) == (Tier.LOW, rich().lines, rich().coupons)
+
+
+def test_a_dropped_field_is_not_kept():
+    """Whether it is in the state, or was kept before."""
+
+    @quorate.drops("coupons", "lines")
+    @dataclass
+    class Less(Base):
+        total: int = 0
+
+    for state in (saved(rich()), through(Old, saved(rich()))[1]):
+        assert sorted(through(Less, state)[1].kept) == ["seen", "tier"]
+
+
+def test_a_nested_field_that_would_be_lost_is_refused():
+    """The reason names it."""
+
+    @dataclass
+    class Wider(Base):
+        @dataclass
+        class Line:
+            item: str = ""
+            count: int = 1
+
+        lines: list[Line] = field(default_factory=list)
+
+    Wider.Line.__qualname__ = "Line"
+    assert "Line.count would be lost" in ActorClass(Old).fit(saved(Wider([Wider.Line("a", 2)])))
+
+
+def test_a_field_is_not_cut_out_of_a_state_that_shares_values():
+    """The references between its parts would point elsewhere afterwards."""
+    it = rich()
+    it.lines *= 2
+    assert "cannot keep" in ActorClass(Old).fit(saved(it))
+
+
+@quorate.upgrades(Old)
+@dataclass
+class OldV2(Base):
+    cents: int = 0
+    lines: list[Line] = field(default_factory=list)
+
+    @classmethod
+    def upgrade(cls, old):
+        return cls(100 * old.total, old.lines)
+
+
+def test_an_upgrade_runs_once_and_older_code_refuses_its_result():
+    """Fields that neither version knows stay kept."""
+    it, state = through(OldV2, saved(rich()))
+    assert (it.cents, state.version, sorted(state.kept)) == (300, 2, ["coupons", "seen", "tier"])
+    assert through(OldV2, state)[0].cents == 300
+    assert "has version 2" in ActorClass(Old).fit(state)
+
+
+def test_an_upgrade_that_would_overwrite_a_kept_field_is_refused():
+    """Its previous version does not have the field, so ``upgrade`` never saw the value."""
+
+    @quorate.upgrades(Old)
+    @dataclass
+    class OldV2(Old):
+        tier: Tier = Tier.LOW
+
+    assert "has the field tier" in ActorClass(OldV2).fit(saved(rich()))
+
+
+def test_an_upgrade_that_raises_says_so():
+    """The stored state is not touched."""
+
+    @quorate.version(2)
+    @dataclass
+    class Broken(Old):
+        @classmethod
+        def upgrade(cls, old):
+            raise KeyError("total")
+
+    assert "KeyError" in ActorClass(Broken).fit(saved(Old(total=1)))
+
+
+@pytest.mark.parametrize("slots", [False, True])
+def test_names_with_an_underscore_are_not_saved(slots):
+    """Their annotations may be anything."""
+
+    @dataclass(slots=slots)
+    class Cached(Base):
+        total: int = 0
+        _task: asyncio.Task[None] | None = None
+        _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    assert saved(Cached(1)) == saved(Cached(1, object())) != saved(Cached(2))
+
+
+def test_what_would_not_come_back_is_refused():
+    """A wrong type, an undeclared attribute, and a reference to the actor itself."""
+
+    @dataclass
+    class Loose(Base):
+        total: int = 0
+        other: object = None
+
+    wrong, undeclared, circular = Loose("7"), Loose(), Loose()
+    undeclared.totl, circular.other = 1, [circular]
+    for it, reason in [(wrong, "total"), (undeclared, "not a field"), (circular, "actor itself")]:
+        with pytest.raises(Unfit, match=reason):
+            saved(it)
+
+
+@pytest.mark.parametrize(
+    ("factory", "is_blank"),
+    [
+        (list, True),
+        (lambda: defaultdict(list), True),
+        (lambda: deque(maxlen=3), True),
+        (uuid.uuid4, False),
+        (lambda: datetime.now(UTC).date(), False),
+    ],
+)
+def test_only_constant_defaults_need_no_record(factory, is_blank):
+    """A random id or today's date would differ in the next activation."""
+
+    @dataclass
+    class Made(Base):
+        value: object = field(default_factory=factory)
+
+    assert (ActorClass(Made).blank is not None) == is_blank
+
+
+def test_a_class_that_cannot_be_an_actor_is_refused_with_the_remedy():
+    """When the worker is made, not at the first call."""
+
+    class Plain(Base):
+        total: int = 0
+
+    @dataclass
+    class Needy(Base):
+        total: int
+
+    @dataclass
+    class Blocking:
+        def touch(self) -> None: ...
+
+    @dataclass
+    class Unversioned(Base):
+        @classmethod
+        def upgrade(cls, old): ...
+
+    for cls, remedy in [
+        (Plain, "put @dataclass"),
+        (Needy, "every field a default"),
+        (Blocking, "async def"),
+        (Unversioned, "@quorate.upgrades"),
+    ]:
+        with pytest.raises(quorate.InvalidClass, match=remedy):
+            ActorClass(cls)
