@@ -11,7 +11,7 @@ import pytest
 import quorate
 from quorate.cli.dev_authority import DevAuthority
 from quorate.cli.worker import _is_loopback
-from quorate.client import NoAuth
+from quorate.client import AclEntry, NoAuth, Permission
 from support import ROOT, certificates
 from support.harness import PATIENCE, environment, quorate_command, run_quorate, wait_until
 from support.local_cluster import logged_server
@@ -90,11 +90,15 @@ def test_a_lingering_thread_or_task_does_not_keep_the_process(start, client):
     assert worker.returncode == 0
 
 
-def test_a_worker_that_cannot_go_on_says_why(start, client):
-    """Its exit code is 1, whatever the reason."""
+def test_a_worker_that_cannot_go_on_says_why(start, server, client):
+    """Here it may not join again after its session has expired. Its exit code is 1."""
     worker = start()
-    client.set("/actors/.secret", b"short")
-    assert "/actors/.secret has fewer" in worker.communicate(timeout=PATIENCE)[1]
+    client.set_acl("/actors/Till/workers", [AclEntry(Permission.READ, "world", "anyone")])
+    member = client.children("/actors/Till/workers")[0]
+    server.expire(client.exists(f"/actors/Till/workers/{member}").ephemeral_owner)
+    last_line = worker.communicate(timeout=PATIENCE)[1].splitlines()[-1]
+    assert last_line.startswith("quorate: the worker has stopped: ")
+    assert "/actors/Till/workers" in last_line
     assert worker.returncode == 1
 
 
