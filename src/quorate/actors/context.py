@@ -124,6 +124,8 @@ def remind(
 ) -> None:
     """Run a command of ``self`` later. It is saved with this command, and replaces an earlier one.
 
+    Setting the same ``every_ms`` or ``cron`` again, without a first date, changes nothing.
+
     Args:
         method: a command without arguments.
         after_ms: when it first runs; by default after one period, or at the first match.
@@ -155,7 +157,7 @@ def remind(
     if not due_ms:
         raise UsageError("say when the reminder is due: after_ms, at, every_ms or cron")
     reminder = Reminder(due_ms, period_ms, cron or "", str(zone), missed == "all")
-    running.turn.reminders[name] = reminder
+    running.turn.remind(name, reminder, has_date=at is not None or after_ms is not None)
 
 
 def forget(method: Callable[[], Awaitable[object]], /) -> None:

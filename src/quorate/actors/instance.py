@@ -6,7 +6,7 @@ It needs no event loop: a ``Runner`` runs the coroutines that can suspend, and t
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import fields, is_dataclass
@@ -216,6 +216,8 @@ class Instance:
             return None
 
         def ended(value: Any, error: BaseException | None) -> None:
+            while isinstance(error, ExceptionGroup) and _are_alike(error.exceptions):
+                error = error.exceptions[0]  # a group has no form on the wire
             if error is not None:
                 done(self._outcome_of(turn, method, error))
                 return
@@ -295,6 +297,11 @@ def _unpack(turn: Turn, ended: Ended, pair: Any, error: BaseException | None) ->
         ended(*(pair if error is None else (None, error)))
     except Exception as bug:  # no fiber would hear of it, and the actor would wait for ever
         turn.partition.give_up(bug)
+
+
+def _are_alike(errors: Sequence[Exception]) -> bool:
+    """Whether the first error of a task group can stand for all."""
+    return len(errors) == 1 or all(isinstance(each, Refused) for each in errors)
 
 
 def _failure(reason: str) -> Outcome:

@@ -89,6 +89,17 @@ async def test_gr_8_a_reminder_outlives_worker_and_node_and_wakes_its_actor(on):
 
 
 @staged
+async def test_setting_the_same_schedule_again_does_not_put_it_off(on):
+    """A busy actor that sets it in every command would never be reminded."""
+    worker, clock = await on.worker(Clock), on.client.actor("a", Clock)
+    before = await clock.set(every_ms=HOUR_MS)
+    on.skip(worker, HOUR_MS // 2)
+    await clock.set(every_ms=HOUR_MS)
+    on.skip(worker, HOUR_MS // 2 + 1_000)
+    assert (await rung(clock, 1))[0] < before + 1.25 * HOUR
+
+
+@staged
 async def test_a_reminder_is_never_early(on):
     """In real time, with ``after_ms`` and with ``at``."""
     await on.worker(Clock)

@@ -67,6 +67,11 @@ class Purse:
     async def pay_two_from_outside(self) -> None:
         await asyncio.gather(self._pay("", 0), give_later("bob"))
 
+    async def pay_two_in_a_group(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._pay("", 0))
+            group.create_task(self._pay("bob", 0.05))
+
     async def pay(self, to: str) -> None:
         await self._pay(to, 0)
 
@@ -88,13 +93,13 @@ async def give_later(to):
         await quorate.actor(to, Purse).add(10)
 
 
-@pytest.mark.parametrize("method", ["pay_two", "pay_two_from_outside"])
+@pytest.mark.parametrize("method", ["pay_two", "pay_two_from_outside", "pay_two_in_a_group"])
 def test_the_other_branch_of_a_failed_gather_changes_nothing(run, method):
     """Not even while the next command is running, and not in another actor."""
 
     async def main(client):
         ann, bob = client.actor("ann", Purse), client.actor("bob", Purse)
-        with pytest.raises(quorate.Refused, match="nobody"):
+        with pytest.raises(quorate.Refused, match=r"^nobody$"):
             await getattr(ann, method)()
         assert (await ann.add(1, 0.2), await bob.add(0)) == (101, 100)
 

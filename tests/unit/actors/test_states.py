@@ -108,6 +108,22 @@ def test_a_dropped_field_is_not_kept():
         assert sorted(through(Less, state)[1].kept) == ["seen", "tier"]
 
 
+def test_a_renamed_field_is_not_reset():
+    """The class has a new field and lacks a stored one, and does not say that it drops that."""
+
+    @dataclass
+    class Renamed(Base):
+        lines: list[Line] = field(default_factory=list)
+        cents: int = 0
+
+    @quorate.drops("total")
+    @dataclass
+    class Replaced(Renamed): ...
+
+    assert "has the field total but not cents" in ActorClass(Renamed).fit(saved(Old(total=5)))
+    assert through(Replaced, saved(Old(total=5)))[0].cents == 0
+
+
 def test_a_nested_field_that_would_be_lost_is_refused():
     """The reason names it."""
 

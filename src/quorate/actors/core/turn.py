@@ -233,6 +233,13 @@ class Turn:
             )
         self.sends.append((kind, key, asked))
 
+    def remind(self, name: str, reminder: Reminder, *, has_date: bool) -> None:
+        """Set a reminder with the save. The same schedule again must not skip an occurrence."""
+        ledger = self.activation.ledger
+        old = self.reminders.get(name, ledger.record.reminders.get(name) if ledger else None)
+        if has_date or old is None or replace(old, due_ms=reminder.due_ms) != reminder:
+            self.reminders[name] = reminder
+
     def call(
         self,
         kind: str,

@@ -47,7 +47,14 @@ def fit(
         orders.update(more)
         rest.pop(name, None)
     if not runs and (unknown := [name for name in vars(view) if name not in fields]):
-        rest |= _cut(base, [name for name in unknown if name not in dropped], layout.name)
+        lacking = [name for name in unknown if name not in dropped]
+        if lacking and (new := [name for name in fields if name not in vars(view)]):
+            raise Unfit(
+                f"has the field {lacking[0]} but not {new[0]}; if it was renamed, convert it with "
+                f'@quorate.upgrades, otherwise write @quorate.drops("{lacking[0]}")',
+                layout.name,
+            )
+        rest |= _cut(base, lacking, layout.name)
         for name in unknown:
             del vars(view)[name]
     return layout.fit(view, orders, None, runs=runs), rest
