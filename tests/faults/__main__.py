@@ -19,6 +19,7 @@ COMMANDS = {
     "lock-faults": "30 min    20 contenders for a lock and an election under faults, checked",
     "object-faults": "5 min     replicated objects while each member in turn is killed, checked",
     "group-faults": "20 min    transfers across groups while nodes and programs fail, checked",
+    "actor-faults": "20 min    a bank of actors while workers and nodes fail, checked",
     "takeover": "1 min     time to the next holder after a kill, pause, cut-off or release",
     "soak": "30 min    saturating load, every answer checked, memory watched",
     "overload": "2 min     up to ten times more writes than can be served",
@@ -26,8 +27,8 @@ COMMANDS = {
     "replace-all": "1 min     all nodes replaced one by one under load",
     "scale": "3 min     thousands of sessions, 100,000 children in one directory",
 }
+OTHER_NAMES = {"hand-over": "takeover", "actors": "actor-faults"}
 
 if __name__ == "__main__":
-    if sys.argv[1:2] == ["hand-over"]:  # another name of the same command
-        sys.argv[1] = "takeover"
+    sys.argv[1:2] = [OTHER_NAMES.get(name, name) for name in sys.argv[1:2]]
     sys.exit(dispatch("tests/faults", COMMANDS, "What is only measured: python bench", "faults."))
