@@ -158,18 +158,23 @@ class Partition:
         now_ms, active = self.host.now_ms, self.active.values()
         half_ms = self._due_ms - self.worker.settings.drain_ms // 2
         while now_ms() < half_ms and any(it.began_ms < now_ms() - SLOW_MS for it in self.turns):
-            yield self.store.sleep(_POLL_MS)
+            yield from self._poll()
         self.is_closing = True
         self.host.later(JOINS_MS, lambda: setattr(self, "_takes_joins", False))
         busy = [each for each in active if each.is_working]
         while busy and now_ms() < self._due_ms:
-            yield self.store.sleep(_POLL_MS)
+            yield from self._poll()
             busy = [it for it in busy if it.is_working] or [it for it in active if it.is_working]
         self.is_serving = False
         # A job that the drain cuts short has not ended its process.
         if marks := [part for each in busy for part in each.trials.acquittal()]:
             yield from self.commit(marks)
         self.give_up()
+
+    def _poll(self) -> Steps[None]:
+        for turn in list(self.turns):
+            turn.give_way()
+        yield self.store.sleep(_POLL_MS)
 
     def give_up(self, error: Exception | None = None) -> None:
         """Cancel what is running, and release the lock; idempotent."""

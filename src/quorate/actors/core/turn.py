@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from quorate.actors.core.worker import WorkerCore
 
 SENT_BYTES_MAX: Final = 1 << 20
+_VACANCY_MS: Final = 50
 _INSIST_MS: Final = 5_000
 _PASSED_MAX: Final = 1_000
 _JOB_BYTES: Final = 512  # what a queued call costs besides its arguments
@@ -123,6 +124,7 @@ class Turn:
     is_conflict = is_over = has_failed = wants_rest = False
     _was_cancelled = False
     doom, _sent_bytes = b"", 0
+    _vacant_ms: int | None = None  # since when a callee's partition has had no worker
     _stop: Stop | None = None
     _stop_timer: Stop | None = None
 
@@ -173,6 +175,17 @@ class Turn:
         if self._stop is not None and not self.is_over and not self._was_cancelled:
             self._was_cancelled = True
             self._stop()
+
+    def give_way(self) -> None:
+        """In a drain, start over rather than wait for a callee that no worker takes over."""
+        now_ms = self.worker.host.now_ms()
+        if all(call.route is not None and call.route.address for call in self.waiting):
+            self._vacant_ms = None
+        elif self._vacant_ms is None:
+            self._vacant_ms = now_ms
+        elif now_ms - self._vacant_ms >= _VACANCY_MS:
+            self.is_conflict = True
+            self.cancel()
 
     def _on_done(self, then: Callable[[Outcome], None], outcome: Outcome) -> None:
         self.is_over = True

@@ -21,7 +21,9 @@ from quorate.simulation.properties import liveness, safety
 from quorate.simulation.world import World
 from quorate.tree.tree import Tree
 
-ACCOUNTS: Final = tuple("abcdef")
+ACCOUNTS: Final = ("ann", "ben", "cat", "dee", "eli", "fay")
+"""Their hashes spread them over 2, 3, 4 or 6 partitions."""
+
 LEGS_MAX: Final = 10
 """An entry is this times the number of its order, plus that of its leg."""
 
@@ -271,7 +273,7 @@ class ActorChecker:
                 aside.add(entry := method.take(body)["entry"])
                 self.what_is_set_aside_has_not_happened(entry)
             else:
-                stopped.add(path.decode().rpartition("/k")[2][0])
+                stopped.add(path.decode().rpartition("/k")[2].partition("-")[0])
         for order in self.orders:
             self.commands_are_saved_whole(order)
             if order.has_happened and not order.is_mail:

@@ -1,6 +1,6 @@
 """Syntax of the ``actors`` workload's steps: a verb, accounts and options.
 
-An account is a letter. docs/simulation.md describes the verbs.
+docs/simulation.md describes the verbs.
 """
 
 from __future__ import annotations

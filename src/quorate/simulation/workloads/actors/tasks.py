@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context
-from inspect import CORO_CREATED, getcoroutinestate
 from typing import Any
 
 from quorate.actors.instance import Ended
@@ -50,15 +49,15 @@ class Tasks:
     """The tasks of one process."""
 
     def __init__(self, host: Host) -> None:
-        self.context, self._host = Context(), host
+        self.context, self._host, self._is_closed = Context(), host, False
         # Held, or the garbage collector would end them at any time.
         self._living: dict[Coroutine[Any, Any, Any], None] = {}
 
     def close(self) -> None:
-        """Drop the tasks of a dead process that have not begun, which Python would warn of."""
+        """End the tasks of a dead process."""
+        self._is_closed = True
         for work in self._living:
-            if getcoroutinestate(work) == CORO_CREATED:
-                work.close()
+            work.close()
 
     def future(self) -> Future:
         """Something that a task can await."""
@@ -99,4 +98,6 @@ class Tasks:
 
         self._living[work] = None
         self._host.later(0, step)
+        if self._is_closed:
+            work.close()
         return cancel

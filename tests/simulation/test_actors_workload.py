@@ -1,0 +1,71 @@
+"""The workloads of actors: scripted cases, random runs, and their scenario syntax."""
+
+import re
+
+import pytest
+
+from quorate.errors import BadInput
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.run import Run
+from quorate.simulation.scenario import parse_scenario
+from quorate.simulation.workloads.catalogue import workload_named
+
+
+def scenario(script):
+    """A scenario of one node, in which client 1 is a worker and client 4 is not.
+
+    A client's line is shortened to its number, time and step.
+    """
+    head = "quorate scenario 1; seed 1; workload actors; nodes 1; duration 2s; "
+    head += "1 0s settings hangup=100ms; 4 0s settings caller; "
+    lines = re.sub(r"(?m)^(\d+) ", r"client \1 at ", (head + script).replace("; ", "\n"))
+    return parse_scenario(lines, "script")
+
+
+def figures(script):
+    return Run(scenario(script)).run().figures
+
+
+@pytest.mark.parametrize("drain", ["1.02s", "1.2s"])
+def test_a_drain_does_not_wait_for_a_callee_that_no_worker_takes_over(drain):
+    """The only worker has released the callee's partition, so the transfer runs again later."""
+    found = figures(f"4 1s transfer ann ben think=800ms; 1 {drain} term for=10ms")
+    assert found["conflicts"]
+    assert "unknown" not in found
+
+
+@pytest.mark.parametrize("how", ["", "mail"])
+def test_a_job_that_ends_its_workers_is_set_aside(how):
+    """After three of them, and the actor goes on."""
+    found = figures(f"4 500ms poison ann {how}; 4 1.9s deposit ann")
+    assert (found["set_aside"], found["partitions_taken"] % 4) == (1, 0)
+
+
+def test_a_call_whose_reply_is_lost_gets_its_saved_answer():
+    """It is sent again, and does not run again."""
+    found = figures("4 500ms get ann; 4 1s mute for=1s; 4 1s deposit ann; 4 1.1s drop")
+    assert (found["repeats"], found["commands"]) == (1, 1)
+
+
+@pytest.mark.parametrize("workload", ["actors", "actors-in-groups"])
+@pytest.mark.parametrize("seed", range(10))
+def test_random_runs_pass(workload, seed):
+    """With or without faults of the nodes, commands are saved and every property holds."""
+    faults = {"faults": ("none",)} if seed % 2 else {}
+    options = ScenarioOptions(workload=workload, duration_us=2_000_000, **faults)
+    assert Run(draw_scenario(seed, options, workload_named)).run().figures["saves"]
+
+
+@pytest.mark.parametrize(
+    ("step", "message"),
+    [
+        ("lock /l", "unknown step"),
+        ("deposit bob", "no option"),
+        ("transfer ann", "takes 2 to"),
+        ("promise ann times=0", "out of range"),
+    ],
+)
+def test_a_wrong_step_is_refused(step, message):
+    """The error says what is allowed."""
+    with pytest.raises(BadInput, match=message):
+        Run(scenario(f"1 0s {step}"))
