@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from quorate.errors import SettingsError
 from quorate.mutants import (
+    actors,
     commits,
     cutter,
     disks,
@@ -59,6 +60,7 @@ GROUPS: tuple[Group, ...] = (
     locks.GROUP,
     jobs.GROUP,
     objects.GROUP,
+    actors.GROUP,
     groups.GROUP,
     following.GROUP,
     moves.GROUP,

@@ -22,6 +22,7 @@ from typing import Any, NamedTuple, Self
 from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.simulation.faults.plan import DRAWN_APART, KINDS, ScenarioOptions
 from quorate.simulation.workloads.catalogue import workload_named
+from quorate.simulation.workloads.workload import Workload
 
 _ABSENT = object()
 
@@ -95,8 +96,9 @@ class Mutant(NamedTuple):
     engine: str = DEFAULT_ENGINE
 
     def scenario_options(self, duration_us: int) -> ScenarioOptions:
-        """The scenario constraints for its runs. Those of groups are short in any case."""
-        if (workload := workload_named(self.workload)).has_groups:
+        """The scenario constraints for its runs. Those of a short workload stay short."""
+        workload = workload_named(self.workload)
+        if workload.usual_duration_us < Workload.usual_duration_us:
             duration_us = min(duration_us, workload.usual_duration_us)
         faults = self.faults or tuple(kind for kind in KINDS if kind not in DRAWN_APART)
         return ScenarioOptions(

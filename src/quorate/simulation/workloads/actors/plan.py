@@ -61,7 +61,8 @@ class _Plan(StepPlan):
         for _ in range(scenario.duration_us // EVERY_US):
             at_us = rng.between(first_us, scenario.duration_us)
             if rng.chance(0.4):
-                rng.pick(chosen)(at_us, *rng.some(self._keys, 2))
+                keys = rng.pick((self._keys, ACCOUNTS[:-1]))  # bursts would spoil some plots
+                rng.pick(chosen)(at_us, *rng.some(keys, 2))
             else:
                 self._burst(at_us)
         if not self._is_calm and rng.chance(0.08):
@@ -178,8 +179,8 @@ class _Plan(StepPlan):
         ending = self._rng.pick(("drop", "drop", "kill", "crash"))
         self._play(
             at_us,
-            *((0, f"transfer {one} {other} think=30ms"), (35, f"stall {one} for=170ms")),
-            *((50, f"{ending} {one} for=100ms"), (240, f"get {other}")),
+            *((0, f"transfer {one} {other} think=30ms"), (35, f"stall {one} for=110ms")),
+            *((50, f"{ending} {one} for=100ms"), (160, f"get {other}")),
         )
 
     def _early_message(self, at_us: int, one: str, other: str) -> None:
