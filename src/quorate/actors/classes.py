@@ -129,6 +129,14 @@ def _layout_of(cls: type, name: str) -> Layout:
         raise InvalidClass(
             f"an actor's state is its fields, so put @dataclass above {cls.__name__}"
         )
+    annotated = {name for base in cls.__mro__ for name in vars(base).get("__annotations__", ())}
+    for key, value in inspect.getmembers_static(cls):
+        is_variable = key[0] != "_" and not key.isupper() and key not in annotated
+        if is_variable and isinstance(value, (list, dict, set, deque)):
+            raise InvalidClass(
+                f"{cls.__name__}.{key} has no annotation, so it is no field: actors would share "
+                f"it, and none save it; write {key}: ... = field(default_factory=...)"
+            )
     previous = vars(cls).get(PREVIOUS)
     older = None if previous is None else _layout_of(previous, name)
     try:

@@ -10,9 +10,10 @@ from zoneinfo import ZoneInfo
 
 from quorate.actors.classes import ActorClass, calendar_of
 from quorate.actors.core.turn import Turn
+from quorate.actors.strays import current_task
 from quorate.client.actor_handles import RUNNING, TIMEOUT_MS, Handle, Stub, message_of
 from quorate.client.core.actors.host import Stop
-from quorate.errors import UsageError
+from quorate.errors import CallFailed, UsageError
 from quorate.protocol.actor_records import Reminder
 
 P = ParamSpec("P")
@@ -44,6 +45,7 @@ class ThisCall(NamedTuple):
 class Running:
     """What the tasks of one run of a method share. ``future`` makes what they can await."""
 
+    task: object = None
     has_kept_task = False
     """It has failed, but one of its tasks is in an attribute of the actor, and goes on."""
 
@@ -57,6 +59,8 @@ class Running:
     def call(self, stub: Stub, asked: bytes, then: Callable[[Any], None]) -> Stop:
         """Begin a call. That of a task which has outlived its method is like anybody's."""
         turn, (_, kind, key, timeout_ms) = self.turn, stub.target
+        if not turn.is_over and (kind, key) == (turn.actor.kind, turn.actor.key):
+            self._refuse_in_hook()
         if stub.method.is_query:
             return stub.begin(self.caller, asked, then, None if turn.is_over else turn.joint)
         if turn.is_open:
@@ -72,6 +76,14 @@ class Running:
             self.turn.send(kind, key, asked)
         self._refuse_if_undone()
         return self.turn.is_open
+
+    def _refuse_in_hook(self) -> None:
+        """A task that ``__aenter__`` has started may wait for its end, but not the hook itself."""
+        hook = self.turn.job.method
+        if hook == "__aexit__" or (hook == "__aenter__" and current_task() is self.task):
+            raise CallFailed(
+                f"{hook} cannot call its own actor, whose calls wait for {hook}; use client.send"
+            )
 
     def _refuse_if_undone(self) -> None:
         if self.turn.is_command and self.turn.has_failed and not self.has_kept_task:
@@ -160,11 +172,12 @@ def remind(
     running.turn.remind(name, reminder, has_date=at is not None or after_ms is not None)
 
 
-def forget(method: Callable[[], Awaitable[object]], /) -> None:
-    """Remove the reminder for this command of ``self``, if there is one."""
+def forget(method: Callable[[], Awaitable[object]] | str, /) -> None:
+    """Remove the reminder for a command of ``self``, or for the name of one that it has had."""
     running = _running("forget")
     running.turn.require_open("quorate.forget")
-    running.turn.reminders[_reminded(running, method, "forget")] = None
+    name = method if isinstance(method, str) else _reminded(running, method, "forget")
+    running.turn.reminders[name] = None
 
 
 def deactivate() -> None:

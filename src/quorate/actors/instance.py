@@ -20,7 +20,7 @@ from quorate.actors.classes import ActorClass
 from quorate.actors.context import Running
 from quorate.actors.core.code import Done, Outcome
 from quorate.actors.core.turn import Turn
-from quorate.actors.strays import end_strays
+from quorate.actors.strays import current_task, end_strays
 from quorate.client.actor_handles import RUNNING
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
@@ -256,7 +256,7 @@ class Instance:
         self, running: Running, begin: Callable[[], Any]
     ) -> tuple[Any, BaseException | None]:
         """The value or the error of a method. ``sys.exit()`` in a task would end the event loop."""
-        value, failure, turn = None, None, running.turn
+        value, failure, turn, running.task = None, None, running.turn, current_task()
         try:
             value = await begin()
         except (KeyboardInterrupt, GeneratorExit):

@@ -21,7 +21,7 @@ _COUNTERS: Final = {
     "conflicts": "Commands that were undone to break a deadlock or follow a handover.",
     "repeats": "Calls that were sent again, and got their saved answer.",
     "doubts": "Joined actors that have not heard the outcome of their transaction.",
-    "saves": "Transactions sent to the nodes to save jobs.",
+    "saves": "Transactions sent to the nodes to save commands.",
     "refused_saves": "Saves that the nodes have refused.",
     "activations": "Activations begun.",
     "loads": "Records read from the nodes.",

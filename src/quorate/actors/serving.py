@@ -58,7 +58,7 @@ def worker(
         advertise: ``HOST`` or ``HOST:PORT`` at which callers reach that, if it differs.
         tls: a server's context; its certificate must name the advertised host.
         acl: of ``/actors``, if it does not exist yet. All znodes below get the ACL that it has.
-        idle_ms: after this long without a job, an activation ends.
+        idle_ms: after this long without work, an activation ends.
         drain_ms: how long a handover waits for running commands; then they run again elsewhere.
         call_timeout_ms: after this long a method is cancelled, and its call fails.
         active_max: beyond so many activations, the least recently used end.

@@ -16,16 +16,23 @@ from typing import Any
 from quorate.client.actor_handles import RUNNING
 
 
+def current_task() -> object:
+    """The asyncio task that is running; None in the simulator."""
+    try:
+        return asyncio.current_task()
+    except RuntimeError:
+        return None
+
+
 async def end_strays(it: object, kept: Collection[object]) -> bool:
     """Cancel the current method's other tasks that refer to ``it``, and wait for them.
 
     Returns:
         Whether it has a task among ``kept``, which is meant to outlive it and goes on.
     """
-    try:
-        tasks, running = asyncio.all_tasks() - {asyncio.current_task()}, RUNNING.get()
-    except RuntimeError:  # the simulator
+    if (current := current_task()) is None:
         return False
+    tasks, running = asyncio.all_tasks() - {current}, RUNNING.get()
     own = [task for task in tasks if _context_of(task).get(RUNNING) is running]
     meant = [task for task in own if any(task is each for each in kept)]
     if strays := [task for task in own if task not in meant and _refers_to(task, it)]:

@@ -211,9 +211,16 @@ def _cancel_at_signal(work: asyncio.Task[None]) -> None:
         with suppress(RuntimeError):  # the loop is closed
             work.get_loop().call_soon_threadsafe(work.cancel)
 
+    def restore() -> None:
+        """Or ``Process.terminate()`` would not end the child of a method."""
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+
     numbers = (signal.SIGTERM, signal.SIGINT)
     for number in numbers:
         signal.signal(number, stop)
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=restore)
 
 
 def _exit_now(code: int) -> NoReturn:

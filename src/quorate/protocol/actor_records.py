@@ -79,12 +79,16 @@ class Trial(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True)
     """Exists while an actor runs jobs that may have ended a worker (``trials.py``).
 
     Attributes:
-        letter: the job, if it runs alone.
+        letter: the job, if it has the trial to itself.
         mail: that job's name in the inbox, if it is a message.
+        is_alone: no other job of the worker runs under such a trial.
+        strikes: what counts against the job if this znode is found.
     """
 
     letter: Letter | None = None
     mail: str = ""
+    is_alone: bool = False
+    strikes: int = 0
 
 
 def decode(data: bytes, kind: type[T]) -> T | None:

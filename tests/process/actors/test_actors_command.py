@@ -64,7 +64,7 @@ async def test_a_refused_message_is_listed_retried_and_dropped(quorate_actors, r
         assert (shown["state"], shown["messages"]) == ({"cash": 2, "tags": ["planned"]}, [second])
         assert "every 3,600,000 ms" in await run("show", "Till", "ann")
         await run("drop", second["name"])
-        assert "no job is set aside" in await run("failed")
+        assert "nothing is set aside" in await run("failed")
 
 
 async def test_dropping_a_stuck_message_frees_those_behind_it(quorate_actors, run):

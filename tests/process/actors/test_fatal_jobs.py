@@ -15,7 +15,10 @@ from support.worker_processes import WorkerProcesses
 pytestmark = pytest.mark.process
 
 SOURCE = """
+import asyncio
+import multiprocessing
 import os
+import time
 from dataclasses import dataclass, field
 
 import quorate
@@ -30,6 +33,20 @@ class Parser:
         self.seen.append(text)
         if text == "fatal":
             os._exit(1)
+
+    @quorate.command
+    async def ponder(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+        self.seen.append("pondered")
+
+    @quorate.command
+    async def end_a_child(self) -> int:
+        child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[5])
+        child.start()
+        await asyncio.sleep(0.2)
+        child.terminate()
+        child.join()
+        return child.exitcode
 
     @quorate.command
     async def relay(self, key: str) -> None:
@@ -135,3 +152,29 @@ def test_a_command_whose_callee_is_fatal_is_set_aside(stage):
         stage.actor("x").relay("y")
     assert [records.method_of(each.asked) for each in stage.failed()] == ["relay"]
     assert stage.deaths <= 5
+
+
+def test_slow_messages_beside_a_fatal_one_are_neither_blamed_nor_run_in_turn(stage):
+    """One worker runs them all, and is restarted. In turn they would take four minutes."""
+    workers, keys = stage.workers, [f"slow-{number}" for number in range(60)]
+    for each in list(workers.running):
+        workers.kill(each)
+    for key in keys:
+        stage.client.send(stage.actor(key).ponder, 4)
+    stage.client.send(stage.actor("x").parse, "fatal")
+
+    def is_done():
+        if stage.deaths == len(workers.running):
+            workers.start()
+        folders = [folder_of("Parser", number, "inbox") for number in range(PARTITIONS)]
+        return not any(map(stage.client.children, folders))
+
+    wait_until(is_done, PATIENCE, "every message has run or is set aside")
+    assert [records.method_of(each.asked) for each in stage.failed()] == ["parse"]
+    assert {tuple(stage.actor(key).get()) for key in keys} == {("pondered",)}
+    assert stage.deaths <= 4
+
+
+def test_a_method_can_terminate_its_child_process(stage):
+    """The child must not inherit the handler that drains the worker."""
+    assert stage.actor("x").end_a_child() == -15

@@ -273,3 +273,21 @@ def test_a_message_that_was_copied_with_a_high_number_hides_no_other(run):
             await client.send(ann.add, 2)
 
     run(Purse, main)
+
+
+@dataclass
+class Circular:
+    async def __aenter__(self):
+        await quorate.actor(quorate.this_call().key, Circular).touch()
+
+    async def touch(self) -> None: ...
+
+
+def test_a_hook_that_calls_its_own_actor_fails_at_once(run):
+    """That call would wait for the hook."""
+
+    async def main(client):
+        with pytest.raises(quorate.CallFailed, match="cannot call its own actor"):
+            await client.actor("a", Circular, timeout_ms=10_000).touch()
+
+    run(Circular, main)

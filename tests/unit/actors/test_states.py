@@ -198,6 +198,7 @@ def test_names_with_an_underscore_are_not_saved(slots):
     class Cached(Base):
         total: int = 0
         _task: asyncio.Task[None] | None = None
+        _pool: "Undefined | None" = None  # noqa: F821
         _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     assert saved(Cached(1)) == saved(Cached(1, object())) != saved(Cached(2))
@@ -257,7 +258,12 @@ def test_a_class_that_cannot_be_an_actor_is_refused_with_the_remedy():
         @classmethod
         def upgrade(cls, old): ...
 
+    @dataclass
+    class Sharing(Base):
+        items = []  # noqa: RUF012
+
     for cls, remedy in [
+        (Sharing, "no annotation"),
         (Plain, "put @dataclass"),
         (Needy, "every field a default"),
         (Blocking, "async def"),

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from quorate.actors.core.agenda import MAIL
 from quorate.actors.core.code import Outcome
 from quorate.actors.core.ledger import Ledger, parts_of
+from quorate.actors.core.trials import is_convicted
 from quorate.actors.core.turn import Job, Turn
 from quorate.client.core import requests
 from quorate.client.core.actors.caller import LOSSES_MAX
@@ -40,7 +41,7 @@ ASIDE: Final = b"a"
 _OUTDATED: Final = (BadVersion, NoNode, NodeExists)
 _CURABLE: Final = (*_OUTDATED, Conflict, *TRANSIENT)
 _FORGOTTEN: Final = b"it was sent again too late to tell whether it has happened"
-_ENDS_WORKERS: Final = "workers have ended while they ran it, several times"
+_ENDS_WORKERS: Final = "several workers have ended or stalled while they ran it"
 
 
 class Batch:
@@ -84,7 +85,7 @@ class Batch:
 
     def tidy(self, trial: Trial | None) -> Steps[bool]:
         """Save what loading has found: a wrong alarm, or the trial of an earlier holder."""
-        if trial is not None and (letter := trial.letter) is not None:
+        if trial is not None and (letter := trial.letter) is not None and is_convicted(trial):
             mail = self._agenda.mail.get(self._actor.key, ())
             if not trial.mail or trial.mail in mail:
                 self._set_aside(replace(letter, reason=_ENDS_WORKERS), trial.mail, is_fatal=True)

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from quorate.actors.core.activation import Activation
 
 TICK_MS: Final = 1_000
+STALL_MS: Final = 4_000
 SUCCESSION_MS: Final = 50
 """Between leaving the group and draining; the successors queue at the locks meanwhile."""
 STRANGERS_MAX: Final = 256
@@ -262,7 +263,13 @@ class WorkerCore:
 
     def _tick(self) -> Steps[None]:
         while True:
+            before_ms = self.host.now_ms()
             yield self.store.sleep(min(TICK_MS, self.settings.idle_ms // 4 + 1))
+            if (taken_ms := self.host.now_ms() - before_ms) > STALL_MS:
+                self.host.report(
+                    f"the worker stood still for about {taken_ms // 1000} s; if a method blocks "
+                    "the event loop, move that call to asyncio.to_thread"
+                )
             self.look_at_clock()
 
     def look_at_clock(self) -> None:

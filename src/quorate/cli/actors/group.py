@@ -27,7 +27,7 @@ REQUEST_TIMEOUT_MS: Final = 10_000
 MESSAGES_MAX: Final = 100
 _ARGUMENTS_MAX: Final = 60
 
-_HELP: Final = """Show actors, and retry or drop their failed jobs. It needs no class and no worker.
+_HELP: Final = """Show actors, and retry or drop their failed work. It needs no class and no worker.
 
 \b
 quorate actors list
@@ -35,7 +35,7 @@ quorate actors show Account ann
 quorate actors failed
 quorate actors retry Account-17-f0
 
-Times are local. Exit codes: 0 success; 1 no such class or job, or no node answers; 2 usage error;
+Times are local. Exit codes: 0 success; 1 no such class or name, or no node answers; 2 usage error;
 3 a change may or may not have happened.
 """
 
@@ -112,7 +112,7 @@ def _print_classes(answer: Answer) -> None:
 
 @_subcommand("list", _print_classes)
 async def _list(reader: Reader) -> Answer:
-    """Show each class: workers, records, waiting messages, late reminders and failed jobs."""
+    """Show each class: workers, records, waiting messages, late reminders and failed work."""
     return {"classes": [await reader.status(*each) for each in (await reader.classes()).items()]}
 
 
@@ -176,13 +176,13 @@ def _print_failed(answer: Answer) -> None:
     if answer["failed"]:
         _print_jobs(answer["failed"])
     else:
-        _say("no job is set aside, and no message is stuck")
+        _say("nothing is set aside, and no message is stuck")
 
 
 @_subcommand("failed", _print_failed)
 @click.argument("kind", metavar="[CLASS]", required=False)
 async def _failed(reader: Reader, kind: str | None) -> Answer:
-    """Show the jobs that were set aside, and the messages that keep failing."""
+    """Show what was set aside, and the messages that keep failing."""
     return {"failed": [each.describe() for each in await reader.failed(kind, with_stuck=True)]}
 
 
@@ -206,9 +206,9 @@ async def _change_each(mail: list[Mail], change: Callable[[Mail], Awaitable[obje
 
 @_subcommand("retry", _print_done)
 @click.argument("names", metavar="[NAME]...", nargs=-1)
-@click.option("--all", "is_all", is_flag=True, help="Retry every job that was set aside.")
+@click.option("--all", "is_all", is_flag=True, help="Retry all that was set aside.")
 async def _retry(reader: Reader, names: tuple[str, ...], is_all: bool) -> Answer:
-    """Put jobs that were set aside at the end of their inboxes."""
+    """Put what was set aside at the end of its inbox."""
     if is_all == bool(names):
         raise UsageError("give either names from `quorate actors failed`, or --all")
     mail = [await reader.named(name) for name in dict.fromkeys(names)]
@@ -237,6 +237,6 @@ async def _retry(reader: Reader, names: tuple[str, ...], is_all: bool) -> Answer
 @_subcommand("drop", _print_done)
 @click.argument("names", metavar="NAME...", nargs=-1, required=True)
 async def _drop(reader: Reader, names: tuple[str, ...]) -> Answer:
-    """Delete jobs that were set aside, or messages that wait."""
+    """Delete what was set aside, or messages that wait."""
     mail = [await reader.named(name) for name in dict.fromkeys(names)]
     return {"dropped": await _change_each(mail, lambda each: reader.client.delete(each.path))}

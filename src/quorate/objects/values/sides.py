@@ -50,8 +50,9 @@ def fit(
         lacking = [name for name in unknown if name not in dropped]
         if lacking and (new := [name for name in fields if name not in vars(view)]):
             raise Unfit(
-                f"has the field {lacking[0]} but not {new[0]}; if it was renamed, convert it with "
-                f'@quorate.upgrades, otherwise write @quorate.drops("{lacking[0]}")',
+                f"has the field {lacking[0]} but not {new[0]}. If newer code has saved it, run "
+                "that. If this code renames the field, convert it with @quorate.upgrades; if it "
+                f'removes the field, write @quorate.drops("{lacking[0]}")',
                 layout.name,
             )
         rest |= _cut(base, lacking, layout.name)

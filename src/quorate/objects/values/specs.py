@@ -7,7 +7,10 @@ backtrack: ``list[int] | list[str]`` is checked like ``list[int | str]``.
 from __future__ import annotations
 
 import contextlib
+import dataclasses
+import inspect
 import re
+import sys
 import types
 import typing
 from collections import Counter, OrderedDict, abc, defaultdict
@@ -202,8 +205,30 @@ def _hints(hint: Any, names: Sequence[str] | None = None) -> dict[str, Any]:
             parameters = getattr(get_origin(parent), "__parameters__", ())
             for parameter, each in zip(parameters, get_args(parent), strict=False):
                 arguments.setdefault(parameter, _bound(each, arguments))
-    found = get_type_hints(cls, include_extras=True) if names is None or names else {}
+    if names and any(name not in names for name in _private_fields(cls)):
+        found = _hints_without_private(cls)
+    else:
+        found = get_type_hints(cls, include_extras=True) if names is None or names else {}
     return {it: _bound(found.get(it, Any), arguments) for it in (found if names is None else names)}
+
+
+def _private_fields(cls: type) -> list[str]:
+    return (
+        [it.name for it in dataclasses.fields(cls) if it.name[0] == "_"]
+        if dataclasses.is_dataclass(cls)
+        else []
+    )
+
+
+def _hints_without_private(cls: type) -> dict[str, Any]:
+    """Those of an actor's unsaved fields may name what only a type checker imports."""
+    found: dict[str, Any] = {}
+    for base in reversed(cls.__mro__):
+        own = {k: v for k, v in inspect.get_annotations(base).items() if k[0] != "_"}
+        scope = {**vars(base), **getattr(sys.modules.get(base.__module__), "__dict__", {})}
+        stand_in = type(base.__name__, (), {"__annotations__": own})
+        found |= get_type_hints(stand_in, scope, include_extras=True)
+    return found
 
 
 def _required(hint: Any, hints: dict[str, Any]) -> set[str]:
