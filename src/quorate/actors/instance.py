@@ -155,14 +155,18 @@ class Instance:
     def _private(self, it: Any) -> dict[str, Any]:
         whole = self._kind.whole
         state = whole.state(it) if whole.slots else it.__dict__
+        if tuple(state) == self._kind.layout.record.fields:
+            return {}
         return {name: each for name, each in state.items() if name[:1] == "_"}
 
     def _print_of(self, it: Any) -> object:
         """Differs once the fields have changed. Their exact encoding takes many times as long."""
         layout = self._kind.layout
         if self._kind.has_only_fields:
-            with suppress(Exception):  # such as for a cycle
+            try:
                 return _encode(layout.record.state(it))
+            except Exception:  # noqa: S110 - such as for a cycle; suppress() is slow
+                pass
         try:
             return layout.save(it, 2 * STATE_BYTES_MAX)[0]
         except Unfit:

@@ -98,7 +98,8 @@ class Handle:
                     f"{name} is not a command or query; the fields of an actor are in its worker, "
                     "so read them with a query"
                 )
-            return self._stub(interface.methods[name])
+            stub = vars(self)[name] = self._stub(interface.methods[name])
+            return stub
 
         def __setattr__(self, name, value):
             raise AttributeError(f"only a command can change {name} of an actor")

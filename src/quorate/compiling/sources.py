@@ -46,7 +46,10 @@ COMPILED_PARTS = (
     *("client/core/in_doubt_writes", "client/core/shortcut"),
 )
 """The packages and modules on the request path."""
-INTERPRETED_PARTS = ("consensus/study", "replication/state_machine")
+INTERPRETED_PARTS = (
+    *("consensus/study", "replication/state_machine"),
+    *("protocol/actor_layout", "protocol/actor_records", "protocol/actor_status"),
+)
 """Exceptions within them."""
 
 PACKAGE = os.path.dirname(os.path.dirname(__file__))

@@ -15,6 +15,7 @@ its records share a log.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from hashlib import blake2b
 from typing import Final, NamedTuple
@@ -27,6 +28,8 @@ FOLDERS: Final = ("lock", "state", "inbox", "failed", "alarms", "trials")
 KEY_BYTES_MAX: Final = 256
 TLS: Final = "tls://"
 """Begins the address of a worker that speaks TLS."""
+
+_IS_PLAIN: Final = re.compile(r"[A-Za-z0-9_.~:@-]*").fullmatch
 
 
 class Actor(NamedTuple):
@@ -55,12 +58,12 @@ def folder_of(kind: str, partition: int, folder: str) -> str:
 
 def name_of(key: str) -> str:
     """Any key as the name of a znode. The letter in front covers "", "." and ".."."""
-    return "k" + quote(key, safe=":@")
+    return "k" + (key if _IS_PLAIN(key) else quote(key, safe=":@"))
 
 
 def key_of(name: str) -> str | None:
     """The key in such a name; None if no key has this name."""
-    key = unquote(name[1:])
+    key = unquote(name[1:]) if "%" in name else name[1:]
     return key if name_of(key) == name else None
 
 

@@ -60,6 +60,7 @@ class Partition:
         self.is_serving = self.is_closing = self.has_doubted = False
         self._has_begun = self._is_draining = False
         self._takes_joins = True
+        self._guard: list[Request[Any]] = []
         self._partitions = self.store.prepared.get(code.name, worker.settings.partitions)
         self._due_ms = 0  # of the drain
 
@@ -127,7 +128,8 @@ class Partition:
 
     def guard(self) -> list[Request[Any]]:
         """The first part of every write."""
-        return [self.hold.guard()]
+        self._guard = self._guard or [self.hold.guard()]
+        return self._guard
 
     def commit(self, parts: Sequence[Request[Any]]) -> Steps[QuorateError | None]:
         """Write under the hold; return the error if nothing was written and the hold lasts."""

@@ -271,6 +271,8 @@ class PublicRecord(Record):
     def state(self, it: Any) -> dict[str, Any]:
         """Its attributes that do not begin with ``_``."""
         if self.has_dict and not self.slots:
+            if tuple(found := it.__dict__) == self.fields:
+                return found  # type: ignore[no-any-return]
             found = {name: each for name, each in it.__dict__.items() if name[:1] != "_"}
             if tuple(found) == self.fields:
                 return found

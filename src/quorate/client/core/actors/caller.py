@@ -29,6 +29,8 @@ CALLS_MAX: Final = 100_000
 LOSSES_MAX: Final = 3
 """So many workers may end during a query, or during the joined calls of one job."""
 PAUSE_MS_MAX: Final = 50
+SLOW_MS: Final = 500
+_ACTORS_MAX: Final = 4_096
 
 Then: TypeAlias = Callable[[Reply | Exception], None]
 
@@ -43,7 +45,7 @@ class Call:
         obstacle: why it has no answer yet.
     """
 
-    stop_timer: Stop
+    stop_timer: Stop | None = None
 
     def __init__(self, ask: Ask, due_ms: int, then: Then) -> None:
         self.ask, self.due_ms, self.then = ask, due_ms, then
@@ -86,7 +88,8 @@ class Caller:
         self._unplaced: dict[str, dict[Call, None]] = {}  # by a class that is not known yet
         self._routes: dict[tuple[str, int], Route] = {}
         self._links: dict[str, Link] = {}
-        self._serial = 0
+        self._actors: dict[tuple[str, str, int | None], Actor] = {}  # saves hashing their keys
+        self._serial, self._is_looking = 0, False
 
     def call(
         self,
@@ -112,11 +115,19 @@ class Caller:
             raise Overloaded(f"this client has {CALLS_MAX:,} calls of actors under way")
         host, partitions = self.host, self.store.partitions.get(kind)
         self._serial += 1
-        actor = Actor(kind, partition_of(key, partitions or 1), key)
+        if (actor := self._actors.get((kind, key, partitions))) is None:
+            if len(self._actors) >= _ACTORS_MAX:
+                self._actors.clear()
+            actor = Actor(kind, partition_of(key, partitions or 1), key)
+            self._actors[kind, key, partitions] = actor
         name = name or f"{self.id}-{self._serial}"
         ask = Ask(name, host.date_ms(), actor, asked, is_query, joint)
         call = Call(ask, host.now_ms() + timeout_ms, then)
-        call.stop_timer = host.later(timeout_ms, partial(self._time_out, call))
+        if timeout_ms <= 2 * SLOW_MS:
+            call.stop_timer = host.later(timeout_ms, partial(self._time_out, call))
+        elif not self._is_looking:
+            self._is_looking = True
+            host.later(SLOW_MS, self._time_slow_calls)
         self._calls[call] = None
         if partitions:
             self._route(call)
@@ -132,8 +143,10 @@ class Caller:
         if call not in self._calls:
             return False
         del self._calls[call]
-        call.stop_timer()
-        self._detach(call)
+        if call.stop_timer is not None:
+            call.stop_timer()
+        if call.link is not None:
+            self._detach(call)
         if call.route is not None:
             del call.route.calls[call]
         else:
@@ -260,6 +273,14 @@ class Caller:
         for call in list(link.calls.values()):
             self._detach(call)
             self._pause(call, f"its worker {link.address} cannot be reached: {reason}")
+
+    def _time_slow_calls(self) -> None:
+        """Most calls are over before they would need a timer."""
+        self._is_looking, now_ms = False, self.host.now_ms()
+        for call in self._calls:
+            if call.stop_timer is None:
+                left_ms = max(call.due_ms - now_ms, 1)
+                call.stop_timer = self.host.later(left_ms, partial(self._time_out, call))
 
     def _time_out(self, call: Call) -> None:
         kind, route = call.ask.actor.kind, call.route

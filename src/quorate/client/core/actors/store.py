@@ -20,12 +20,16 @@ from quorate.client.values import OPEN_ACL, AclEntry, Contender, Event
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol import recipe_layout
 from quorate.protocol.actor_layout import FOLDERS, PARTITIONS, ROOT
+from quorate.protocol.zookeeper import OpCode
+from quorate.protocol.zookeeper_client import create
 
 T = TypeVar("T")
 
 PARTITIONS_MAX: Final = 1_024
 ACL_MS: Final = 5_000
 """How often a worker reads the ACL of ``/actors``; a sender reads it half as often."""
+_CREATE: Final = OpCode.CREATE2
+_SEQUENTIAL: Final = 2
 _PASSING: Final = (*TRANSIENT, Conflict)
 
 
@@ -42,6 +46,7 @@ class Store:
         self.host = host
         self.acl: Sequence[AclEntry] = OPEN_ACL
         self._acl_until_ms = 0
+        self._wire_acl: tuple[object, bytes] = None, b""
         self.partitions: dict[str, int] = {}
         self.prepared: dict[str, int] = {}
 
@@ -54,7 +59,9 @@ class Store:
     ) -> Request[tuple[str, Any]]:
         """The request, or the part of a transaction, that creates a znode."""
         wire_path = (self.host.root + path).encode()
-        part = requests.create_part(wire_path, data, self.acl, sequential=sequential)
+        if self._wire_acl[0] is not self.acl:
+            self._wire_acl = self.acl, requests.encode_acl(self.acl)
+        part = create(wire_path, data, _SEQUENTIAL * sequential, self._wire_acl[1], opcode=_CREATE)
         return requests.create(part, wire_path, path)
 
     def deletion(self, path: str, version: int | None = None) -> Request[None]:

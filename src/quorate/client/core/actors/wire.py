@@ -28,6 +28,8 @@ RESULT_BYTES_MAX: Final = 4 << 20
 """Of a query's result, and of all that a joined command has changed."""
 FRAME_BYTES_MAX: Final = 2 * RESULT_BYTES_MAX
 HANDSHAKE_MS: Final = 5_000
+BURST_MAX: Final = 16
+"""Frames in one write. With more, each end would be idle while the other works."""
 
 
 Age: TypeAlias = tuple[int, str]
@@ -115,7 +117,7 @@ class Proof(Struct, array_like=True, tag=1):
     digest: bytes
 
 
-class Ask(Struct, array_like=True, tag=2):
+class Ask(Struct, array_like=True, tag=2, gc=False):
     """One sending of a call.
 
     Attributes:
@@ -155,7 +157,7 @@ class Heard(Struct, array_like=True, tag=4):
     is_probe: bool
 
 
-class Reply(Struct, array_like=True, tag=5):
+class Reply(Struct, array_like=True, tag=5, gc=False):
     """Ends one sending.
 
     Attributes:
@@ -196,7 +198,7 @@ def digest(secret: bytes, role: bytes, address: str, *nonces: bytes) -> bytes:
 
 
 class Channel(ABC):
-    """One end of a connection. What is put during one event leaves in one write."""
+    """One end of a connection. What is put during one event leaves in few writes."""
 
     def __init__(self, host: Host) -> None:
         self.is_trusted = self.is_closed = self.is_congested = False
@@ -247,16 +249,22 @@ class Channel(ABC):
         """Send a frame, unless the connection is closed."""
         data = msgpack.encode(frame)
         self._out += (len(data).to_bytes(4), data)
-        if not self._is_flush_due:
+        if len(self._out) >= 2 * BURST_MAX:
+            self._write_out()
+        elif not self._is_flush_due:
             if at_once:
-                self.flush()
+                self._write_out()
             else:
                 self._is_flush_due = True
                 self._host.later(0, self.flush)
 
     def flush(self) -> None:
         """Write what was put."""
-        out, self._out, self._is_flush_due = self._out, [], False
+        self._is_flush_due = False
+        self._write_out()
+
+    def _write_out(self) -> None:
+        out, self._out = self._out, []
         if out and self._pipe is not None and not self.is_closed:
             self._pipe.write(b"".join(out))
 
