@@ -61,10 +61,11 @@ class Running:
         turn, (_, kind, key, timeout_ms) = self.turn, stub.target
         if not turn.is_over and (kind, key) == (turn.actor.kind, turn.actor.key):
             self._refuse_in_hook()
-        if stub.method.is_query:
-            return stub.begin(self.caller, asked, then, None if turn.is_over else turn.joint)
         if turn.is_open:
-            return turn.call(kind, key, asked, timeout_ms, then)
+            begin = turn.query if stub.method.is_query else turn.call
+            return begin(kind, key, asked, timeout_ms, then)
+        if stub.method.is_query:
+            return stub.begin(self.caller, asked, then)
         if turn.job.is_query and not turn.is_over:
             raise UsageError(f"a query changes nothing, so it cannot call {stub.method.title}")
         self._refuse_if_undone()

@@ -5,6 +5,7 @@ It needs no event loop: a ``Runner`` runs the coroutines that can suspend, and t
 
 from __future__ import annotations
 
+from asyncio import CancelledError
 from collections import defaultdict, deque
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
@@ -261,6 +262,8 @@ class Instance:
     ) -> tuple[Any, BaseException | None]:
         """The value or the error of a method. ``sys.exit()`` in a task would end the event loop."""
         value, failure, turn, running.task = None, None, running.turn, current_task()
+        if turn.steps_back():
+            return None, CancelledError()
         try:
             value = await begin()
         except (KeyboardInterrupt, GeneratorExit):

@@ -22,7 +22,7 @@ from quorate.client.address import milliseconds
 from quorate.client.clock import due
 from quorate.client.core.actors.caller import Caller, Then
 from quorate.client.core.actors.host import Stop
-from quorate.client.core.actors.wire import Joint, Reply
+from quorate.client.core.actors.wire import Reply
 from quorate.client.driver import Driver
 from quorate.errors import UsageError
 from quorate.objects.interface import Method, interface_of
@@ -143,12 +143,10 @@ class Stub:
         """Call the method: a coroutine, or with the blocking client the result."""
         return self._call(self.encode(args, kwargs))
 
-    def begin(self, caller: Caller, asked: bytes, then: Then, joint: Joint | None = None) -> Stop:
-        """Begin a call that joins no transaction. A query sees the changes of ``joint``."""
+    def begin(self, caller: Caller, asked: bytes, then: Then) -> Stop:
+        """Begin a call that joins no transaction."""
         (_, kind, key, timeout_ms), is_query = self.target, self.method.is_query
-        call = caller.call(
-            kind, key, asked, then, is_query=is_query, timeout_ms=timeout_ms, joint=joint
-        )
+        call = caller.call(kind, key, asked, then, is_query=is_query, timeout_ms=timeout_ms)
         return partial(caller.cancel, call)
 
     async def _call(self, asked: bytes) -> Any:

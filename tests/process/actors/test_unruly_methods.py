@@ -291,3 +291,30 @@ def test_a_hook_that_calls_its_own_actor_fails_at_once(run):
             await client.actor("a", Circular, timeout_ms=10_000).touch()
 
     run(Circular, main)
+
+
+@dataclass
+class Curious:
+    @quorate.command
+    async def ask(self, other: str) -> None:
+        await asyncio.sleep(0.4)
+        await quorate.actor(other, Curious).ping()
+
+    @quorate.query
+    async def ping(self) -> None: ...
+
+
+def test_a_drain_does_not_wait_for_a_query_that_no_worker_answers(server):
+    """The only worker has released that actor's partition already."""
+
+    async def main():
+        async with quorate.connect(f"{server.hosts}/curious") as client:
+            listen = f"{HOST}:{free_ports(1)[0]}"
+            worker = await quorate.worker(client, [Curious], listen=listen, drain_ms=600_000).open()
+            await client.actor("ann", Curious).ping()
+            asking = asyncio.ensure_future(client.actor("ann", Curious).ask("bob"))
+            await asyncio.sleep(0.1)
+            await asyncio.wait_for(worker.close(), 20)
+            asking.cancel()
+
+    asyncio.run(main())

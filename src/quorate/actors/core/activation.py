@@ -272,8 +272,8 @@ class Activation:
         if isinstance(instance, Outcome):
             return turn, instance, False
         assert ledger.state is not None
-        self._worker.counts["commands"] += 1
         outcome: Outcome = yield partial(turn.run, partial(instance.command, ledger.state))
+        self._worker.counts["commands"] += not turn.has_stepped_back
         if outcome.state is None:
             return turn, outcome, False
         try:

@@ -157,11 +157,11 @@ class Batch:
 
     def _on_failure(self, job: Job, turn: Turn, outcome: Outcome) -> None:
         if turn.is_conflict:
-            self._counts["conflicts"] += 1
+            self._counts["conflicts"] += not turn.has_stepped_back
             self.jobs.remove(job)
             self._backlog.put_back(job)
-            job.conflicts += 1
-            self._activation.defer(1 << min(job.conflicts - 1, 7))
+            self._activation.defer(1 << min(job.conflicts, 7))
+            job.conflicts += not turn.has_stepped_back
         elif job.ask is not None:
             self._counts["failed_calls"] += 1
         elif not outcome.is_refusal:

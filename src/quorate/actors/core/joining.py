@@ -48,11 +48,13 @@ class Joins:
     Attributes:
         queue: those that have not begun, with the times of their arrival.
         joint: the transaction that it has joined.
+        is_expected: a call from the same worker is on its way.
     """
 
     def __init__(self, activation: Activation) -> None:
         self.queue: dict[Job, int] = {}
         self.joint: Joint | None = None
+        self.is_expected = False
         self._activation, self._partition = activation, activation.partition
         self._host = self._partition.host
         self._turns: list[Turn] = []
@@ -66,7 +68,7 @@ class Joins:
     def on_call(self, job: Job) -> None:
         """Queue a call."""
         assert job.joint is not None
-        self.queue[job] = self._host.now_ms()
+        self.queue[job], self.is_expected = self._host.now_ms(), False
         job.behind = dict.fromkeys(job.joint.held, job.joint.age)
         self._resume()
         self._look_after(job)

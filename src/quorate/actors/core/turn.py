@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from quorate.actors.core.code import Outcome
-from quorate.client.core.actors.caller import Call
+from quorate.client.core.actors.caller import Call, Then
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import (
     Age,
@@ -121,7 +121,7 @@ class Turn:
         wants_rest: it has called ``deactivate``.
     """
 
-    is_conflict = is_over = has_failed = wants_rest = False
+    is_conflict = has_stepped_back = is_over = has_failed = wants_rest = False
     _was_cancelled = False
     doom, _sent_bytes = b"", 0
     _vacant_ms: int | None = None  # since when a callee's partition has had no worker
@@ -138,6 +138,7 @@ class Turn:
         self.changes: dict[Actor, Change] = {}
         self.waiting: dict[Call, Callable[[Reply | Exception | None], None]] = {}
         self._calls: list[Call] = []
+        self._queries: list[Call] = []
         self._called: dict[tuple[str, ...], int] = {}
         self._passed: dict[tuple[Call, Actor], None] = {}
 
@@ -176,10 +177,19 @@ class Turn:
             self._was_cancelled = True
             self._stop()
 
+    def steps_back(self) -> bool:
+        """Whether to let a joined call go first, before the method begins. It could be a cycle."""
+        joins = self.activation.joins
+        if self.is_command and self.joint is None and not self.job.is_suspect:
+            self.has_stepped_back = self.is_conflict = joins.is_expected or bool(joins.queue)
+            joins.is_expected = False
+        return self.has_stepped_back
+
     def give_way(self) -> None:
         """In a drain, start over rather than wait for a callee that no worker takes over."""
         now_ms = self.worker.host.now_ms()
-        if all(call.route is not None and call.route.address for call in self.waiting):
+        calls = [call for call in (*self.waiting, *self._queries) if not call.is_over]
+        if all(call.route is not None and call.route.address for call in calls):
             self._vacant_ms = None
         elif self._vacant_ms is None:
             self._vacant_ms = now_ms
@@ -287,7 +297,19 @@ class Turn:
         self.waiting[call] = then
         self._calls.append(call)
         self.activation.joins.judge()
+        if (neighbour := self.worker.activation_of(call.ask.actor)) is not None:
+            neighbour.joins.is_expected = True
         return partial(self._give_up, call, "it has cancelled its call of")
+
+    def query(self, kind: str, key: str, asked: bytes, timeout_ms: int, then: Then) -> Stop:
+        """Call a query, which sees the changes of the transaction but does not join it."""
+        caller = self.worker.caller
+        call = caller.call(
+            kind, key, asked, then, is_query=True, timeout_ms=timeout_ms, joint=self.joint
+        )
+        self._queries = [each for each in self._queries if not each.is_over]
+        self._queries.append(call)
+        return partial(caller.cancel, call)
 
     def _name_of_call(self, *callee: str) -> str:
         """The same in every run of the job, so that the callee can use it as an idempotency key."""

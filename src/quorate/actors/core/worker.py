@@ -324,10 +324,14 @@ class WorkerCore:
         else:
             partition.on_ask(ask, peer)
 
+    def activation_of(self, actor: layout.Actor) -> Activation | None:
+        """That of an actor, if it is in this worker's memory."""
+        partition = self.partitions.get(actor[:2])
+        return None if partition is None else partition.active.get(actor.key)
+
     def on_news(self, news: Over | Behind) -> None:
         """Tell an actor about a transaction that has called it."""
-        partition = self.partitions.get(news.actor[:2])
-        if partition is not None and (activation := partition.active.get(news.actor.key)):
+        if (activation := self.activation_of(news.actor)) is not None:
             if isinstance(news, Over):
                 activation.joins.on_over(news)
             else:

@@ -46,6 +46,7 @@ class Call:
     """
 
     stop_timer: Stop | None = None
+    is_over = False
 
     def __init__(self, ask: Ask, due_ms: int, then: Then) -> None:
         self.ask, self.due_ms, self.then = ask, due_ms, then
@@ -143,6 +144,7 @@ class Caller:
         if call not in self._calls:
             return False
         del self._calls[call]
+        call.is_over = True
         if call.stop_timer is not None:
             call.stop_timer()
         if call.link is not None:
