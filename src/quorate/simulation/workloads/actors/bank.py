@@ -64,8 +64,11 @@ class Bank:
 
     def start(self) -> None:
         """Start the first worker, after the steps that give it its settings."""
-        self.world.after(1, partial(self._machine, 1, {}))
+        self.world.after(1, self._start_first)
         self.world.at(self._end_us + 2, self._look)
+
+    def _start_first(self) -> None:
+        self._machine(1, {})
 
     def _machine(self, number: int, options: dict[str, int]) -> Machine:
         if number not in self._machines:

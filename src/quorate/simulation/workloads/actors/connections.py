@@ -49,7 +49,7 @@ class Side:
         """Close, and tell only its own process."""
         if not self.is_closed:
             self._close()
-            self.process.on_input(lambda: self.end and self.end.close("connection reset"))
+            self._tell(lambda end: end.close("connection reset"))
 
     def receive(self, data: bytes) -> None:
         """Pass bytes to the process."""
@@ -58,7 +58,7 @@ class Side:
                 self.process.answers_from_us, partial(self._send, self.other.reset)
             )
         elif not self.is_closed:
-            self.process.on_input(lambda: self.is_closed or (self.end and self.end.on_data(data)))
+            self._tell(lambda end: None if self.is_closed else end.on_data(data))
 
     def _close(self) -> None:
         self.is_closed = True
@@ -84,7 +84,10 @@ class Side:
             self.other = other = Side(process)
             other.other = self
             process.on_input(other.accept)
-            self.process.on_input(lambda: self.end and self.end.on_opened(self))
+            self._tell(lambda end: end.on_opened(self))
+
+    def _tell(self, event: Callable[[End], None]) -> None:
+        self.process.on_input(lambda: None if self.end is None else event(self.end))
 
     def accept(self) -> None:
         """Give it to the worker of its process."""
