@@ -21,6 +21,10 @@ from quorate.objects.values.sides import fit, refers_to_root
 from quorate.protocol.actor_records import STATE_BYTES_MAX, Reminder, State
 
 _SUSPENDS: Final = frozenset({"GET_AWAITABLE", "GET_ANEXT"})
+_READS: Final = (
+    *("LOAD_FAST", "LOAD_ATTR", "BUILD_TUPLE", "RETURN_"),
+    *("RESUME", "POP_TOP", "CALL_INTRINSIC_1", "RERAISE"),  # every coroutine has these
+)
 _EMPTY: Final = (list, dict, set, tuple, frozenset, bytearray, deque, Counter, OrderedDict)
 
 
@@ -31,6 +35,7 @@ class ActorClass:
         methods: by their names in calls.
         blank: the state of every new actor; None if each may have another.
         has_only_fields: no dataclass in its state saves an attribute that msgspec would skip.
+        getters: the calls whose answers depend on the fields alone.
         whole: reads and fills an instance, with the attributes that are not saved.
 
     Raises:
@@ -49,6 +54,9 @@ class ActorClass:
             for each in self.layout.catalog.by_class.values()
             if each.fields
         )
+        fields = set(self.layout.record.fields)
+        getters = [it for it in self.methods.values() if _is_getter(it.function, fields)]
+        self.getters = {it.encode((), {}) for it in getters if not it.signature.parameters}
         if hasattr(self.cls, "upgrade") and self.version == 1:
             raise InvalidClass(
                 f"{self.name}.upgrade runs when the version of an actor rises; declare one with "
@@ -78,8 +86,11 @@ class ActorClass:
 
     def state_of(self, it: Any, kept: dict[str, bytes], size_max: int = STATE_BYTES_MAX) -> State:
         """Encode an object's fields, and check them against their annotations. Raises Unfit."""
-        base = self.layout.save(it, size_max)[0]
-        if refers_to_root(base):  # an undo could not keep that reference
+        base = self.layout.flat_base(it)
+        # An undo could not keep a reference to the object itself.
+        if not 0 < len(base) <= size_max and refers_to_root(
+            base := self.layout.save(it, size_max)[0]
+        ):
             raise Unfit("has a field that refers to the actor itself; keep its key", self.name)
         return State(base, self.layout.shape, self.version, kept)
 
@@ -120,6 +131,13 @@ def suspends(function: Callable[..., Any]) -> bool:
     if code is None or hasattr(function, "__wrapped__"):
         return True
     return any(each.opname in _SUSPENDS for each in dis.get_instructions(code))
+
+
+def _is_getter(function: Callable[..., Any], fields: set[str]) -> bool:
+    """Whether a method does nothing but return fields."""
+    if suspends(function) or not fields.issuperset(function.__code__.co_names):
+        return False
+    return all(each.opname.startswith(_READS) for each in dis.get_instructions(function))
 
 
 def _layout_of(cls: type, name: str) -> Layout:

@@ -74,6 +74,7 @@ class Instance:
         self._it: Any = None
         self._state: State | None = None  # that its fields have, with their print
         self._print: object = None
+        self._got: tuple[State | None, dict[bytes, Outcome]] = None, {}  # the answers of getters
         self._copy: tuple[State, Any, object] | None = None  # for queries, with its print
 
     def enter(self, state: State, turn: Turn, done: Done) -> Stop | None:
@@ -131,6 +132,10 @@ class Instance:
 
     def query(self, state: State, turn: Turn, done: Done) -> Stop | None:
         """Run the turn's query on a copy of this state."""
+        asked = turn.job.asked
+        if self._got[0] is state and (got := self._got[1].get(asked)) is not None:
+            done(got)
+            return None
         kind, kept, self._copy = self._kind, self._copy, None
         if kept is None or kept[0] is not state:
             copy = kind.layout.load(state.base)[0]
@@ -147,6 +152,9 @@ class Instance:
             for name, each in self._private(copy).items():
                 if lent.get(name, lent) is not each:
                     kind.whole.fill(self._it, [(name, each)])
+            if asked in kind.getters:
+                self._got = state, self._got[1] if self._got[0] is state else {}
+                self._got[1][asked] = Outcome(answer, state)
             return Outcome(answer, state)
 
         return self._call(turn, copy, finish, done)

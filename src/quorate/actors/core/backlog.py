@@ -71,6 +71,8 @@ class Backlog:
 
     def peek(self, ledger: Ledger) -> Job | None:
         """The next job."""
+        if not self._letters and not ledger.record.reminders:
+            return self._first_call() if self.calls else None
         for _ in range(3):
             if self._kind == 0:
                 job = self._first_call()

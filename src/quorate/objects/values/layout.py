@@ -77,7 +77,6 @@ class Layout:
         described = [self._described(it) for _, it in sorted(self.catalog.by_name.items())]
         digest = blake2b(encode([self.version, described]), digest_size=8).digest()
         self.shape = int.from_bytes(digest) >> 1
-        self._hides_private = hides_private
         self._is_flat = not self.record.slots and self.record.has_dict
         self._scalars = {k: it.types & SCALARS for k, it in self.record.specs.items()}
 
@@ -112,8 +111,7 @@ class Layout:
         """
         if type(it) is not self.cls:
             raise Unfit("has become an instance of another class", self.name)
-        state: Any = self.record.state(it) if self._hides_private else self._is_flat and it.__dict__
-        if self._is_flat and len(state) < 32 and self._has_only_scalars(state):
+        if self._is_flat and len(state := it.__dict__) < 32 and self._has_only_scalars(state):
             try:
                 if len(base := encode(state)) <= size_max:
                     return base, Tracker(self.catalog, it, self._seat)
@@ -126,6 +124,14 @@ class Layout:
         if writer.keys.is_delicate:
             self._check_keys(base)
         return base, tracker
+
+    def flat_base(self, it: Any) -> bytes:
+        """What ``save`` gives for a dataclass of scalars, without a tracker; else empty."""
+        try:
+            state = self.record.state(it)
+            return encode(state) if type(it) is self.cls and self._has_only_scalars(state) else b""
+        except f.UNENCODABLE:
+            return b""
 
     def _check_keys(self, base: bytes) -> None:
         """Only a trial shows whether the user's own ``__hash__`` works while a state is read."""
