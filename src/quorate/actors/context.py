@@ -46,8 +46,6 @@ class Running:
     """What the tasks of one run of a method share. ``future`` makes what they can await."""
 
     task: object = None
-    has_kept_task = False
-    """It has failed, but one of its tasks is in an attribute of the actor, and goes on."""
 
     def __init__(self, turn: Turn, kind: ActorClass, future: Callable[[], Any]) -> None:
         self.turn, self.kind, self.caller, self._future = turn, kind, turn.worker.caller, future
@@ -87,7 +85,7 @@ class Running:
             )
 
     def _refuse_if_undone(self) -> None:
-        if self.turn.is_command and self.turn.has_failed and not self.has_kept_task:
+        if self.turn.is_command and self.turn.has_failed:
             raise UsageError(f"{self.turn.job.method} has failed, so its tasks can change no actor")
 
 

@@ -21,7 +21,7 @@ from quorate.actors.classes import ActorClass
 from quorate.actors.context import Running
 from quorate.actors.core.code import Done, Outcome
 from quorate.actors.core.turn import Turn
-from quorate.actors.strays import current_task, end_strays
+from quorate.actors.strays import Census, current_task
 from quorate.client.actor_handles import RUNNING
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
@@ -59,7 +59,7 @@ class Kind(ActorClass):
 
     def __init__(self, cls: type, runner: Runner) -> None:
         super().__init__(cls)
-        self.runner = runner
+        self.runner, self.census = runner, Census()
 
     def instance(self) -> Instance:
         """For a new activation."""
@@ -170,14 +170,16 @@ class Instance:
 
     def _print_of(self, it: Any) -> object:
         """Differs once the fields have changed. Their exact encoding takes many times as long."""
-        layout = self._kind.layout
-        if self._kind.has_only_fields:
-            try:
-                return _encode(layout.record.state(it))
-            except Exception:  # noqa: S110 - such as for a cycle; suppress() is slow
-                pass
+        if not self._kind.has_only_fields:
+            return self._exact_print_of(it)
         try:
-            return layout.save(it, 2 * STATE_BYTES_MAX)[0]
+            return _encode(self._kind.layout.record.state(it))
+        except Exception:  # such as for a cycle
+            return self._exact_print_of(it)
+
+    def _exact_print_of(self, it: Any) -> object:
+        try:
+            return self._kind.layout.save(it, 2 * STATE_BYTES_MAX)[0]
         except Unfit:
             return object()
 
@@ -278,8 +280,10 @@ class Instance:
             raise
         except BaseException as error:
             failure = error
-        if turn.is_command and (failure is not None or turn.doom or turn.waiting):
-            running.has_kept_task = await end_strays(self._it, self._private(self._it).values())
+        if turn.is_command and running.task and (failure is not None or turn.doom or turn.waiting):
+            turn.has_strays = True  # if it has given up a wait, that may have been for a thread
+            if turn.is_conflict or not isinstance(failure, (CancelledError, TimeoutError)):
+                turn.has_strays = await self._kind.census.has_strays()
         return value, failure
 
     def _outcome_of(self, turn: Turn, method: Method, error: BaseException) -> Outcome:

@@ -142,7 +142,9 @@ class Worker:
             try:
                 await self._client.spread(f"{ROOT}/{kind.name}")
             except QuorateError as error:
-                logger.warning("the partitions of %s stay in one group: %s", kind.name, error)
+                logger.warning(
+                    "this worker cannot spread the partitions of %s: %s", kind.name, error
+                )
 
     def metrics(self) -> str:
         """Its metrics in Prometheus' text format; none before it is open. Call it in its loop."""

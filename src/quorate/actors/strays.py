@@ -1,19 +1,22 @@
-"""Ends the tasks that a failed command leaves at work on its actor.
+"""Finds out whether a failed command has left tasks behind.
 
 When one branch of ``asyncio.gather`` raises, the others go on. They would change fields after the
-undo, and the next command would save that. A library's task that the command happened to start,
-such as the reader of a connection pool, has no reference to the actor and is left alone.
+undo, and the next command would save that. Neither they nor their threads can be stopped for
+certain, so the activation ends, and they keep an object that nobody saves.
 """
 
 from __future__ import annotations
 
 import asyncio
 import gc
-from collections.abc import Collection
+import time
 from contextvars import Context
-from typing import Any
+from typing import Any, Final
 
 from quorate.client.actor_handles import RUNNING
+
+_REST: Final = 10
+"""The pause between two counts, as a multiple of the time that the first has taken."""
 
 
 def current_task() -> object:
@@ -24,22 +27,29 @@ def current_task() -> object:
         return None
 
 
-async def end_strays(it: object, kept: Collection[object]) -> bool:
-    """Cancel the current method's other tasks that refer to ``it``, and wait for them.
+class Census:
+    """Counts the tasks of each method. That visits all tasks, so failures share one count."""
 
-    Returns:
-        Whether it has a task among ``kept``, which is meant to outlive it and goes on.
-    """
-    if (current := current_task()) is None:
-        return False
-    tasks, running = asyncio.all_tasks() - {current}, RUNNING.get()
-    own = [task for task in tasks if _context_of(task).get(RUNNING) is running]
-    meant = [task for task in own if any(task is each for each in kept)]
-    if strays := [task for task in own if task not in meant and _refers_to(task, it)]:
-        for task in strays:
-            task.cancel()
-        await asyncio.wait(strays)
-    return bool(meant)
+    def __init__(self) -> None:
+        self._next: asyncio.Future[dict[object, int]] | None = None
+        self._due = 0.0
+
+    async def has_strays(self) -> bool:
+        """Whether the current method has another task."""
+        await asyncio.sleep(0)  # those that were cancelled end now
+        if self._next is None:
+            loop = asyncio.get_running_loop()
+            self._next = loop.create_future()
+            loop.call_later(max(self._due - time.monotonic(), 0), self._count, self._next)
+        return (await asyncio.shield(self._next)).get(RUNNING.get(), 0) > 1
+
+    def _count(self, result: asyncio.Future[dict[object, int]]) -> None:
+        began, counts = time.monotonic(), dict[object, int]()
+        for task in asyncio.all_tasks():
+            running = _context_of(task).get(RUNNING)
+            counts[running] = counts.get(running, 0) + 1
+        self._next, self._due = None, began + _REST * (time.monotonic() - began)
+        result.set_result(counts)
 
 
 def _context_of(task: Any) -> Context:
@@ -47,12 +57,3 @@ def _context_of(task: Any) -> Context:
         return task.get_context() or Context()
     found = [*gc.get_referents(task), getattr(task, "_context", None)]
     return next((each for each in found if isinstance(each, Context)), Context())
-
-
-def _refers_to(task: Any, it: object) -> bool:
-    work = task.get_coro()
-    while (frame := getattr(work, "cr_frame", None)) is not None:
-        if any(each is it for each in frame.f_locals.values()):
-            return True
-        work = work.cr_await
-    return False

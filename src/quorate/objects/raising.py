@@ -99,4 +99,5 @@ def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:
     # A process that is a member also has the classes of kept code, which its program cannot catch.
     own = str(namespace.get("__name__")).partition(".")[0]
     tops = {kind: kind.__module__.partition(".")[0] for kind in found}
-    yield from sorted(tops, key=lambda kind: (tops[kind] != own, tops[kind].startswith("_kept")))
+    ranks = {"quorate": 1, own: 0}  # other libraries have a UsageError too
+    yield from sorted(tops, key=lambda it: (ranks.get(tops[it], 2), tops[it].startswith("_kept")))

@@ -2,12 +2,13 @@
 
 import importlib.util
 import sys
+import time
 
 import pytest
 
 import quorate
 from quorate.protocol import actor_records as records
-from quorate.protocol.actor_layout import PARTITIONS, folder_of
+from quorate.protocol.actor_layout import PARTITIONS, folder_of, partition_of
 from quorate.testing import QuorateServer
 from support.harness import PATIENCE, wait_until
 from support.worker_processes import WorkerProcesses
@@ -47,6 +48,10 @@ class Parser:
         child.terminate()
         child.join()
         return child.exitcode
+
+    @quorate.command
+    async def consult(self, keys: list[str]) -> None:
+        await asyncio.gather(*(quorate.actor(key, Parser).ponder(1) for key in keys))
 
     @quorate.command
     async def relay(self, key: str) -> None:
@@ -178,3 +183,15 @@ def test_slow_messages_beside_a_fatal_one_are_neither_blamed_nor_run_in_turn(sta
 def test_a_method_can_terminate_its_child_process(stage):
     """The child must not inherit the handler that drains the worker."""
     assert stage.actor("x").end_a_child() == -15
+
+
+def test_one_death_does_not_set_aside_a_command_with_many_callees(stage):
+    """The dead worker had several of their partitions."""
+    lock = folder_of("Parser", partition_of("x", PARTITIONS), "lock")
+    own = stage.client.election(lock).leader().note.decode()
+    keys = [f"callee-{number}" for number in range(40)]
+    stage.client.send(stage.actor("x").consult, keys)
+    time.sleep(0.5)
+    stage.workers.kill(next(each for each in stage.workers.running if each.address != own))
+    wait_until(lambda: stage.actor(keys[0]).get() or stage.failed(), PATIENCE, "it has ended")
+    assert [stage.actor(key).get() for key in keys] == [["pondered"]] * len(keys)

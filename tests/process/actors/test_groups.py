@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import pytest
 
 import quorate
-from process.actors.stage import stage, staged
+from process.actors.stage import stage, staged, until
 from quorate.protocol.actor_layout import FOLDERS
 from quorate.testing import QuorateServer
 
@@ -111,3 +111,23 @@ async def test_actors_follow_their_partitions_to_another_group(on):
     on.skip(worker, 3_600_000)
     await on.emptied(Account, key, "alarms")
     assert await ann.get() == 6
+
+
+@staged
+async def test_another_worker_stands_in_for_one_that_is_cut_off_from_a_group(on):
+    """That one stays a member in the other group. It gets its share back afterwards."""
+    on.partitions = 64
+    await on.worker(Account)
+    cut_off = await on.worker(Account, client=await on.connect(session_timeout_ms=2_000))
+    others = 3 - await on.client.group_of("/actors/Account/workers")
+
+    def held():
+        holds = [it.hold for it in cut_off.core.partitions.values() if it.is_serving]
+        return [hold for hold in holds if hold.core.group == others]
+
+    await until(lambda: sum(it.is_serving for it in cut_off.core.partitions.values()) == 32)
+    share = len(held())
+    with on.server.groups[others].cut(held()[0].core.session.id):
+        await until(lambda: not held())
+        await asyncio.gather(*(on.client.actor(str(n), Account).add(1) for n in range(200)))
+    await until(lambda: len(held()) == share)

@@ -1,6 +1,7 @@
 """Methods that leave tasks behind, hang, or go round in circles cost no data and stop no worker."""
 
 import asyncio
+import time
 import uuid
 from collections import defaultdict
 from contextlib import asynccontextmanager
@@ -11,6 +12,8 @@ import pytest
 
 import quorate
 from quorate.actors.core import turn
+from quorate.objects.interface import interface_of, raised
+from quorate.objects.raising import error_in
 from quorate.protocol.actor_layout import Actor, partition_of
 from quorate.protocol.actor_records import Letter, encode
 from quorate.testing import QuorateServer
@@ -72,6 +75,18 @@ class Purse:
             group.create_task(self._pay("", 0))
             group.create_task(self._pay("bob", 0.05))
 
+    def _spend(self):
+        time.sleep(0.05)
+        self.coins -= 10
+
+    async def pay_two_with_a_thread(self) -> None:
+        await asyncio.gather(self._pay("", 0), asyncio.to_thread(self._spend))
+
+    async def refuse(self) -> None:
+        self._tries = getattr(self, "_tries", 0) + 1
+        await asyncio.sleep(0)
+        raise quorate.Refused(self._tries)
+
     async def pay(self, to: str) -> None:
         await self._pay(to, 0)
 
@@ -93,7 +108,9 @@ async def give_later(to):
         await quorate.actor(to, Purse).add(10)
 
 
-@pytest.mark.parametrize("method", ["pay_two", "pay_two_from_outside", "pay_two_in_a_group"])
+@pytest.mark.parametrize(
+    "method", ["pay_two", "pay_two_from_outside", "pay_two_in_a_group", "pay_two_with_a_thread"]
+)
 def test_the_other_branch_of_a_failed_gather_changes_nothing(run, method):
     """Not even while the next command is running, and not in another actor."""
 
@@ -102,6 +119,54 @@ def test_the_other_branch_of_a_failed_gather_changes_nothing(run, method):
         with pytest.raises(quorate.Refused, match=r"^nobody$"):
             await getattr(ann, method)()
         assert (await ann.add(1, 0.2), await bob.add(0)) == (101, 100)
+
+    run(Purse, main)
+
+
+def test_a_plain_refusal_keeps_the_activation(run):
+    """It has left no task."""
+
+    async def main(client):
+        for tries in "12":
+            with pytest.raises(quorate.Refused, match=tries):
+                await client.actor("ann", Purse).refuse()
+
+    run(Purse, main)
+
+
+def test_joined_calls_do_not_starve_an_actors_own(run):
+    """Four payers always have a call waiting there."""
+
+    async def main(client):
+        async def pay(payer):
+            while True:
+                await client.actor(payer, Purse).pay("bob")
+
+        payers = [asyncio.ensure_future(pay(payer)) for payer in "wxyz"]
+        await asyncio.sleep(0.2)
+        assert await client.actor("bob", Purse, timeout_ms=10_000).add(0) > 100
+        for each in payers:
+            each.cancel()
+
+    run(Purse, main)
+
+
+def test_a_dropped_message_that_was_read_ahead_does_not_run(run):
+    """Its I/O would happen, although its save is refused."""
+
+    async def main(client):
+        ann, actor = client.actor("ann", Purse), Actor("Purse", partition_of("ann", 64), "ann")
+        busy = asyncio.ensure_future(ann.add(0, 0.3))
+        await asyncio.sleep(0.1)
+        await client.send(ann.add, 1, 0.5)
+        await client.send(ann.refuse)
+        await busy
+        await asyncio.sleep(0.1)
+        await client.delete(actor.path("inbox") + "-0000000001")
+        while await ann.add(0) == 100:
+            await asyncio.sleep(0.01)
+        with pytest.raises(quorate.Refused, match="1"):
+            await ann.refuse()
 
     run(Purse, main)
 
@@ -318,3 +383,16 @@ def test_a_drain_does_not_wait_for_a_query_that_no_worker_answers(server):
             asking.cancel()
 
     asyncio.run(main())
+
+
+class UsageError(Exception):
+    """Has the name of one of quorate's, in a module that is not the actor's."""
+
+    __module__ = "another_library"
+
+
+def test_an_error_of_quorate_does_not_arrive_as_its_namesake():
+    """Errors travel by name."""
+    carrier = interface_of(Curious, is_async=True).methods["ask"].error_parts
+    answer = raised(quorate.UsageError("why"), True)
+    assert type(error_in(answer, "Curious.ask", {"__name__": "app"}, carrier)) is quorate.UsageError

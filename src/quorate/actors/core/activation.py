@@ -137,7 +137,7 @@ class Activation:
             elif self.wants_rest:
                 yield from self._rest(ledger)
                 has_rested = True
-            elif self.joins.queue:
+            elif self.joins.queue and self._is_turn_of_joins(ledger):
                 yield from self.joins.serve(ledger)
             elif partition.is_closing or self._is_deferred():
                 break
@@ -149,6 +149,15 @@ class Activation:
             else:
                 break
         self._fall_asleep()
+
+    def _is_turn_of_joins(self, ledger: Ledger) -> bool:
+        if self.partition.is_closing or not (self.backlog.has_unread or self.backlog.peek(ledger)):
+            self.joins.streak = 0
+        elif self.joins.go_first or self._is_deferred():
+            self.joins.streak += 1
+        else:
+            return False
+        return True
 
     def _is_deferred(self) -> bool:
         if self._resume_ms and self._resume_ms <= self._host.now_ms():
@@ -234,7 +243,7 @@ class Activation:
             job.reply(Status.MOVED)
         self.backlog.refuse_calls()
         self.joins.abandon()
-        self.trials.end(is_saved=False)
+        self.trials.abandon()
         self._worker.active.pop(self, None)
 
     def end(self) -> None:
@@ -274,6 +283,8 @@ class Activation:
         assert ledger.state is not None
         outcome: Outcome = yield partial(turn.run, partial(instance.command, ledger.state))
         self._worker.counts["commands"] += not turn.has_stepped_back
+        if job.joint is None and not turn.has_stepped_back:
+            self.joins.streak = 0
         if outcome.state is None:
             return turn, outcome, False
         try:

@@ -109,9 +109,10 @@ class Agenda:
             if found[0] != self._last + 1:
                 return name in self._listed
             self._add(*found, name)
-        elif event.kind is EventKind.DELETED and self._pauses:  # dropped by an operator
-            found = layout.parse_letter(name)
-            if found and found[1] in self._pauses and name in self.mail.get(found[1], ()):
+        elif event.kind is EventKind.DELETED and (found := layout.parse_letter(name)):
+            if (activation := self._partition.active.get(found[1])) is not None:
+                activation.backlog.drop(name)  # an operator may have dropped it
+            if found[1] in self._pauses and name in self.mail.get(found[1], ()):
                 self.consume(found[1], name)
                 self.forgive(found[1], MAIL)
                 self._wake(found[1])

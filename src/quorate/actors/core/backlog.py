@@ -69,6 +69,12 @@ class Backlog:
         """Read the messages again before the next one runs; an operator may drop them."""
         self._letters.clear()
 
+    def drop(self, mail: str) -> None:
+        """Do not run a message that was read, and is gone."""
+        for job in [job for job in self._letters if job.mail == mail]:
+            self._letters.remove(job)
+            self._agenda.consume(self._actor.key, mail)
+
     def peek(self, ledger: Ledger) -> Job | None:
         """The next job."""
         if not self._letters and not ledger.record.reminders:

@@ -257,7 +257,9 @@ class Batch:
         activation, jobs = self._activation, self.jobs
         self._counts["refused_saves"] += 1
         activation.refusals += 1
-        activation.wants_rest = False
+        if self._has_run and not jobs:  # it was only the reason why a message waits
+            activation.refusals = 0
+            return
         if len(jobs) == 1 and not isinstance(error, _CURABLE):
             job, reason = jobs[0], f"it cannot be saved: {error}"
             activation.refusals = 0

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from quorate.actors.core.activation import Activation
 
 PATIENCE_MS: Final = 250
+STREAK_MAX: Final = 16
 BEHIND_MAX: Final = 64
 LOOK_MS: Final = 100
 COMMIT_MS: Final = 10_000
@@ -49,17 +50,23 @@ class Joins:
         queue: those that have not begun, with the times of their arrival.
         joint: the transaction that it has joined.
         is_expected: a call from the same worker is on its way.
+        streak: how many transactions it has served while a job of its own was waiting.
     """
 
     def __init__(self, activation: Activation) -> None:
         self.queue: dict[Job, int] = {}
         self.joint: Joint | None = None
-        self.is_expected = False
+        self.is_expected, self.streak = False, 0
         self._activation, self._partition = activation, activation.partition
         self._host = self._partition.host
         self._turns: list[Turn] = []
         self._ending: Ending | None = None
         self._resume: Callable[[], None] = lambda: None
+
+    @property
+    def go_first(self) -> bool:
+        """They keep other actors waiting, but must not starve the actor's own jobs."""
+        return self.streak < STREAK_MAX
 
     def is_within(self, joint: Joint | None) -> bool:
         """Whether it has joined this transaction."""
@@ -170,7 +177,8 @@ class Joins:
         self._turns.append(turn)
         if outcome.state is None:
             turn.wants_rest = False
-            if turn.changes:  # nothing but the abort takes back what its callees have done
+            # Only the abort takes back what its callees have done, or its strays may do.
+            if turn.changes or turn.has_strays:
                 turn.doom = turn.doom or outcome.answer
         change = activation.change(ledger)
         change.hold = self._partition.hold.path.rpartition("/")[2]

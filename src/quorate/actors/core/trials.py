@@ -26,6 +26,7 @@ from quorate.client.core.actors.host import Host
 from quorate.client.core.requests import Request
 from quorate.client.errors import NodeExists
 from quorate.protocol import actor_records as records
+from quorate.protocol.actor_layout import Actor
 from quorate.protocol.actor_records import Trial
 
 if TYPE_CHECKING:
@@ -36,6 +37,7 @@ LEAD_MS: Final = 10
 ALONE_MS: Final = 5_000
 """The same with two strikes, and how long it waits for the others. They may await each other."""
 STRIKES_MAX: Final = 6
+_SURVIVED_MAX: Final = 10_000
 
 
 class Court:
@@ -44,11 +46,13 @@ class Court:
     Attributes:
         queue: those that wait to begin. The first has its turn, and may have begun.
         running: those that have begun.
+        survived: the actors whose trials ended with a hold, while the worker ran on.
     """
 
     def __init__(self, host: Host) -> None:
         self.queue: OrderedDict[Trials, Callable[[], None]] = OrderedDict()
         self.running: dict[Trials, None] = {}
+        self.survived: dict[Actor, None] = {}
         self._host = host
 
     def enter(self, trials: Trials, resume: Callable[[], None]) -> None:
@@ -94,7 +98,9 @@ class Trials:
             return None
         (znode,) = yield from partition.store.read(requests.get, self._actor.path("trials"))
         self.exists = znode is not None
-        if znode is None or not is_inherited:
+        is_own = self._actor in partition.worker.court.survived
+        partition.worker.court.survived.pop(self._actor, None)
+        if znode is None or not is_inherited or is_own:
             partition.agenda.trials.pop(self._actor.key, None)
             return None
         self.singly, self._found = batch_max, records.decode(znode.data, Trial)
@@ -140,6 +146,13 @@ class Trials:
     def acquittal(self) -> list[Request[Any]]:
         """The part of a save that ends the trial."""
         return [self._partition.store.deletion(self._actor.path("trials"))] if self.exists else []
+
+    def abandon(self) -> None:
+        """The hold is over. If this worker gets it back, it knows that the job was harmless."""
+        worker = self._partition.worker
+        if self.exists and worker.is_steady and len(worker.court.survived) < _SURVIVED_MAX:
+            worker.court.survived[self._actor] = None
+        self.end(is_saved=False)
 
     def end(self, *, is_saved: bool) -> None:
         """Let the worker's next trial begin."""

@@ -50,7 +50,7 @@ class Job:
     Attributes:
         id: the same in every run, as is ``date_ms``.
         is_suspect: a worker may have ended while it ran this.
-        lost: the fences of the holds that have not answered its joined calls.
+        lost: the connections on which its joined calls got no reply, at most one for each run.
         due_ms: when the caller of a call stops waiting.
         behind: of a joined call, the actors that wait for it, as in ``Behind``.
         answer: of its latest run, with ``status``.
@@ -118,10 +118,11 @@ class Turn:
         waiting: its joined calls that have no reply yet.
         doom: the answer with which it must fail, whatever the method does.
         is_conflict: it must be undone and run again.
+        has_strays: it has failed, and tasks or threads of it may still change the object.
         wants_rest: it has called ``deactivate``.
     """
 
-    is_conflict = has_stepped_back = is_over = has_failed = wants_rest = False
+    is_conflict = has_strays = has_stepped_back = is_over = has_failed = wants_rest = False
     _was_cancelled = False
     doom, _sent_bytes = b"", 0
     _vacant_ms: int | None = None  # since when a callee's partition has had no worker
@@ -180,7 +181,7 @@ class Turn:
     def steps_back(self) -> bool:
         """Whether to let a joined call go first, before the method begins. It could be a cycle."""
         joins = self.activation.joins
-        if self.is_command and self.joint is None and not self.job.is_suspect:
+        if self.is_command and self.joint is None and not self.job.is_suspect and joins.go_first:
             self.has_stepped_back = self.is_conflict = joins.is_expected or bool(joins.queue)
             joins.is_expected = False
         return self.has_stepped_back
@@ -210,6 +211,7 @@ class Turn:
         elif not outcome.answer:
             outcome = Outcome(failed(outcome.reason), reason=outcome.reason)
         self.has_failed = outcome.state is None
+        self.activation.wants_rest |= self.has_strays
         then(outcome)
 
     def tell(self, ending: Ending) -> None:
@@ -327,7 +329,8 @@ class Turn:
             self.doom = self.doom or failed(f"{reply}; nothing changed")
             then(CallFailed(f"{reply}; nothing changed"))
             return
-        self.job.lost.update(dict.fromkeys(reply.lost))
+        if not self.is_conflict:  # one death breaks several calls
+            self.job.lost.update(dict.fromkeys(reply.lost[-1:]))
         self.doom = self.doom or reply.doom
         self.is_conflict |= reply.status is not Status.DONE
         for change in reply.changes:

@@ -29,13 +29,14 @@ from quorate.client.values import AclEntry
 from quorate.errors import UsageError
 from quorate.protocol import actor_layout as layout
 from quorate.protocol.actor_layout import ROOT, SECRET
-from quorate.protocol.recipe_layout import MEMBER
+from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER
 from quorate.protocol.zookeeper import Permission
 
 if TYPE_CHECKING:
     from quorate.actors.core.activation import Activation
 
 TICK_MS: Final = 1_000
+_LATE_MS: Final = 1_500
 STALL_MS: Final = 4_000
 SUCCESSION_MS: Final = 50
 """Between leaving the group and draining; the successors queue at the locks meanwhile."""
@@ -94,6 +95,9 @@ class WorkerCore:
         self.failure: Exception | None = None
         self._on_change, self._fibers = on_change, Fibers(self.fail)
         self._wanted: dict[tuple[str, int], Code] = {}
+        self._adopted: dict[tuple[str, int], Code] = {}  # until their owners queue again
+        self._owners: dict[str, list[str]] = {}
+        self._ticked_ms, self._was_late, self._stands_in = 0, False, False
         self._members: list[MemberCore] = []
         self._watches: list[Watch] = []
         self._shedding: dict[str, Stop] = {}
@@ -140,6 +144,7 @@ class WorkerCore:
         if not self.is_stopping:
             self.is_stopping = self._fibers.is_stopped = True
             self._wanted.clear()
+            self._adopted.clear()
             for watch in self._watches:
                 watch.close()
             for member in self._members:
@@ -228,6 +233,7 @@ class WorkerCore:
             members = yield from self.store.queue(path, MEMBER)
             notes = [note for each in members if (note := layout.parse_worker(each.note))]
             owners = layout.owners_of(kind, notes, (yield from self.store.prepare(kind)))
+            self._owners[kind] = owners
             for number, owner in enumerate(owners):
                 if owner == self.address:
                     self._wanted[kind, number] = code
@@ -244,13 +250,14 @@ class WorkerCore:
             yield from watch.events()
 
     def _take(self, place: tuple[str, int]) -> None:
-        if place in self._wanted and place not in self.partitions:
-            partition = self.partitions[place] = Partition(self, self._wanted[place], place[1])
+        code = self._wanted.get(place) or self._adopted.get(place)
+        if code is not None and place not in self.partitions:
+            partition = self.partitions[place] = Partition(self, code, place[1])
             self.host.enter(partition.hold)
 
     def _shed(self, kind: str | None = None) -> None:
         for place, partition in list(self.partitions.items()):
-            if place not in self._wanted and kind in (None, place[0]):
+            if not (place in self._wanted or place in self._adopted) and kind in (None, place[0]):
                 partition.drain()
         self._end_if_done()
 
@@ -263,14 +270,43 @@ class WorkerCore:
 
     def _tick(self) -> Steps[None]:
         while True:
-            before_ms = self.host.now_ms()
+            before_ms = self._ticked_ms = self.host.now_ms()
             yield self.store.sleep(min(TICK_MS, self.settings.idle_ms // 4 + 1))
-            if (taken_ms := self.host.now_ms() - before_ms) > STALL_MS:
+            self._was_late = (taken_ms := self.host.now_ms() - before_ms) > _LATE_MS
+            if taken_ms > STALL_MS:
                 self.host.report(
                     f"the worker stood still for about {taken_ms // 1000} s; if a method blocks "
                     "the event loop, move that call to asyncio.to_thread"
                 )
             self.look_at_clock()
+            if not self._stands_in and self.is_ready and self._members[0].core.layout is not None:
+                self._stands_in = True
+                for code in self.codes:
+                    for number in range(self.store.partitions.get(code.name, 0)):
+                        self._fibers.advance(self._stand_in(code, number))
+
+    @property
+    def is_steady(self) -> bool:
+        """Whether no method has blocked it just now."""
+        return not self._was_late and self.host.now_ms() - self._ticked_ms <= _LATE_MS
+
+    def _stand_in(self, code: Code, number: int) -> Steps[None]:
+        """In groups, a worker may stay a member and be cut off from its partition's group."""
+        place, path = (code.name, number), layout.folder_of(code.name, number, "lock")
+        watch = yield from self._watch(path)
+        while True:
+            if not (queue := (yield from self.store.queue(path, EXCLUSIVE))):
+                yield self.store.sleep(TICK_MS)
+                queue = yield from self.store.queue(path, EXCLUSIVE)
+            owners = self._owners.get(code.name, [])
+            if not queue and self.address in owners:
+                self._adopted[place] = code
+                self._take(place)
+            elif place in self._adopted and any(it.note == owners[number].encode() for it in queue):
+                del self._adopted[place]
+                if place in self.partitions and place not in self._wanted:
+                    self.partitions[place].drain()
+            yield from watch.events()
 
     def look_at_clock(self) -> None:
         """Wake the actors whose reminders are due, and drop the idle ones."""

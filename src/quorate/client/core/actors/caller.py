@@ -41,7 +41,7 @@ class Call:
     Attributes:
         link: carries the present sending.
         written_to: the link that has written that sending, or the last one of a call that is over.
-        lost: the fences of the holds that have taken it and not replied.
+        lost: by the fence of each hold that has taken it and not replied, the id of the link.
         obstacle: why it has no answer yet.
     """
 
@@ -53,7 +53,7 @@ class Call:
         self.route: Route | None = None
         self.link: Link | None = None
         self.written_to: Link | None = None
-        self.lost: dict[int, None] = {}
+        self.lost: dict[int, int] = {}
         self.obstacle, self.pause_ms = "", 1
 
     def __str__(self) -> str:
@@ -225,7 +225,7 @@ class Caller:
         if call not in self._calls or call.link is not None or route is None:
             return
         if ask.is_repeat and call.joins:
-            self._finish(call, Reply(0, Status.CONFLICT, lost=list(call.lost)))
+            self._finish(call, Reply(0, Status.CONFLICT, lost=list(call.lost.values())))
         elif ask.is_query and len(call.lost) >= LOSSES_MAX and route.fence not in call.lost:
             self.fail(call, CallFailed(f"{call}: {LOSSES_MAX} workers have ended during it"))
         elif route.address:
@@ -245,7 +245,7 @@ class Caller:
             del link.calls[call.ask.xid]
             if call.written_to is link:
                 call.ask.is_repeat = True
-                call.lost[call.ask.fence] = None
+                call.lost[call.ask.fence] = link.id
 
     def _pause(self, call: Call, obstacle: str) -> None:
         call.obstacle, call.pause_ms = obstacle, min(2 * call.pause_ms, PAUSE_MS_MAX)

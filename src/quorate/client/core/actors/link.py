@@ -31,6 +31,7 @@ class Link(wire.Channel):
         self.calls: dict[int, Call] = {}
         self._caller, self._secret = caller, b""
         self._nonce = caller.host.unique(wire.NONCE_BYTES)
+        self.id = int.from_bytes(self._nonce[:7])
         self._heard = self._told = self._silences = 0
         self._is_confirming = self._is_listening = False
         self._stop_dialling: Stop | None = None

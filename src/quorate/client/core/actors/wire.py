@@ -164,7 +164,7 @@ class Reply(Struct, array_like=True, tag=5, gc=False):
         answer: as in ``objects/wire.py``.
         changes: of a joined call, its own and those of its callees.
         doom: the answer with which the transaction must fail.
-        lost: the fences of holds that have not answered a joined call.
+        lost: the connections on which a joined call got no reply.
     """
 
     xid: int
