@@ -181,7 +181,7 @@ def test_deleting_the_secret_replaces_it(hosts):
             assert await b.actor("a", Safe).add() == 1
             old = (await a.get(SECRET)).data
             await a.delete(SECRET)
-            while it.core.secret == old:
+            while it.core.access.secret == old:
                 await asyncio.sleep(0.01)
             assert await is_closed_after(it.address, frame(wire.Heard(0, True)), old)
             assert await b.actor("a", Safe).add() == 2
@@ -223,7 +223,7 @@ def test_calls_over_tls(tmp_path):
 
 def test_new_znodes_get_an_acl_that_was_set_meanwhile(hosts, monkeypatch):
     """The worker is not restarted."""
-    monkeypatch.setattr("quorate.actors.core.worker.ACL_MS", 20)
+    monkeypatch.setattr("quorate.actors.core.access.ACL_MS", 20)
 
     async def main():
         async with quorate.connect(hosts, auth=ANN) as ann, worker(ann) as it:

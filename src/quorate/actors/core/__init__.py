@@ -2,7 +2,7 @@
 
 code        what it needs of an actor's class
 worker      follows the group of workers, and takes and sheds partitions
-peer        the connection with one caller
+peer        the connection with one caller; ``access`` has the secret that it proves
 partition   one hold; ``agenda`` has its messages and alarms
 activation  one living actor; ``backlog`` has its jobs, and ``ledger`` its record
 batch       some of its jobs, and their save

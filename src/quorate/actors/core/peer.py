@@ -46,17 +46,20 @@ class Peer(wire.Channel):
             self.close("it has sent an unexpected frame")
 
     def _shake_hands(self, frame: wire.Frame) -> None:
-        worker = self._worker
+        worker, secret = self._worker, self._worker.access.secret
         if (
             isinstance(frame, wire.Hello)
             and frame.protocol == wire.PROTOCOL
-            and worker.secret
+            and secret
             and not self._expected
         ):
             nonce = self._host.unique(wire.NONCE_BYTES)
             proven = (worker.address, frame.nonce, nonce)
-            self.caller, self._expected = frame.caller, wire.digest(worker.secret, b"c", *proven)
-            self.put(wire.Proof(nonce, wire.digest(worker.secret, b"w", *proven)))
+            self.caller, self._expected = (
+                frame.caller,
+                wire.digest(secret, b"c", *proven),
+            )
+            self.put(wire.Proof(nonce, wire.digest(secret, b"w", *proven)))
         elif (
             isinstance(frame, wire.Proof)
             and self._expected

@@ -12,25 +12,22 @@ from functools import partial
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from quorate.actors.core.access import Access
 from quorate.actors.core.code import Code
 from quorate.actors.core.partition import Partition
 from quorate.actors.core.peer import Peer
 from quorate.actors.core.trials import Court
-from quorate.client.core import requests
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Stop
-from quorate.client.core.actors.store import ACL_MS, Watch, value_of
+from quorate.client.core.actors.store import Watch
 from quorate.client.core.actors.wire import Ask, Behind, Over, Reply, Status
 from quorate.client.core.participant import Stage
 from quorate.client.core.parties import MemberCore
-from quorate.client.errors import NodeExists
 from quorate.client.values import AclEntry
-from quorate.errors import UsageError
 from quorate.protocol import actor_layout as layout
 from quorate.protocol.actor_layout import ROOT, SECRET
 from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER
-from quorate.protocol.zookeeper import Permission
 
 if TYPE_CHECKING:
     from quorate.actors.core.activation import Activation
@@ -43,7 +40,6 @@ SUCCESSION_MS: Final = 50
 STRANGERS_MAX: Final = 256
 PEERS_MAX: Final = 10_000
 QUEUED_BYTES_MAX: Final = 64 << 20
-SECRET_BYTES: Final = 32
 
 
 class WorkerSettings(NamedTuple):
@@ -90,7 +86,7 @@ class WorkerCore:
         self.active: OrderedDict[Activation, None] = OrderedDict()
         self.counts: Counter[str] = Counter()
         self.court = Court(self.host)
-        self.secret, self.queued_bytes = b"", 0
+        self.access, self.queued_bytes = Access(self.store, settings.acl), 0
         self.is_ready = self.is_stopping = self.is_over = False
         self.failure: Exception | None = None
         self._on_change, self._fibers = on_change, Fibers(self.fail)
@@ -107,28 +103,16 @@ class WorkerCore:
     # ---- its life ------------------------------------------------------------------------------
 
     def prepare(self) -> Steps[None]:
-        """Create the znodes that are missing.
-
-        Raises:
-            UsageError: those that exist are open to more clients than they should be.
-        """
-        store = self.store
-        yield from self._read_acl()
-        yield from self._read_secret()
-        (acl,) = yield from store.read(requests.get_acl, SECRET)
-        if acl and _is_open(acl.entries, Permission.READ) > _is_open(store.acl):
-            raise UsageError(
-                f"everybody may read {SECRET}, and so call every command, although {ROOT} is "
-                f"protected; delete {SECRET}, and the workers make a new one"
-            )
+        """Create the znodes that are missing. Raises as ``Access.prepare`` does."""
+        yield from self.access.prepare()
         for code in self.codes:
-            yield from store.prepare(code.name, self.settings.partitions)
+            yield from self.store.prepare(code.name, self.settings.partitions)
 
     def start(self) -> None:
         """Join the groups, after ``prepare``."""
         self.caller.own_workers[self.address] = self.accept
         self._fibers.advance(self._follow_secret())
-        self._fibers.advance(self._follow_acl())
+        self._fibers.advance(self.access.follow_acl())
         self._fibers.advance(self._tick())
         for code in self.codes:
             path, note = f"{ROOT}/{code.name}/workers", f"{self.address} {code.version}".encode()
@@ -181,47 +165,12 @@ class WorkerCore:
         yield from watch.open()
         return watch
 
-    def _read_acl(self) -> Steps[None]:
-        store, given = self.store, self.settings.acl
-        yield from store.prepare_root(given)
-        if given is not None and _is_open(store.acl) > _is_open(given):
-            raise UsageError(
-                f"{ROOT} exists and everybody may write it, so acl= would protect nothing; "
-                f"set the ACL of {ROOT} and of all below it, or delete it"
-            )
-
-    def _follow_acl(self) -> Steps[None]:
-        """No watch tells of a new ACL."""
-        while True:
-            yield self.store.sleep(ACL_MS)
-            yield from self._read_acl()
-
-    def _read_secret(self) -> Steps[None]:
-        """Only those who may write get to read it; the others must not call commands."""
-        store = self.store
-        while (secret := (yield from store.read_latest(SECRET))) is None:
-            yield from self._read_acl()
-            acl = [each for each in store.acl if each.permissions & Permission.WRITE]
-            part = requests.create_part(store.at(SECRET)[0], self.host.unique(SECRET_BYTES), acl)
-            (answer,) = yield from store.insist(
-                lambda: [requests.create(part, *store.at(SECRET))]  # noqa: B023 - used at once
-            )
-            if not isinstance(answer, NodeExists):
-                value_of(answer)
-        if len(secret) < SECRET_BYTES:
-            error = UsageError(f"{SECRET} has fewer than {SECRET_BYTES} bytes; delete it")
-            if not self.secret:
-                raise error
-            self.host.report(str(error))
-        elif secret != self.secret:
-            self.secret = secret
-            for peer in list(self._peers):
-                peer.close("the secret has changed")
-
     def _follow_secret(self) -> Steps[None]:
         watch = yield from self._watch(SECRET)
         while True:
-            yield from self._read_secret()
+            if (yield from self.access.read_secret()):
+                for peer in list(self._peers):
+                    peer.close("the secret has changed")
             yield from watch.events()
 
     # ---- partitions ----------------------------------------------------------------------------
@@ -372,7 +321,3 @@ class WorkerCore:
                 activation.joins.on_over(news)
             else:
                 activation.joins.on_behind(news)
-
-
-def _is_open(acl: Sequence[AclEntry], permission: Permission = Permission.WRITE) -> bool:
-    return any(scheme == "world" and granted & permission for granted, scheme, _ in acl)
