@@ -9,7 +9,7 @@
     /actors/Account/17/alarms/1798761600000-kann   empty: when the first reminder is due
     /actors/Account/17/trials/kann                 a ``Trial``
 
-A partition is never split between groups: its holder reads without ``sync``, because its lock and
+A partition is never split between groups: a new holder reads without ``sync``, because its lock and
 its records share a log.
 """
 

@@ -58,7 +58,7 @@ async def test_a_refused_message_is_listed_retried_and_dropped(quorate_actors, r
         await till.add(7)
         assert await run("retry", first["name"], first["name"]) == f"retried: {first['name']}\n"
         await actors.settle()
-        with pytest.raises(QuorateError, match="no job is called"):
+        with pytest.raises(QuorateError, match="nothing is called"):
             await run("drop", second["name"], first["name"])
         shown = await run("show", "Till", "ann", "--json")
         assert (shown["state"], shown["messages"]) == ({"cash": 2, "tags": ["planned"]}, [second])

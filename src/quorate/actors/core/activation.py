@@ -201,7 +201,10 @@ class Activation:
         partition, actor = self.partition, self.actor
         self.backlog.forget_letters()
         self._worker.counts["loads"] += 1
-        (znode,) = yield from self._store.read(requests.get, actor.path("state"))
+        if partition.has_joined:
+            znode = yield from self._store.latest(actor.path("state"))
+        else:
+            (znode,) = yield from self._store.read(requests.get, actor.path("state"))
         ledger = Ledger(partition.code, znode)
         known_ms, due_ms = partition.agenda.alarms.get(actor.key, 0), ledger.alarm_ms
         if not ledger.is_foreign and (known_ms != due_ms or (due_ms and self.refusals)):

@@ -150,6 +150,7 @@ class Joins:
             del self.queue[job]
             job.reply(Status.DONE, failed(f"it cannot be loaded: {ledger.defect}"))
             return
+        self._partition.has_joined = True
         before = ledger.state, ledger.record.state, ledger.record.reminders
         self.joint, self._ending, joining = job.joint, None, self._host.unique(8)
         event: Job | Ending = job

@@ -44,6 +44,7 @@ class Partition:
         turns: the methods that are running.
         is_serving: it holds, has read its folders, and has not given up.
         is_closing: it takes no new commands.
+        has_joined: other workers may have written its records, and this one's node may lag.
         has_doubted: a late commit may still name a record's version, so no record is deleted.
     """
 
@@ -57,7 +58,7 @@ class Partition:
         self.agenda = Agenda(self)
         self.active: dict[str, Activation] = {}
         self.turns: dict[Turn, None] = {}
-        self.is_serving = self.is_closing = self.has_doubted = False
+        self.is_serving = self.is_closing = self.has_joined = self.has_doubted = False
         self._has_begun = self._is_draining = False
         self._takes_joins = True
         self._guard: list[Request[Any]] = []

@@ -159,7 +159,7 @@ class Reader:
         mail = await self._mail(parts[1], int(parts[2]), "failed" if parts[3] == "f" else "inbox")
         found = await self._read([each for each in mail if each.name == name])
         if len(found) != 1:
-            reason = "several znodes are" if found else "no job is"
+            reason = "several znodes are" if found else "nothing is"
             raise QuorateError(f"{reason} called {name}; nothing was changed")
         return found[0]
 

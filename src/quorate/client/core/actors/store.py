@@ -16,7 +16,7 @@ from quorate.client.core.participant import RETRY_MS, TRANSIENT
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import ClientClosed, Conflict, NoAuth, NodeExists, NoNode
-from quorate.client.values import OPEN_ACL, AclEntry, Contender, Event
+from quorate.client.values import OPEN_ACL, AclEntry, Contender, Event, Znode
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol import recipe_layout
 from quorate.protocol.actor_layout import FOLDERS, PARTITIONS, ROOT
@@ -102,11 +102,17 @@ class Store:
         return [None if isinstance(each, NoNode) else value_of(each) for each in answers]
 
     def read_latest(self, path: str) -> Steps[bytes | None]:
-        """A znode's data after every write that anybody can know of."""
+        """The data of ``latest``."""
+        znode = yield from self.latest(path)
+        return None if znode is None else znode.data
+
+    def latest(self, path: str) -> Steps[Znode | None]:
+        """A znode after every write that anybody can know of."""
         at = self.at(path)
         synced, found = yield from self.insist(lambda: [requests.sync(*at), requests.get(*at)])
         value_of(synced)
-        return None if isinstance(found, NoNode) else bytes(value_of(found).data)
+        znode: Znode | None = None if isinstance(found, NoNode) else value_of(found)
+        return znode
 
     def queue(self, path: str, label: str) -> Steps[list[Contender]]:
         """The live participants of a recipe, oldest first."""
