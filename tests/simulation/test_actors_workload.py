@@ -4,8 +4,10 @@ import re
 
 import pytest
 
+from quorate.actors.core.partition import Partition
 from quorate.errors import BadInput
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
@@ -69,3 +71,51 @@ def test_a_wrong_step_is_refused(step, message):
     """The error says what is allowed."""
     with pytest.raises(BadInput, match=message):
         Run(scenario(f"1 0s {step}"))
+
+
+LAGGING_RELOAD = """\
+quorate scenario 1
+seed 1324
+workload actors
+nodes 3
+clients 4
+duration 710ms
+calm 5s
+set election_timeout_ms 300
+set election_retries 4
+set heartbeat_ms 50
+set log_keep_entries 20
+set append_bytes_max 1
+set announce_at_once 1
+set snapshot_bytes_min 1
+set hints 1
+set fresh_reads 0
+set lease_percent 0
+set once_percent 0
+set checked 0
+set link_bytes_per_ms 50
+set message_us 300
+set founding 1
+set auto_ids 0
+client 2 at 0s settings timeout=500ms quiet=300ms entry=1 hangup=100ms
+client 3 at 0s settings timeout=500ms quiet=100ms entry=1 hangup=100ms idle=400ms old port
+client 4 at 0s settings timeout=3000ms quiet=100ms entry=1 caller hangup=100ms patience=300ms
+client 4 at 70ms deposit cat
+at 300ms isolate-outbound 3
+client 2 at 400ms transfer cat dee think=8ms
+client 4 at 500ms transfer dee cat think=30ms
+at 530ms heal
+client 3 at 600ms transfer cat dee dee think=0ms
+at 690ms fill 2
+client 4 at 700ms get cat
+"""
+
+
+def test_a_reload_sees_the_commit_of_a_transaction_that_the_actor_has_joined(monkeypatch):
+    """Another worker has made it, and this one's node lags. Without the sync a query is stale."""
+    lagging = parse_scenario(LAGGING_RELOAD, "script")
+    assert Run(lagging).run().figures["refused_saves"]
+    never = property(lambda _: False, lambda *_: None)
+    monkeypatch.setattr(Partition, "has_joined", never, raising=False)
+    with pytest.raises(Violation, match="no query is stale"):
+        Run(lagging).run()
