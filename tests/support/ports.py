@@ -18,6 +18,7 @@ BLOCK_SIZE = 500
 # Below the kernel's ephemeral range, so that no outgoing connection takes a port meanwhile.
 BLOCKS = range(10_000, 32_500, BLOCK_SIZE)
 _NODES_OF_UP = 5
+_REFUSED_BY_BROWSERS = 10_080
 
 
 def free_ports(count: int) -> list[int]:
@@ -72,4 +73,4 @@ def _is_free(port: int) -> bool:
             sock.bind((HOST, port))
         except OSError:
             return False
-    return True
+    return port != _REFUSED_BY_BROWSERS
