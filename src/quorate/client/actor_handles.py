@@ -211,11 +211,7 @@ class ActorHandle(Handle, Generic[A]):
         stub.target.way.engine.with_driver(posting(stub, stub.target.way, args, kwargs))
 
     def _stub_of(self, function: object) -> BlockingStub:
-        interface = vars(self)["_interface"]
-        for name, method in interface.methods.items():
-            if any(vars(base).get(name) is function for base in interface.cls.__mro__):
-                return BlockingStub(self, method)
-        raise UsageError(f"{function!r} is not a command or query of {interface.name}")
+        return self._stub(vars(self)["_interface"].method_for(function))
 
 
 def blocking_handle(way: Way, key: str, cls: type[A], timeout_ms: float) -> ActorHandle[A]:

@@ -324,6 +324,13 @@ class Interface:
         if not self.methods:
             raise InvalidClass(f"{cls.__name__} has no public method, so nothing could call it")
 
+    def method_for(self, function: object) -> Method:
+        """The method that ``Stock.take`` names, also through a base. Raises UsageError."""
+        for name, method in self.methods.items():
+            if any(vars(base).get(name) is function for base in self.cls.__mro__):
+                return method
+        raise UsageError(f"{function!r} is not a command or query of {self.name}")
+
     def describe(self, asked: bytes) -> str:
         """An encoded call as Python: ``take(item='apple', count=1)``."""
         name, _, body = asked.partition(b" ")

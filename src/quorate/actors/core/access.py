@@ -7,7 +7,8 @@ from typing import Final
 
 from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps
-from quorate.client.core.actors.store import ACL_MS, Store, value_of
+from quorate.client.core.actors.store import ACL_MS, Store
+from quorate.client.core.participant import value_of
 from quorate.client.errors import NodeExists
 from quorate.client.values import AclEntry
 from quorate.errors import UsageError

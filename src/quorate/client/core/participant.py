@@ -288,7 +288,7 @@ class Participant(ABC):
             answer = yield from self._create_own_path()
             if not isinstance(answer, (NoNode, NoAuth)):
                 if not isinstance(answer, NodeExists):
-                    _value_of(answer)
+                    value_of(answer)
                 return
         for name in whole[1:].split(b"/"):
             above += b"/" + name
@@ -303,7 +303,7 @@ class Participant(ABC):
                 if isinstance(stat, NoNode):
                     raise answer
             elif not isinstance(answer, (NodeExists, NoNode)):
-                _value_of(answer)
+                value_of(answer)
 
     def _create_own_path(self) -> Steps[object]:
         """Return the answer. A container would do, but it is deleted with its data."""
@@ -365,7 +365,7 @@ class Participant(ABC):
         wire_path, path = self._at(name)
         (answer,) = yield [requests.delete(wire_path, path, None)]
         if not isinstance(answer, NoNode):
-            _value_of(answer)
+            value_of(answer)
 
     def _list(self) -> Steps[list[str]]:
         (names,) = yield from self._read([requests.children(*self._at())])
@@ -390,7 +390,7 @@ class Participant(ABC):
         """Read in one round trip; None stands for a missing znode."""
         answers = yield reads
         try:
-            return [None if isinstance(each, NoNode) else _value_of(each) for each in answers]
+            return [None if isinstance(each, NoNode) else value_of(each) for each in answers]
         except QuorateError:
             self._unwatch(keep=())  # the next attempt must not rely on them
             raise
@@ -458,10 +458,11 @@ class Participant(ABC):
 def ask(request: Request[T]) -> Steps[T]:
     """Send one request; return its value or raise its error."""
     (answer,) = yield [request]
-    return cast("T", _value_of(answer))
+    return cast("T", value_of(answer))
 
 
-def _value_of(answer: Any) -> Any:
+def value_of(answer: Any) -> Any:
+    """Raise an answer that is an error."""
     if isinstance(answer, QuorateError):
         raise answer
     return answer

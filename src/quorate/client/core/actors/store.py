@@ -12,12 +12,12 @@ from typing import Any, Final, TypeVar
 from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps, Wait
 from quorate.client.core.actors.host import Host
-from quorate.client.core.participant import RETRY_MS, TRANSIENT
+from quorate.client.core.participant import RETRY_MS, TRANSIENT, value_of
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import ClientClosed, Conflict, NoAuth, NodeExists, NoNode
 from quorate.client.values import OPEN_ACL, AclEntry, Contender, Event, Znode
-from quorate.errors import QuorateError, UsageError
+from quorate.errors import UsageError
 from quorate.protocol import recipe_layout
 from quorate.protocol.actor_layout import FOLDERS, PARTITIONS, ROOT
 from quorate.protocol.zookeeper import OpCode
@@ -207,13 +207,6 @@ def copyable(acl: Sequence[AclEntry]) -> Sequence[AclEntry]:
 def _paths_of(kind: str, partition: int) -> list[str]:
     top = f"{ROOT}/{kind}/{partition}"
     return [top, *(f"{top}/{folder}" for folder in FOLDERS)]
-
-
-def value_of(answer: Any) -> Any:
-    """Raise an answer that is an error."""
-    if isinstance(answer, QuorateError):
-        raise answer
-    return answer
 
 
 class Watch:

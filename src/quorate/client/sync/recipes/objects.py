@@ -191,10 +191,8 @@ class Handle(Generic[T]):
         self, method: Callable[Concatenate[T, P], R], /, *args: P.args, **kwargs: P.kwargs
     ) -> R:
         """Call a method with its types intact: ``handle.call(Stock.take, "apple")``."""
-        for name in self.__interface.methods:
-            if any(vars(base).get(name) is method for base in self.__interface.cls.__mro__):
-                return cast("R", getattr(self, name)(*args, **kwargs))
-        raise UsageError(f"{method!r} is not a command or query of {self.__interface.name}")
+        name = self.__interface.method_for(method).name
+        return cast("R", getattr(self, name)(*args, **kwargs))
 
     if not TYPE_CHECKING:  # type checkers would accept every name
 
