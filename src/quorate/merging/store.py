@@ -1,0 +1,50 @@
+"""What the lattices of one replica share: where the program's threads meet the client's."""
+
+from __future__ import annotations
+
+from _thread import RLock  # gevent leaves it alone, and a signal handler may enter it again
+from collections.abc import Callable
+from copy import copy
+from typing import Any
+
+from quorate.errors import QuorateError, Refused
+from quorate.protocol.merging_rows import FULL_BYTES
+
+
+class Sealed(Refused):
+    """The value is sealed, or is being sealed, and takes no more updates."""
+
+
+class Full(Refused):
+    """The value has reached its size limit. The keys that it has can still be updated."""
+
+
+class Store:
+    """Admits updates, and notes where they were made.
+
+    Attributes:
+        lock: held to change a lattice, and never for longer than one row takes.
+        leaves: the lattices that have a row, by its key.
+        updated: those with updates that are in no delta yet.
+        refusal: what updates raise; ``guard`` may raise too.
+        writer, writes: the id of the replica, and its count of versioned writes.
+        is_final: this is the result of a seal.
+    """
+
+    def __init__(self, path: str) -> None:
+        self.path, self.lock = path, RLock()
+        self.leaves: dict[bytes, Any] = {}
+        self.updated: list[Any] = []
+        self.refusal: QuorateError | None = None
+        self.guard: Callable[[], None] = lambda: None
+        self.writer, self.writes, self.size_bytes = b"", 0, 0
+        self.is_full = self.is_final = False
+
+    def admit(self, growth_bytes: int) -> None:
+        """Raise unless an update may be made that adds this much."""
+        self.guard()
+        if self.refusal is not None:
+            raise copy(self.refusal)  # each caller adds its own traceback
+        if growth_bytes > 0 and (self.is_full or self.size_bytes + growth_bytes > FULL_BYTES):
+            reason = f"{self.path} is full ({FULL_BYTES:,} bytes); put new keys at another path"
+            raise Full(reason, self.path)
