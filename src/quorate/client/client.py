@@ -67,6 +67,8 @@ from quorate.protocol.shards import ROOT_GROUP
 
 if TYPE_CHECKING:
     from quorate.client.actor_handles import ActorHandle  # noqa: F401 - for the blocking twin
+    from quorate.client.core.merging.replica import ReplicaCore
+    from quorate.client.recipes.merging import Replica
 
 A = TypeVar("A")
 P = ParamSpec("P")
@@ -92,6 +94,7 @@ class Client:
         self._engine = engine
         self._root = root
         self._updater = Updater(engine)
+        self._replicas: dict[Any, ReplicaCore] = {}
 
     def __del__(self) -> None:
         if self._was_opened:
@@ -834,6 +837,34 @@ class Client:
             self, self._engine, path, self._root, reads=reads, acl=acl, timeout_ms=timeout_ms
         )
         return Handle(link, cls)
+
+    # ---- merging values (docs/merging.md) ------------------------------------------------------
+
+    def merging(
+        self, path: str, cls: type[T], *, every_ms: float = 100, acl: Sequence[AclEntry] = OPEN_ACL
+    ) -> Replica[T]:
+        """A replica whose updates cost no I/O: ``async with client.merging("/a", Usage) as usage``.
+
+        Args:
+            path: of the value; created if missing.
+            cls: a dataclass whose fields are lattices of ``quorate.merging``.
+            every_ms: how often the replica sends its updates and learns those of others.
+            acl: of the znodes that the replica creates.
+        """
+        from quorate.client.recipes.merging import Replica  # noqa: PLC0415 - loads msgspec
+
+        encode_path(path, self._root)
+        every_ms = milliseconds("every_ms", every_ms, 1)
+        return Replica(
+            self,
+            self._engine,
+            self._replicas,
+            path,
+            cls,
+            every_ms=every_ms,
+            root=self._root,
+            acl=acl,
+        )
 
     # ---- actors (docs/actors.md) ---------------------------------------------------------------
 

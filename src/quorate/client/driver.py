@@ -48,6 +48,8 @@ from quorate.objects.wire import RESULT
 from quorate.protocol.extensions import SocketAddress
 
 if TYPE_CHECKING:
+    from quorate.client.core.merging.replica import ReplicaCore
+    from quorate.client.core.merging.replicas import Replicas
     from quorate.client.core.routing.router import Router
 
 T = TypeVar("T")
@@ -154,6 +156,7 @@ class Driver(ABC):
         self.closer: ContenderCore | None = None
         self.actors: Any = None
         self._pid = 0
+        self._replicas: Replicas | None = None
         self._logs: defaultdict[SessionCore, SessionLog] = defaultdict(SessionLog)
         self._timeouts: dict[Request[Any], Timer] = {}
         self.tls = tls
@@ -411,6 +414,15 @@ class Driver(ABC):
             self.front.enter(participant, now_ms())
             self._turn_soon()
 
+    def share(self, replica: ReplicaCore) -> None:
+        """Start a replica of a merging value, unless that was done."""
+        from quorate.client.core.merging.replicas import Replicas  # noqa: PLC0415 - loads msgspec
+
+        self._callers_loop()
+        self._replicas = self._replicas or Replicas()
+        self._replicas.add(replica, self.front, now_ms())
+        self._turn_soon()
+
     async def finish(self, call: ParkedCall, due_ms: int | None) -> None:
         """Wait until a parked call has its answer; withdraw it at ``due_ms`` or when cancelled.
 
@@ -587,6 +599,8 @@ class Driver(ABC):
     def _tick(self) -> None:
         self._timer = None
         self.front.tick(now_ms())
+        if self._replicas is not None:
+            self._replicas.tick(self.front, now_ms())
         self._turn()
 
     def _turn_for(self, core: SessionCore) -> None:
@@ -610,7 +624,7 @@ class Driver(ABC):
                 self._links[core].write(out)
             if finished:
                 self._finish(finished)
-        self._set_timer(core.lease_keeper.holders)
+        self._end_turn(core.lease_keeper.holders)
 
     def _turn_routed(self) -> None:
         if self.router is None:
@@ -620,7 +634,7 @@ class Driver(ABC):
         self._taken.extend(self.router.take())
         while self._taken:  # a turn within this one performs the rest before its own
             self._perform(*self._taken.popleft())
-        self._set_timer(self.router.has_holders)
+        self._end_turn(self.router.has_holders)
 
     def _perform(self, core: SessionCore, effects: Effects) -> None:
         hang_up, endpoint, out, states, woken, finished, changed, linger = effects
@@ -650,7 +664,7 @@ class Driver(ABC):
                 observe()
         if finished:
             self._finish(finished)
-        if states or changed or endpoint is not None:
+        if (states or changed or endpoint is not None) and not core.settings.is_relay:
             self._logs[core].report(core, states, changed)
 
     def _finish(self, finished: list[tuple[Request[Any], Any, QuorateError | None]]) -> None:
@@ -666,8 +680,12 @@ class Driver(ABC):
             else:
                 future.set_exception(error)
 
-    def _set_timer(self, has_holders: object) -> None:
+    def _end_turn(self, has_holders: object) -> None:
         due_ms = self.front.deadline_ms
+        if self._replicas is not None:
+            for relay, effects in self._replicas.take():
+                self._perform(relay, effects)
+            due_ms = self._replicas.deadline_ms(due_ms)
         if has_holders and due_ms is not None:
             due_ms = min(due_ms, now_ms() + LOOK_MS)
         if self._timer is not None:

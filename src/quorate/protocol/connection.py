@@ -56,6 +56,7 @@ class FrameKind(IntEnum):
     NEGOTIATE = 14  # from quorate's own client
     NO_SPACE = 15  # a write over the cap on data; set by the service, never here
     UNDECIDED = 16  # writes that may be over that cap, and wait; likewise
+    RELAY = 17  # deltas of a merging value, for a node without a quorum
 
 
 FrameList: TypeAlias = list[tuple[FrameKind, bytes]]
@@ -79,6 +80,7 @@ _KINDS: Final[dict[int, FrameKind]] = {
     int(OpCode.AUTH): FrameKind.AUTH,
     int(OpCode.SASL): FrameKind.AUTH,
     int(OpCode.NEGOTIATE): FrameKind.NEGOTIATE,
+    int(OpCode.RELAY): FrameKind.RELAY,
     int(OpCode.CHECK): FrameKind.BROKEN,  # only inside a multi; ZooKeeper 3.8 hangs up
 }
 

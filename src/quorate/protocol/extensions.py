@@ -26,6 +26,9 @@ OWN_CLIENT: Final = b"quorate client 1"
 OWN_SUPERVISOR: Final = b"quorate superv 1"
 """In its place from a group's supervisor, which may pass ``sessions_max``. It grants no rights."""
 
+OWN_RELAY: Final = b"quorate relay  1"
+"""In its place for a read-only session or none: a node with a quorum closes the connection."""
+
 OWN_SESSION_PREFIX: Final = b"\xffquor"
 """Leaves 88 random bits. Not a prefix of ``OWN_CLIENT``, which another service might echo."""
 

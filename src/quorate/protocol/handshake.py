@@ -95,11 +95,17 @@ def encode_refused(*, has_read_only: bool) -> bytes:
 # ---- the client's side ---------------------------------------------------------------------------
 
 
-def encode_connect(last_zxid_seen: int, timeout_ms: int, session_id: int, password: bytes) -> bytes:
+def encode_connect(
+    last_zxid_seen: int,
+    timeout_ms: int,
+    session_id: int,
+    password: bytes,
+    is_read_only: bool = False,
+) -> bytes:
     """Open or resume a session: a ConnectRequest with its length prefix."""
     assert len(password) == PASSWORD_BYTES
     head = _REQUEST.pack(0, last_zxid_seen, timeout_ms, session_id, PASSWORD_BYTES)
-    return _LENGTH.pack(len(head) + PASSWORD_BYTES + 1) + head + password + b"\0"
+    return _LENGTH.pack(len(head) + PASSWORD_BYTES + 1) + head + password + bytes((is_read_only,))
 
 
 def parse_connected(frame: bytes) -> tuple[int, int, bytes]:

@@ -86,6 +86,10 @@ class OpCode(IntEnum):
     STRAYS = 0x71750054
     MOVES = 0x71750055
     CLAIM = 0x71750060
+    # quorate extensions for merging values, see merging.py
+    EXCHANGE = 0x71750080
+    CHANGES = 0x71750081
+    RELAY = 0x71750082
 
 
 WRITES: Final = frozenset(
@@ -116,6 +120,7 @@ WRITES: Final = frozenset(
         OpCode.CUT,
         OpCode.TURN,
         OpCode.END_TURN,
+        OpCode.EXCHANGE,
     }
 )
 """Requests that go through the log."""
@@ -140,6 +145,7 @@ READS: Final = frozenset(
         OpCode.MOVES,
         OpCode.PENDING,
         OpCode.IN_VIEW,
+        OpCode.CHANGES,
     }
 )
 """Requests that one replica answers from its own tree."""
@@ -199,6 +205,8 @@ class ErrorCode(IntEnum):
     VIEW_MISSING = -7011
     VIEW_EXPIRED = -7012
     OBJECT_NOT_KEPT = -7013
+    # quorate extension, sent only in reply to the requests of merging values.
+    NOT_MERGING = -7020
 
 
 class EventType(IntEnum):

@@ -56,6 +56,9 @@ LEVEL_WITH_REFUSALS: Final = 2
 LEVEL_WITH_GROUPS: Final = 2
 """From this level on, a multi may have ``unchanged`` parts, and a cluster may be a group."""
 
+LEVEL_WITH_MERGING: Final = 2
+"""From this level on, a znode may take the deltas of a merging value."""
+
 GAPS_MAX: Final = 16
 FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20

@@ -57,6 +57,7 @@ _FINISH: Final = int(OpCode.FINISH)
 _MAY_SET_ACL: Final = frozenset({_SET_ACL, int(OpCode.DECIDE), _FINISH})
 _NAMES: Final = {
     int(OpCode.SET_DATA): "set_data",
+    int(OpCode.EXCHANGE): "merge",
     int(OpCode.DELETE): "delete",
     int(OpCode.RESHARD): "reshard",
 }

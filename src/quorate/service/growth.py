@@ -17,6 +17,7 @@ from quorate.protocol.extensions import RECIPE_MODE
 from quorate.protocol.jute import Reader
 from quorate.protocol.moves import read_move
 from quorate.protocol.zookeeper import OpCode
+from quorate.tree import merging
 from quorate.tree.acl import Acl, Entry, read_acl
 from quorate.tree.footprint import (
     OBJECT_FACTOR,
@@ -108,6 +109,8 @@ def growth_of(state: State, session: Session | None, frame: bytes) -> Growth:
                 return growth
         if opcode == OpCode.CALL:
             _count_call(growth, state, reader.string(), frame, reader.at)
+        elif opcode == OpCode.EXCHANGE:
+            growth.count(merging.growth_bytes(state, reader))
         elif opcode == OpCode.STAGE:
             read_move(reader)
             reader.int32()

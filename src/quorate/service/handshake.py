@@ -13,6 +13,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.connection import FrameKind
 from quorate.protocol.extensions import (
     OWN_CLIENT,
+    OWN_RELAY,
     OWN_SESSION_PREFIX,
     OWN_SUPERVISOR,
     is_own_session,
@@ -130,6 +131,8 @@ class Handshakes:
             self._refuse_lost_history(client, seen)
         elif self._availability.read_only.accepts(request, self._tree.zxid):
             self._connect_read_only(client, request)
+        elif request.password == OWN_RELAY:
+            self._connections.close(client, "it asks for read-only mode, which is not on")
         elif seen <= self._tree.zxid:
             self._connect_through_log(client, request)
         elif not self.lost_history.is_lost(request):

@@ -97,6 +97,8 @@ class RareRequests:
             self._answer_auth(client, frame, session)
         elif kind is FrameKind.NEGOTIATE:
             self._negotiate(client, xid, frame)
+        elif kind is FrameKind.RELAY and client.is_read_only:
+            self._relay(client, xid, frame, session)
         elif kind in _OVER_LIMIT:
             client.notify(reply_to_refused(self._tree.state, session, frame, _OVER_LIMIT[kind]))
         elif kind is FrameKind.DENIED:
@@ -106,8 +108,18 @@ class RareRequests:
             self._reply(client, xid, ErrorCode.OK)
             self._connections.close(client, "the client closed its session")
         else:
-            assert kind is FrameKind.UNKNOWN
+            assert kind is FrameKind.UNKNOWN or kind is FrameKind.RELAY
             client.notify(encode_reply(xid, -1, ErrorCode.UNIMPLEMENTED))
+
+    def _relay(self, client: Client, xid: int, frame: bytes, session: Session) -> None:
+        try:
+            body = self._availability.read_only.relay.answer(self._tree.state, session, frame)
+        except Refused as refused:
+            self._reply(client, xid, refused.code)
+            return
+        self._reply(client, xid, ErrorCode.OK, body)
+        client.out_bytes += len(client.out[-1])
+        self._connections.limit_output(client, frame, self._tree.zxid)
 
     def _negotiate(self, client: Client, xid: int, frame: bytes) -> None:
         asked, settings = parse_negotiate(frame, REQUEST_HEADER.size), self._settings

@@ -27,6 +27,7 @@ from typing import Final
 from quorate.protocol.handshake import PASSWORD_BYTES, ConnectRequest
 from quorate.service.batch import Identity
 from quorate.service.client import Client
+from quorate.service.relay import Relay
 from quorate.tree.sessions import Owner, Session
 
 READ_ONLY_AFTER_MS: Final = 2_000
@@ -50,6 +51,7 @@ class ReadOnlyMode:
 
     Attributes:
         is_on: this node is read-only now.
+        relay: the deltas of merging values that it was given meanwhile.
     """
 
     def __init__(
@@ -61,6 +63,7 @@ class ReadOnlyMode:
         is_allowed: bool,
     ) -> None:
         self.is_on = False
+        self.relay = Relay()
         self._node_id = node_id
         self._incarnation = incarnation
         self._is_allowed = is_allowed
@@ -86,6 +89,7 @@ class ReadOnlyMode:
             return False
         self.is_on = False
         self._heard_ms.clear()
+        self.relay = Relay()
         return True
 
     def begin_if_due(self, unserved_ms: int) -> bool:

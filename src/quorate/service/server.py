@@ -54,6 +54,7 @@ from quorate.service.data_cap import NO_CAP
 from quorate.service.object_upkeep import NOTICES, ObjectUpkeep
 from quorate.service.read_only_mode import READ_ONLY_MODE
 from quorate.service.reconfigurations import ReconfigRequest
+from quorate.service.relay import RELAYED
 from quorate.service.service import ClientService
 from quorate.service.settings import ServiceSettings
 from quorate.service.status import (
@@ -378,6 +379,9 @@ class CoordinationServer:
         """
         if channel == _NOTICE and not is_for_timekeeper(payload):
             self._tracker.receive_notice(payload)
+        elif channel == _NOTICE and payload.startswith(RELAYED):
+            if (mode := self.service.availability.read_only).is_on:
+                mode.relay.receive(payload)
         elif self._objects is not None and channel == _NOTICE and payload.startswith(NOTICES):
             self._objects.receive(peer, payload, self._now_ms)
         else:
@@ -508,7 +512,7 @@ class CoordinationServer:
         if self._objects is not None and self._objects.auditor.has_report():
             return False
         has_work = self.service.connections.has_output or self._tracker.has_notice(self._now_ms)
-        return not has_work and self.is_quiet()
+        return not has_work and not self.service.availability.read_only.is_on and self.is_quiet()
 
     def _notify_leader(self, turn: ServerTurn) -> None:
         """Tell the leader which sessions were heard from; at most once a tick."""
@@ -518,7 +522,11 @@ class CoordinationServer:
             others = [node for node in self.configuration().members if node != self.node_id]
             for node, data in self._objects.take_notices(leader, others, self._now_ms):
                 turn.sends.append((node, Channel.NOTICE, data))
-        if leader not in (NO_LEADER, self.node_id):
+        if leader == NO_LEADER:
+            for data in self.service.availability.read_only.relay.take_notices():
+                peers = [node for node in self.configuration().members if node != self.node_id]
+                turn.sends += [(node, Channel.NOTICE, data) for node in peers]
+        elif leader != self.node_id:
             notice = self._tracker.take_notice(self._now_ms)
             if notice is not None:
                 turn.sends.append((leader, Channel.NOTICE, notice))

@@ -24,7 +24,7 @@ from quorate.protocol.zookeeper import (
     ErrorCode,
     OpCode,
 )
-from quorate.tree import object_calls
+from quorate.tree import merging, object_calls
 from quorate.tree.acl import ADMIN, OPEN_ACL, READ
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
@@ -349,6 +349,17 @@ def _ask(request: Request, reader: Reader) -> bytes:
     return request.reply(object_calls.ask(request.state, request.session, reader.data, reader.at))
 
 
+def _changes(request: Request, reader: Reader) -> bytes:
+    try:
+        path, since, watch = reader.string(), reader.int64(), reader.boolean()
+    except RemoteProtocolError:
+        raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+    znode = merging.find(request.state, request.session, path)
+    if watch and request.watcher is not None:
+        request.watches.add(request.watches.data, path, request.watcher)
+    return request.reply(merging.encode_changes(request.state, path, znode, since))
+
+
 def encode_stat_reply(xid: int, zxid: int, znode: Stored) -> bytes:
     """A whole reply whose body is a Stat: that of exists, setData and setACL."""
     if isinstance(znode, bytes):
@@ -390,6 +401,7 @@ HANDLERS: Final[dict[int, _Handler]] = {
     OpCode.GET_ALL_CHILDREN_NUMBER: _get_all_children_number,
     OpCode.WHO_AM_I: _who_am_i,
     OpCode.ASK: _ask,
+    OpCode.CHANGES: _changes,
     OpCode.LIST: _only_in_groups,
     OpCode.COUNT: _only_in_groups,
     OpCode.EXPORT: _only_in_groups,

@@ -23,7 +23,7 @@ from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_WITH_GROUPS
-from quorate.tree import cuts, object_calls, objects, parked_calls
+from quorate.tree import cuts, merging, object_calls, objects, parked_calls
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
 from quorate.tree.group import commit
 from quorate.tree.multi import MULTI_PARTS, ZOOKEEPER_PARTS, apply_multi, read_create, read_multi
@@ -203,7 +203,13 @@ _OF_LEVEL_2: Final[dict[int, Handler]] = {OpCode.CUT: cuts.apply_cut}
 
 def _table(once: dict[int, Handler]) -> dict[int, Handler]:
     wrapper = once_handler(once, _OF_LEVEL_2)
-    return {**once, **_OF_LEVEL_2, OpCode.CLOSE_SESSION: apply_close_session, OpCode.ONCE: wrapper}
+    return {
+        **once,
+        **_OF_LEVEL_2,
+        OpCode.CLOSE_SESSION: apply_close_session,
+        OpCode.ONCE: wrapper,
+        OpCode.EXCHANGE: merging.apply_exchange,  # its deltas have numbers of their own
+    }
 
 
 HANDLERS: Final = _table(_ONCE)

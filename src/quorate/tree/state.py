@@ -36,6 +36,7 @@ from quorate.tree.commit_wait import CommitWait
 from quorate.tree.digest import Digest
 from quorate.tree.footprint import acl_bytes, data_factor, footprint_bytes
 from quorate.tree.group.group import Group
+from quorate.tree.merging_changes import RecentChanges
 from quorate.tree.paths import SYSTEM, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
 from quorate.tree.refused import Refused
@@ -92,6 +93,7 @@ class State:
         host: this node's classes; not state.
         acls: one object for equal ACLs; a cache, not state.
         replies: encoded ``getData`` replies; a cache, not state.
+        recent_changes: of merging values; a cache, not state.
         digest_notes: the digest, with the znodes and sessions to rehash.
         capture: the running snapshot, if any.
         listeners: of changes (``changes.py``); not state.
@@ -155,6 +157,7 @@ class State:
         self.znodes: Table = Table(self._packing, self.objects)
         self.digest_notes: Digest = self.znodes.digest
         self.replies = ReplyCache()
+        self.recent_changes = RecentChanges()
         self.quotas: Quotas | None = None
         self.needs_accounting = False
         self.group: Group | None = None

@@ -44,6 +44,7 @@ class SessionSettings(NamedTuple):
         hangup_timeout_ms: the session ends this long after the client hangs up; 0: only by its
             timeout. None: 0 until the first participant enters, then ``HANGUP_TIMEOUT_MS``.
         is_supervisor: ask for one of the sessions that groups reserve for their supervisors.
+        is_relay: ask for a new read-only session on every connection, and accept no other.
     """
 
     endpoints: tuple[Endpoint, ...]
@@ -56,6 +57,7 @@ class SessionSettings(NamedTuple):
     request_bytes_max: int = FRAME_SIZE_MAX
     hangup_timeout_ms: int | None = None
     is_supervisor: bool = False
+    is_relay: bool = False
 
 
 class Effects(NamedTuple):

@@ -39,6 +39,7 @@ from quorate.client.values import EventKind, Session, State
 from quorate.errors import QuorateError
 from quorate.protocol.extensions import (
     OWN_CLIENT,
+    OWN_RELAY,
     OWN_SUPERVISOR,
     Granted,
     SocketAddress,
@@ -272,7 +273,9 @@ class SessionCore:
             traffic.last_zxid = 0
         self._seen_zxid = traffic.last_zxid
         traffic.out.append(
-            encode_connect(self._seen_zxid, timeout_ms, self.session.id, self._password)
+            encode_connect(0, timeout_ms, 0, OWN_RELAY, is_read_only=True)
+            if self.settings.is_relay
+            else encode_connect(self._seen_zxid, timeout_ms, self.session.id, self._password)
         )
 
     def closed(self, reason: str, now_ms: int, *, by_node: bool = True) -> None:
@@ -483,7 +486,7 @@ class SessionCore:
 
     def _limit_backoff(self) -> None:
         """A long backoff would cost holds, and keep other clients waiting."""
-        if self.participants and self._phase is Phase.BACKOFF:
+        if (self.participants or self.settings.is_relay) and self._phase is Phase.BACKOFF:
             due_ms = self.now_ms + self.session.timeout_ms // 16
             self._phase_due_ms = min(self._phase_due_ms, due_ms)
 

@@ -41,6 +41,7 @@ from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 
 if TYPE_CHECKING:
+    from quorate.client.core.merging.replica import ReplicaCore
     from quorate.client.core.routing.router import Router
 
 T = TypeVar("T")
@@ -177,6 +178,9 @@ class Engine:
 
     def detach(self, participant: Participant) -> None:
         self._post(self._keeper.detach, participant)
+
+    def share(self, replica: ReplicaCore) -> None:
+        self._run(partial(_called, partial(self._keeper.share, replica)))
 
     def finish(self, call: ParkedCall, due_ms: int | None) -> None:
         try:

@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any
 
 from quorate.client.core.effects import Effects, SessionSettings
+from quorate.client.core.merging.replicas import Replicas
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.routing.router import Router
@@ -47,6 +48,7 @@ class ClientProcess:
     Attributes:
         core: its first session.
         client: what the program calls: that session, or the router once there is one.
+        replicas: of merging values, if the program has any.
         write: writes to a socket; a fault may take its place.
         heard_us: when its bytes last reached a node.
         disturbed_until_us: the end of the latest fault that hit it.
@@ -62,6 +64,7 @@ class ClientProcess:
         self.core = SessionCore(settings, _WideRng(route.rng), self._world.now_ms)
         self.router: Router | None = None
         self.client: SessionCore | Router = self.core
+        self.replicas: Replicas | None = None
         self.write: Callable[[Socket, bytes], None] = Socket.send
         self.heard_us = self.disturbed_until_us = self._world.now_us
         self.died_us: int | None = None
@@ -172,11 +175,15 @@ class ClientProcess:
         if due_ms == self._timer_ms:
             self._timer_ms = None
             self.client.tick(self._world.now_ms)
+            if self.replicas is not None:
+                self.replicas.tick(self.client, self._world.now_ms)
 
     def _turn(self) -> None:
         if self.router is None and self.core.layout is not None:
             self.client = self.router = Router(self.core, self._world.now_ms)
         taken = [(self.core, self.core.take())] if self.router is None else self.router.take()
+        if self.replicas is not None:
+            taken = [*taken, *self.replicas.take()]
         for core, effects in taken:
             self._use_sockets(core, effects)
             if self.died_us is not None:
@@ -190,6 +197,8 @@ class ClientProcess:
             for request, value, error in effects.finished:
                 request.future(value, error)
         due_ms = self.client.deadline_ms
+        if self.replicas is not None:
+            due_ms = self.replicas.deadline_ms(due_ms)
         if due_ms is not None and (self._timer_ms is None or due_ms < self._timer_ms):
             self._timer_ms = due_ms
             self.after(max(due_ms - self._world.now_ms, 1) * 1_000, partial(self._tick, due_ms))

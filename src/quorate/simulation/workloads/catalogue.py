@@ -15,6 +15,7 @@ from quorate.simulation.workloads.groups.snapshots import SnapshotsWorkload
 from quorate.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.simulation.workloads.jobs import JobsWorkload
 from quorate.simulation.workloads.locks import LocksWorkload
+from quorate.simulation.workloads.merging import MergingWorkload
 from quorate.simulation.workloads.objects import ObjectsWorkload
 from quorate.simulation.workloads.tree import TreeWorkload
 from quorate.simulation.workloads.workload import Workload
@@ -26,6 +27,7 @@ _WORKLOADS: dict[str, tuple[Callable[[], Workload], str]] = {
     "jobs": (JobsWorkload, "coordination servers and quorate's client: a periodic job"),
     "objects": (ObjectsWorkload, "replicated objects: commands, parked calls and an upgrade"),
     "actors": (ActorsWorkload, "workers and callers of actors: a bank, messages and reminders"),
+    "merging": (MergingWorkload, "replicas of a merging value: updates, relays and a seal"),
     "groups": (GroupsWorkload, "several clusters and quorate's client: transactions across them"),
     "moves": (MovesWorkload, "the same, while subtrees and ranges move between the groups"),
     "snapshots": (SnapshotsWorkload, "the same, with snapshots of all groups"),

@@ -1,0 +1,1 @@
+"""The replicas of merging values in one client (docs/merging.md)."""

@@ -1,0 +1,185 @@
+"""What one replica of a merging value knows: the committed rows, and the deltas beyond them.
+
+Invariants:
+    * a delta never changes once it was sent to the log, and until then it only grows
+    * a delta counts, own or relayed, exactly until a committed version covers it
+    * a key is in at most one unsent delta, so an outage takes memory by keys and not by time
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from quorate.merging.state import State
+from quorate.protocol import merging_rows as rows
+from quorate.protocol.merging import Answer, Delta
+from quorate.protocol.merging_rows import Rows
+
+DELTA_BYTES: Final = 32 << 10
+"""A delta of this size takes no further key; a node applies it within some milliseconds."""
+
+
+@dataclass(slots=True)
+class Pending:
+    """A delta of this replica that is not known to be committed."""
+
+    number: int
+    rows: Rows = field(default_factory=dict)
+    revision: int = 0
+    relayed_revision: int = 0
+    size_bytes: int = 0
+    is_sent: bool = False
+    is_refused: bool = False  # every copy that was sent
+
+
+class Ledger:
+    """Keeps the ``State`` of a replica at all that is known.
+
+    Attributes:
+        joined: a version that has this replica's row; 0 while it has none.
+        number: of its latest delta.
+        unsaved: its updates that will never be committed.
+        is_in_doubt: nobody can tell any more whether some others were.
+        revision: rises whenever the state may have changed.
+    """
+
+    def __init__(self, state: State[Any]) -> None:
+        self.state = state
+        self.committed: Rows = {}
+        self.version = self.joined = self.number = self.revision = 0
+        self.pending: list[Pending] = []
+        self.relayed: dict[tuple[bytes, int], tuple[Delta, Rows]] = {}
+        self.unsaved: Rows = {}
+        self.is_in_doubt = False
+
+    @property
+    def replica(self) -> bytes:
+        """Its id."""
+        return self.state.store.writer
+
+    def collect(self) -> None:
+        """Move the program's updates into deltas."""
+        for key, value in self.state.take().items():
+            old = self.committed.get(key, b"")
+            if rows.join(key, old, value) != old:
+                delta = self._delta_for(key)
+                delta.size_bytes += 0 if key in delta.rows else len(key) + len(value)
+                delta.rows[key] = rows.join(key, delta.rows.get(key, b""), value)
+                delta.revision += 1
+                self.revision += 1
+
+    def _delta_for(self, key: bytes) -> Pending:
+        pending = self.pending
+        for delta in pending:
+            if key in delta.rows and not delta.is_sent:
+                return delta
+        if not pending or pending[-1].is_sent or pending[-1].size_bytes >= DELTA_BYTES:
+            self.number += 1
+            pending.append(Pending(self.number))
+        return pending[-1]
+
+    def encoded(self, delta: Pending) -> Delta:
+        """A delta as it is sent."""
+        lines = rows.encode(delta.rows)
+        return Delta(self.replica, self.joined, delta.number, delta.revision, lines)
+
+    def known(self, keys: Rows) -> Rows:
+        """These rows, with all deltas."""
+        found = {key: self.committed.get(key, b"") for key in keys}
+        for more in [*(d.rows for d in self.pending), *(r for _, r in self.relayed.values())]:
+            for key in min(more, found, key=len):
+                if key in more and key in found:
+                    found[key] = rows.join(key, found[key], more[key])
+        return found
+
+    def learn(self, answer: Answer, *, is_current: bool = False) -> bool:
+        """Take in a reply; return whether it shows that the value was replaced.
+
+        Args:
+            answer: raises ``RemoteProtocolError`` if its lines are malformed.
+            is_current: it was read behind a write, so a lower version means a restore.
+        """
+        changes, is_replaced = Rows(), False
+        if is_current or answer.version > self.version:
+            changes, is_replaced = self._commit(answer)
+        for delta in answer.deltas:
+            old, _ = self.relayed.get((delta.replica, delta.number), (Delta(), None))
+            if delta.replica != self.replica and delta.revision > old.revision:
+                more = rows.parse(delta.lines)
+                self.relayed[delta.replica, delta.number] = (delta._replace(lines=b""), more)
+                changes |= more
+        for name, (delta, more) in list(self.relayed.items()):
+            if is_replaced or self._is_covered(delta):
+                del self.relayed[name]
+                changes |= more
+        if is_replaced:
+            changes |= dict.fromkeys(self.state.store.leaves.copy(), b"")
+        if changes := {key: b"" for key in changes if not key.startswith(rows.BOOKKEEPING)}:
+            self.state.show(self.known(changes), may_shrink=is_replaced)
+            self.revision += 1
+        return is_replaced
+
+    def _commit(self, answer: Answer) -> tuple[Rows, bool]:
+        committed, is_replaced = self.committed, False
+        changes = rows.parse(answer.lines.removeprefix(rows.HEAD))
+        if answer.lines.startswith(rows.HEAD):
+            whole = dict.fromkeys(committed, b"") | changes
+            changes = {key: value for key, value in whole.items() if value != committed.get(key)}
+            is_replaced = not all(
+                key.startswith(rows.BOOKKEEPING) or rows.covers(key, value, committed[key])
+                for key, value in changes.items()
+                if key in committed
+            )
+        for key, value in changes.items():
+            if value:
+                committed[key] = value
+            else:
+                committed.pop(key, None)
+        self.version, self.state.store.is_full = answer.version, rows.FULL in committed
+        if record := committed.get(rows.REPLICA + self.replica):
+            self.joined = self.joined or self.version
+            while self.pending and self.pending[0].number <= rows.number_of(record):
+                delta = self.pending.pop(0).rows
+                changes |= delta
+                if rows.FULL in committed:
+                    self.give_up({k: v for k, v in delta.items() if self._is_left_out(k, v)})
+        return changes, is_replaced
+
+    def _is_left_out(self, key: bytes, value: bytes) -> bool:
+        found = self.committed.get(key, b"")
+        if key.startswith(rows.VERSIONS):
+            numbers = {entry[0]: entry[1] for entry in rows.read_versions(found)}
+            return any(e[3] and numbers.get(e[0], 0) < e[1] for e in rows.read_versions(value))
+        return not rows.covers(key, found, value)
+
+    def _is_covered(self, delta: Delta) -> bool:
+        record = self.committed.get(rows.REPLICA + delta.replica)
+        return delta.number <= rows.number_of(record) if record else delta.joined <= self.version
+
+    @property
+    def is_forgotten(self) -> bool:
+        """Whether it had a row, which is gone."""
+        return bool(self.joined) and rows.REPLICA + self.replica not in self.committed
+
+    def rename(self, replica: bytes) -> None:
+        """Go on as a new replica. A delta that has left under the old id could count twice."""
+        self.drop([each for each in self.pending if each.is_sent or each.relayed_revision])
+        with self.state.store.lock:
+            self.state.store.writer, self.joined = replica, 0
+
+    def drop(self, deltas: list[Pending]) -> None:
+        """Stop trying to commit these deltas."""
+        is_final = rows.SEALED in self.committed and not self.is_forgotten
+        for delta in deltas:
+            if delta.is_sent and not (is_final or delta.is_refused):
+                self.is_in_doubt = True
+            else:
+                self.give_up(delta.rows)
+        self.pending = [each for each in self.pending if each not in deltas]
+
+    def give_up(self, lost: Rows) -> None:
+        """Keep updates for the program, which takes them in a thread of its own."""
+        for key, value in lost.items():
+            with self.state.store.lock:
+                self.unsaved[key] = rows.join(key, self.unsaved.get(key, b""), value)

@@ -1,0 +1,286 @@
+"""One replica of a merging value: when it joins, sends a delta, reads, and leaves.
+
+It makes at most one request in an interval, unless a flush or a backlog hurries it, and none while
+nothing changes. ``replicas.py`` keeps the time, since a request may wait through a whole outage.
+
+Invariants:
+    * one delta at a time is on its way, so that none overtakes a refused one
+    * it gives up its row, which lets a seal go on, only when it refuses updates and has no delta
+    * every update is committed, or ``loss`` says so
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from typing import Any, Final
+
+from quorate.client.core.merging.ledger import Ledger
+from quorate.client.core.participant import (
+    PARENT,
+    REFUSED_RETRY_MS,
+    RETRY_MS,
+    TRANSIENT,
+    Participant,
+    Stage,
+    Steps,
+    value_of,
+)
+from quorate.client.core.requests import Request
+from quorate.client.errors import ClientClosed, NoNode, Unsupported
+from quorate.client.values import OPEN_ACL, AclEntry
+from quorate.client.values import State as Connection
+from quorate.errors import OutcomeUnknown, QuorateError, Refused, UsageError
+from quorate.merging.state import State, sealed_error
+from quorate.merging.store import Full, Sealed
+from quorate.protocol import merging as wire
+from quorate.protocol import merging_rows as rows
+from quorate.protocol.jute import INT, LONG, encode_buffer
+from quorate.protocol.merging import Answer, Delta
+from quorate.protocol.zookeeper import OpCode
+
+_UNSUPPORTED: Final = "merging values need quorate at feature level 2; see `quorate status`"
+
+
+class ReplicaCore(Participant):
+    """Keeps a ``State`` and its znode in step. It is HOLDING once it has joined.
+
+    Attributes:
+        refusal: why its latest request was refused; it tries again.
+        remarks: for the log.
+    """
+
+    def __init__(
+        self,
+        state: State[Any],
+        every_ms: int,
+        *,
+        root: str = "",
+        note: bytes = b"",
+        acl: Sequence[AclEntry] = OPEN_ACL,
+    ) -> None:
+        super().__init__(state.store.path, wire.LABEL, root=root, note=note, acl=acl)
+        self.ledger, self.every_ms = Ledger(state), every_ms
+        self.refusal: QuorateError | None = None
+        self.remarks: deque[str] = deque(maxlen=16)
+        self._flush_number = self._retry_ms = self._told_revision = 0
+        self._is_due = self._has_left = self._is_in_step = False
+        self._remarked = ("", "")
+
+    def read(self, opcode: int, since: int, rest: bytes) -> Request[Answer]:
+        """A request for what has changed."""
+        body = encode_buffer(self.wire_parent) + LONG.pack(since) + rest
+        return Request("merging", self.parent, (int(opcode), body), wire.parse_answer)
+
+    def exchange(self, step: int, delta: Delta) -> Request[bool]:
+        """A write that is safe to send again, as a read is; it tells if the value is sealed."""
+        body = encode_buffer(self.wire_parent) + INT.pack(step) + wire.encode_delta(delta)
+        part = (int(OpCode.EXCHANGE), body)
+        return Request("merging", self.parent, part, lambda frame, at: bool(frame[at]))
+
+    # ---- for the program -----------------------------------------------------------------------
+
+    def flush(self) -> int:
+        """Send all updates at the next wake; return the number for ``has_sent``."""
+        self.ledger.collect()
+        self._flush_number, self._retry_ms, self.refusal = self.ledger.number, 0, None
+        return self._flush_number
+
+    def has_sent(self, number: int) -> bool:
+        """Whether the deltas up to this one are committed, or part of ``loss``."""
+        return not self.ledger.pending or self.ledger.pending[0].number > number
+
+    def loss(self) -> QuorateError | None:
+        """The error for updates that it has given up."""
+        ledger, path = self.ledger, self.parent
+        if not ledger.is_in_doubt and not ledger.unsaved:
+            return None
+        kind, why = Refused, "it was deleted or restored, or has forgotten this silent replica"
+        if rows.SEALED in ledger.committed:
+            kind, why = Sealed, "it was sealed while this replica had no session"
+        elif rows.FULL in ledger.committed:
+            kind, why = Full, "it is full"
+        elif self.error is not None:
+            why = str(self.error)
+        if ledger.is_in_doubt:
+            return OutcomeUnknown(
+                f"{path} may lack some updates: {why}; take_unsaved() clears this"
+            )
+        return kind(f"{path} lacks some updates: {why}; take_unsaved() returns them", path)
+
+    def leave(self) -> None:
+        """Refuse updates, send the last ones, and then leave."""
+        self.wants_out = True
+        self._stop(ClientClosed(f"the replica of {self.parent} is closed"))
+
+    def _stop(self, error: QuorateError) -> None:
+        self.ledger.state.refuse(error)
+        self.flush()
+
+    @property
+    def is_at_work(self) -> bool:
+        """Whether a closing client waits for it."""
+        has_updates = bool(self.ledger.pending or self.ledger.state.store.updated)
+        is_reachable = has_updates or self.core.state is Connection.CONNECTED
+        return is_reachable and not self.is_over
+
+    @property
+    def is_over(self) -> bool:
+        """Whether it will send and learn nothing more."""
+        return self.stage in (Stage.LEAVING, Stage.OUT)
+
+    def wind_down(self, _error: QuorateError) -> None:
+        """As ``leave``."""
+        self.leave()
+
+    def end(self, error: QuorateError) -> None:
+        """Give up its updates, because the client is closed."""
+        self._finish(error)
+        super().end(error)
+
+    def _finish(self, error: QuorateError) -> None:
+        self._stop(error)
+        if self.ledger.pending or not (self.was_granted or self.wants_out):
+            self.error = self.error or error
+        self.ledger.drop(self.ledger.pending)
+        self._set_stage(Stage.LEAVING)
+        self._tell()
+
+    # ---- its steps -----------------------------------------------------------------------------
+
+    def on_interval(self) -> bool:
+        """Collect the updates, and allow a request; return whether it must be woken."""
+        self.ledger.collect()
+        self._is_due = True
+        if has_news := self._told_revision != self.ledger.revision:
+            self._tell()
+        return has_news or bool(self.ledger.pending) or self._has_alarm
+
+    def learn(self, answer: Answer, *, is_current: bool = False) -> None:
+        """Take in a reply."""
+        ledger = self.ledger
+        if ledger.learn(answer, is_current=is_current):
+            self.remarks.append(f"{self.parent} was deleted, set or restored; it has gone back")
+        if rows.CLOSING in ledger.committed and ledger.state.store.refusal is None:
+            self._stop(sealed_error(self.parent))
+        self._tell()
+
+    def _tell(self) -> None:
+        self._told_revision = self.ledger.revision
+        self.core.participants.changed[self] = None
+        troubles = (str(self.refusal or self._remarked[0]), str(self.loss() or ""))
+        self.remarks.extend(each for each in troubles if each and each not in self._remarked)
+        self._remarked = troubles
+
+    def run(self) -> Steps[None]:
+        """Go on through every error that an operator can mend."""
+        while not self.is_over:
+            try:
+                yield from self._take_part()
+            except QuorateError as error:
+                self._forget(PARENT)
+                if not isinstance(error, (*TRANSIENT, NoNode)):
+                    self._on_refusal(error)
+                yield self.core.now_ms + RETRY_MS
+        self._finish(self.error or ClientClosed(f"the replica of {self.parent} is closed"))
+        yield from self._clean_up()
+        self._set_stage(Stage.OUT)
+
+    def _on_refusal(self, error: QuorateError) -> None:
+        if isinstance(error, Unsupported):
+            error = Unsupported(f"{self.parent}: {_UNSUPPORTED}", self.parent)
+        if self.wants_out or (isinstance(error, UsageError) and not self.was_granted):
+            self._finish(error)
+        else:
+            self.refusal, self._retry_ms = error, self.core.now_ms + REFUSED_RETRY_MS
+            self._tell()
+
+    def _take_part(self) -> Steps[None]:
+        """Take one step."""
+        ledger, may_write = self.ledger, self.core.now_ms >= self._retry_ms
+        is_stopped = ledger.state.store.refusal is not None
+        if ledger.is_forgotten and not self._has_left:
+            ledger.rename(b"%016x" % self.core.rng.randrange((1 << 64) - 1))
+            self._is_in_step = False
+            self._tell()
+            yield from self._clean_up()
+        elif rows.SEALED in ledger.committed:
+            ledger.state.require_fields(ledger.committed)
+            self.was_granted = True
+            self._finish(sealed_error(self.parent))
+        elif is_stopped and not ledger.pending and not self._has_left:
+            (answer,) = yield [self.exchange(wire.LEAVE, Delta(ledger.replica))]
+            if not isinstance(answer, NoNode):
+                value_of(answer)
+            self._has_left = self.was_granted = True
+        elif self._has_left and self.wants_out:
+            self._set_stage(Stage.LEAVING)
+        elif not self._has_left and not (self._has_znode and self._is_in_step):
+            yield from self._join() if may_write else _sleep(self._retry_ms)
+        elif may_write and not self.has_sent(ledger.number if self._is_due else self._flush_number):
+            if self._is_due:
+                self._flush_number = ledger.number
+            delta = ledger.pending[0]
+            delta.is_sent, delta.is_refused = True, False
+            yield from self._ask(self.exchange(wire.ADD, ledger.encoded(delta)))
+        elif self._is_due and self._has_alarm:
+            yield from self._ask()
+        else:
+            yield None
+
+    @property
+    def _has_alarm(self) -> bool:
+        """Whether the value may have changed, or its own znode may be gone."""
+        return PARENT not in self._watches or not (self._has_left or self._name in self._watches)
+
+    def _new_prefix(self) -> str:
+        return super()._new_prefix()[:16] + self.ledger.replica.decode() + wire.LABEL
+
+    def _join(self) -> Steps[None]:
+        """Begin in a new session. A row that it had must not be made again: its number is lost."""
+        ledger, self._is_in_step = self.ledger, False
+        if not (self._has_znode and self._name):
+            yield from self._clean_up()
+            yield from self._create()
+        if self.core.is_foreign:  # ZooKeeper would close the connection
+            raise Unsupported(_UNSUPPORTED)
+        delta = Delta(ledger.replica, lines=rows.encode(ledger.state.fields))
+        yield from self._ask(self.exchange(wire.ADD if ledger.joined else wire.JOIN, delta))
+        ledger.state.require_fields(ledger.committed)
+        if self._has_znode and ledger.joined:
+            self._is_in_step = True
+            self._set_stage(Stage.HOLDING)
+
+    def _ask(self, *writes: Request[bool]) -> Steps[None]:
+        """Learn what has changed, after this write if there is one."""
+        ledger, is_first = self.ledger, not (self._is_in_step or self._has_left)
+        read = self.read(OpCode.CHANGES, 0 if is_first else ledger.version, b"\0")
+        self._is_due = False
+        self._watch(PARENT, read)
+        *outcomes, answer = yield [*writes, read]
+        if isinstance(answer, NoNode):
+            self.wants_out |= self._has_left
+            self._on_deleted()
+        value_of(answer)
+        if not (self._has_znode or self._has_left):  # a later session may be in another history
+            return
+        self.learn(answer, is_current=is_first)
+        for outcome in outcomes:
+            if isinstance(outcome, Refused) and ledger.pending and not ledger.is_forgotten:
+                ledger.pending[0].is_refused = True
+            value_of(outcome)
+            self.refusal = None
+        if self._name not in self._watches and not self._has_left:
+            (stat,) = yield from self._stats([self._name], watch=True)
+            if stat is None:
+                self._on_deleted()
+
+    def _on_deleted(self) -> None:
+        """Wait before the next znode, so that a recursive delete comes to its end."""
+        if self._has_znode:
+            self._retry_ms = self.core.now_ms + 5 * RETRY_MS
+        super()._on_deleted()
+
+
+def _sleep(until_ms: int) -> Steps[None]:
+    yield until_ms

@@ -1,0 +1,117 @@
+"""All replicas of one client: keeps their intervals, and relays deltas while a session is cut off.
+
+A relay is a second session, which only nodes in read-only mode accept. So the first goes on
+looking for a quorum, and the client's other calls never meet a node that has none.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from quorate.client.core.effects import Effects
+from quorate.client.core.merging.replica import ReplicaCore
+from quorate.client.core.session import SessionCore
+from quorate.client.values import State
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.merging import Answer, Delta, encode_deltas
+from quorate.protocol.zookeeper import OpCode
+
+if TYPE_CHECKING:
+    from quorate.client.core.routing.router import Router
+
+REPEAT_MS: Final = 1_000
+"""How often a delta is relayed again: a node may have lost it, or a peer."""
+
+PATIENCE_MS: Final = 500
+"""A session that only changes its node needs no relay."""
+
+RELAY_TIMEOUT_MS: Final = 4_000
+_RELAY_BYTES: Final = 256 << 10
+
+
+@dataclass(slots=True)
+class _Pace:
+    due_ms: int
+    connected_ms: int
+    repeat_ms: int = 0
+    is_asking: bool = False
+
+
+class Replicas:
+    """The engine calls ``tick`` at ``deadline_ms``, and performs the effects of ``take``."""
+
+    def __init__(self) -> None:
+        self._paces: dict[ReplicaCore, _Pace] = {}
+        self._relays: dict[SessionCore, SessionCore] = {}  # by the session that is cut off
+        self._due_ms: int | None = None
+
+    def add(self, replica: ReplicaCore, front: SessionCore | Router, now_ms: int) -> None:
+        """Start a replica, unless that was done."""
+        if replica not in self._paces and not replica.is_over:
+            self._paces[replica], self._due_ms = _Pace(now_ms + replica.every_ms, now_ms), now_ms
+            front.enter(replica, now_ms)
+
+    def deadline_ms(self, other_ms: int | None) -> int | None:
+        """When ``tick`` is due, or this time if it is earlier; never for a closed client."""
+        times = [other_ms, self._due_ms, *(each.deadline_ms for each in self._relays.values())]
+        return None if other_ms is None else min(each for each in times if each is not None)
+
+    def tick(self, front: SessionCore | Router, now_ms: int) -> None:
+        """Begin the intervals that are due."""
+        for replica, pace in list(self._paces.items()):
+            if replica.is_over:
+                del self._paces[replica]
+            elif now_ms >= pace.due_ms:
+                pace.due_ms = now_ms + replica.every_ms
+                if replica.on_interval():
+                    front.wake(replica, now_ms)
+                if replica.core.state is State.CONNECTED:
+                    pace.connected_ms = now_ms
+                elif now_ms - pace.connected_ms >= PATIENCE_MS and not pace.is_asking:
+                    self._relay(replica, pace, now_ms)
+        self._due_ms = min((pace.due_ms for pace in self._paces.values()), default=None)
+        for relay in self._relays.values():
+            relay.tick(now_ms)
+
+    def take(self) -> list[tuple[SessionCore, Effects]]:
+        """The effects of the relays. Their states are not the client's."""
+        taken = []
+        for core, relay in list(self._relays.items()):
+            if core.state in (State.CONNECTED, State.CLOSED) or not self._paces:
+                self._relays.pop(core).end()
+            taken.append((relay, relay.take()._replace(states=[])))
+        return taken
+
+    def _relay(self, replica: ReplicaCore, pace: _Pace, now_ms: int) -> None:
+        core, ledger = replica.core, replica.ledger
+        if core not in self._relays:
+            settings = core.settings._replace(timeout_ms=RELAY_TIMEOUT_MS, is_relay=True)
+            self._relays[core] = SessionCore(settings, core.rng, now_ms)
+            self._relays[core].traffic.credentials = list(core.traffic.credentials)
+        if self._relays[core].state is not State.CONNECTED:
+            return
+        repeats, given = now_ms >= pace.repeat_ms, list[Delta]()
+        known = [delta for delta, _ in ledger.relayed.values()]
+        # Those with the most news first, since not all may fit.
+        for each in sorted(ledger.pending, key=lambda d: d.relayed_revision - d.revision):
+            known.append(Delta(ledger.replica, 0, each.number, each.revision))
+            is_due = repeats or each.relayed_revision < each.revision
+            if ledger.joined and is_due and sum(len(d.lines) for d in given) < _RELAY_BYTES:
+                each.relayed_revision = each.revision
+                given.append(ledger.encoded(each))
+        body = encode_deltas(given) + encode_deltas(known)
+        request = replica.read(OpCode.RELAY, ledger.version, body)
+        request.reply_to = partial(self._on_answer, replica, pace)
+        pace.is_asking, pace.repeat_ms = True, now_ms + REPEAT_MS if repeats else pace.repeat_ms
+        self._relays[core].submit(request, now_ms)
+
+    def _on_answer(self, replica: ReplicaCore, pace: _Pace, answer: object) -> None:
+        pace.is_asking, core = False, replica.core
+        if isinstance(answer, Answer) and core.state is not State.CONNECTED and not replica.is_over:
+            with suppress(RemoteProtocolError):  # the session reports that, once it is back
+                replica.learn(answer)
+            if core.sibling is not None:
+                core.sibling.touch()

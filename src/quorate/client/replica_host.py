@@ -1,0 +1,72 @@
+"""What the replicas of both clients need of their process: ids, forks, the log and the driver."""
+
+from __future__ import annotations
+
+import os
+import weakref
+from collections.abc import Sequence
+from contextlib import suppress
+from copy import copy
+from functools import partial
+from typing import Any, Final
+
+from quorate.client.core.merging.replica import ReplicaCore
+from quorate.client.driver import Driver
+from quorate.client.errors import TimedOutMeanwhile
+from quorate.client.log import work_logger
+from quorate.client.naming import own_note
+from quorate.client.values import AclEntry
+from quorate.errors import UsageError
+from quorate.merging.state import State
+
+IN_PROCESS: Final[weakref.WeakSet[Any]] = weakref.WeakSet()
+"""States and handles, which a forked child must ``disown``."""
+
+
+def new_replica(
+    cls: type[Any], path: str, every_ms: int, root: str, acl: Sequence[AclEntry]
+) -> ReplicaCore:
+    """A replica of this process, not started yet."""
+    state = State(cls, path)
+    state.store.writer = os.urandom(8).hex().encode()
+    state.store.guard = partial(_require_process, os.getpid(), path)
+    IN_PROCESS.add(state)
+    replica = ReplicaCore(state, every_ms, root=root, note=own_note(None), acl=acl)
+    replica.observers.append(partial(_log, replica))
+    return replica
+
+
+async def flush(replica: ReplicaCore, due_ms: int | None, driver: Driver) -> None:
+    """Wait until every update so far is committed or given up; raise if it is neither."""
+    driver.share(replica)
+    number = replica.flush()
+    driver.wake(replica)
+    await driver.until(replica, lambda: replica.has_sent(number) or bool(replica.refusal), due_ms)
+    if not replica.has_sent(number):
+        raise copy(replica.refusal) or TimedOutMeanwhile(
+            f"{replica.parent}: some updates are not durable yet, and are sent for as long as the "
+            f"client is open; {replica.core.last_failure}"
+        )
+
+
+def _require_process(pid: int, path: str) -> None:
+    if os.getpid() != pid:
+        raise UsageError(
+            f"this state of {path} belongs to the parent process; ask the replica for its `state` "
+            "after the fork, with a client of connect_sync(lazy=True)"
+        )
+
+
+def _log(replica: ReplicaCore) -> None:
+    while replica.remarks:
+        with suppress(Exception):  # a log handler must not stop the session
+            work_logger.warning("%s", replica.remarks.popleft())
+
+
+def _after_fork() -> None:
+    for each in list(IN_PROCESS):
+        each.disown()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)

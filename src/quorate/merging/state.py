@@ -1,0 +1,109 @@
+"""A replica's instance of the user's class: turns its updates into rows, and rows into values."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any, Generic, NoReturn, TypeVar
+
+from quorate.errors import InvalidClass, QuorateError, UsageError
+from quorate.merging.classes import instance_of, merge, shapes_of
+from quorate.merging.items import path_of
+from quorate.merging.store import Sealed, Store
+from quorate.protocol import merging_rows as rows
+from quorate.protocol.merging_rows import Rows
+
+T = TypeVar("T")
+
+
+class State(Generic[T]):
+    """The program uses ``value`` in any thread; one thread calls the methods.
+
+    Attributes:
+        fields: the rows that say which lattice each field is.
+    """
+
+    def __init__(self, cls: type[T], path: str) -> None:
+        shapes, self.cls, self.store = shapes_of(cls), cls, Store(path)  # type: ignore[arg-type]
+        made = {name: shapes[name].make(self.store, json.dumps(name).encode()) for name in shapes}
+        self._lattices = {lattice._path: lattice for lattice in made.values()}
+        self.fields = {rows.FIELD + name.encode(): str(shapes[name]).encode() for name in shapes}
+        self.value: T = instance_of(_with_fixed_fields(cls), made)  # type: ignore[arg-type]
+
+    def require_fields(self, stored: Rows) -> None:
+        """Raise ``InvalidClass`` if a field is stored as another lattice."""
+        for key, kind in self.fields.items():
+            if stored.get(key, kind) != kind:
+                name, found = key[len(rows.FIELD) :].decode(), stored[key].decode(errors="replace")
+                raise InvalidClass(
+                    f"{self.cls.__name__}.{name} is a {kind.decode()}, but {self.store.path} has "
+                    f"it as a {found!r:.80}; give the field another name, or use another path"
+                )
+
+    def take(self) -> Rows:
+        """The updates since the last call."""
+        with self.store.lock:
+            updated, self.store.updated = self.store.updated, []
+        taken: Rows = {}
+        for leaf in updated:
+            if row := leaf._take():
+                taken[leaf._key] = rows.join(leaf._key, taken.get(leaf._key, b""), row)
+        return taken
+
+    def refuse(self, error: QuorateError) -> None:
+        """Let updates raise this, unless they raise already. The next ``take`` is the last."""
+        with self.store.lock:
+            self.store.refusal = self.store.refusal or error
+
+    def disown(self) -> None:
+        """In a forked child: let every update ask the store's guard."""
+        self.store.lock._at_fork_reinit()  # type: ignore[attr-defined]
+        for leaf in list(self.store.leaves.values()):
+            if leaf._fresh:
+                leaf._take()
+
+    def show(self, known: Rows, *, may_shrink: bool = False) -> None:
+        """Take on these rows. Those that this class cannot read are another release's."""
+        store = self.store
+        for key, row in known.items():
+            with suppress(LookupError, AttributeError, ValueError, TypeError, RecursionError):
+                leaf = store.leaves[key] if key in store.leaves else self._leaf_of(key)
+                if leaf._key == key:
+                    leaf._show(store, row, may_shrink=may_shrink or key.startswith(rows.VERSIONS))
+
+    def _leaf_of(self, key: bytes) -> Any:
+        field, *texts = path_of(key)
+        lattice = self._lattices[field]
+        for text in texts:
+            lattice = lattice._at(lattice._shape.items.decode(text), text)
+        return lattice
+
+
+def copy_of(cls: type[T], path: str, stored: Rows) -> T:
+    """An instance with these rows, which belongs to no replica. A sealed one takes no updates."""
+    state = State(cls, path)
+    state.require_fields(stored)
+    state.show(stored)
+    if rows.SEALED not in stored:
+        return merge(state.value, state.value)
+    state.refuse(sealed_error(path))
+    state.store.is_final = True
+    return state.value
+
+
+def sealed_error(path: str) -> Sealed:
+    """What an update raises once a seal has begun."""
+    return Sealed(f"{path} is sealed and takes no updates; go on at another path", path)
+
+
+@lru_cache(maxsize=256)
+def _with_fixed_fields(cls: type[Any]) -> Any:
+    """The same class to ``==``, but an assignment would cut a field off from its replica."""
+
+    def refuse(_self: object, name: str, _value: object = None) -> NoReturn:
+        raise UsageError(f"{cls.__name__}.{name} cannot be assigned; a merging value only grows")
+
+    names = {"__module__": cls.__module__, "__class__": property(lambda _: cls)}
+    copying = dict.fromkeys(("__copy__", "__deepcopy__"), lambda self, *_: merge(self, self))
+    return type(cls.__name__, (cls,), {"__setattr__": refuse, **names, **copying})

@@ -1,0 +1,81 @@
+"""The requests of merging values (docs/merging.md); ``merging_rows.py`` has the lines.
+
+    exchange    string path | int step | delta                through the log; reply: boolean sealed
+    changes     string path | long since | boolean watch
+    relay       string path | long since | deltas given | deltas known, without their lines
+    their reply long version | buffer lines [ | deltas, to a relay ]
+    delta       buffer replica | long joined | long number | long revision | buffer lines
+
+A *version* is the mzxid of the znode. The lines of a reply are what has changed since the version
+``since``; or the whole value, which begins with ``HEAD``. Every request is safe to send again.
+
+A replica sends ``changes`` right behind an ``exchange``. A node can hold back reads while a
+client's buffer is full, which it cannot do with the replies to writes.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+
+JOIN: Final = 1
+"""Gives the replica its row, unless a field among the lines has another lattice."""
+ADD: Final = 2
+LEAVE: Final = 3
+SEAL: Final = 4
+"""Marks the value as closing, or as sealed if no replica is open."""
+
+LABEL: Final = "__replica__"
+"""An open replica has an ephemeral child with its id before this label."""
+
+
+class Delta(NamedTuple):
+    """Updates of one replica.
+
+    Attributes:
+        joined: a version that has the replica's row. If a later one lacks it, the delta is void.
+        revision: a delta grows until it is sent to the log, and may be relayed before that.
+    """
+
+    replica: bytes = b""
+    joined: int = 0
+    number: int = 0
+    revision: int = 0
+    lines: bytes = b""
+
+
+class Answer(NamedTuple):
+    """A reply."""
+
+    version: int
+    lines: bytes
+    deltas: list[Delta]
+
+
+def encode_delta(delta: Delta) -> bytes:
+    """One delta."""
+    numbers = LONG.pack(delta.joined) + LONG.pack(delta.number) + LONG.pack(delta.revision)
+    return encode_buffer(delta.replica) + numbers + encode_buffer(delta.lines)
+
+
+def read_delta(reader: Reader) -> Delta:
+    """Read one; raises ``RemoteProtocolError`` if it is malformed."""
+    return Delta(reader.string(), reader.int64(), reader.int64(), reader.int64(), reader.string())
+
+
+def encode_deltas(deltas: list[Delta]) -> bytes:
+    """A list of deltas."""
+    return INT.pack(len(deltas)) + b"".join([encode_delta(each) for each in deltas])
+
+
+def read_deltas(reader: Reader) -> list[Delta]:
+    """Read a list."""
+    return [read_delta(reader) for _ in range(reader.count(32))]
+
+
+def parse_answer(frame: bytes, at: int) -> Answer:
+    """Read the body of a reply."""
+    reader = Reader(frame, at)
+    version, lines = reader.int64(), reader.string()
+    return Answer(version, lines, read_deltas(reader) if reader.at < len(frame) else [])
