@@ -18,6 +18,7 @@ import growth
 import inserts
 import large_tree
 import leader_loss
+import merging
 import programs
 import snapshot_pause
 import tenfold
@@ -33,6 +34,7 @@ PARTS = {  # and the options of a quick run
     groups: "--rotations 2",
     group_cpu: "--rotations 1",
     actors: "--rotations 1",
+    merging: "--rotations 1",
     leader_loss: "--times 2",
     footprint: "--rotations 1",
     growth: "--quick",

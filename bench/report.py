@@ -148,15 +148,18 @@ LAYOUTS = {
             Column("runs", "value", "d", len),
         ),
     ),
-    "actors": Layout(
-        "Actors on three nodes",
-        {"title": ""},
-        (
-            Column("median", "value", ",.2f"),
-            Column("min", "value", ",.2f", min),
-            Column("max", "value", ",.2f", max),
-        ),
-    ),
+    **{
+        subject: Layout(
+            f"{title} on three nodes",
+            {"title": ""},
+            (
+                Column("median", "value", ",.2f"),
+                Column("min", "value", ",.2f", min),
+                Column("max", "value", ",.2f", max),
+            ),
+        )
+        for subject, title in (("actors", "Actors"), ("merging", "Merging values"))
+    },
     "scaling": Layout(
         "Simulated groups whose leaders are saturated",
         {"groups": "groups"},

@@ -265,15 +265,15 @@ def group_goals(results: Results) -> list[Summary]:
     return [("Goals", ["", "goal", ""], rows, 2)]
 
 
-def actor_goals(results: Results) -> list[Summary]:
-    """They are meant for the default sizes."""
+def bounds(results: Results, lower: dict[str, float], upper: dict[str, float]) -> list[Summary]:
+    """Goals by the kind of a row. They are meant for the default sizes."""
     rows = []
     for title in results.values("title"):
         found = results.where(title=title)
         kind, value = found[0]["kind"], median(found, "value")
-        if (least := ACTOR_RATES_MIN.get(kind)) is not None:
+        if (least := lower.get(kind)) is not None:
             rows.append([title, f"at least {least}", f"{value:.3f}", verdict(value >= least)])
-        elif (most := ACTOR_COSTS_MAX.get(kind)) is not None:
+        elif (most := upper.get(kind)) is not None:
             rows.append([title, f"at most {most}", f"{value:.3f}", verdict(value <= most)])
     return [("Goals", ["", "goal", "median", ""], rows, 1)]
 
@@ -308,5 +308,8 @@ GOAL_TABLES: Summaries = {
     "installed": installed,
     "tenfold": tenfold_goals,
     "groups": group_goals,
-    "actors": actor_goals,
+    "actors": partial(bounds, lower=ACTOR_RATES_MIN, upper=ACTOR_COSTS_MAX),
+    "merging": partial(
+        bounds, lower={"factor": 100}, upper={"update": 1, "entries": 600, "delay": 300, "error": 0}
+    ),
 }

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from quorate.actors.serving import Worker, worker
     from quorate.client import *
     from quorate.client.actor_handles import ActorHandle
+    from quorate.client.recipes.merging import Replica
     from quorate.client.sync import Client as SyncClient
     from quorate.client.sync import Hold as SyncHold
     from quorate.client.sync import connect as connect_sync
@@ -96,6 +97,7 @@ __all__ = [
     "QuorateError",
     "QuotaExceeded",
     "Refused",
+    "Replica",
     "Result",
     "Run",
     "Sasl",
@@ -159,12 +161,14 @@ def __getattr__(name: str) -> Any:
     """Import the client on first use."""
     from importlib import import_module  # noqa: PLC0415 - most nodes never get here
 
-    if name == "client":
-        return import_module("quorate.client")
+    if name in ("client", "merging"):
+        return import_module(f"quorate.{name}")
     if name in _BLOCKING:
         found = getattr(import_module("quorate.client.sync"), _BLOCKING[name])
     elif name == "ActorHandle":
         found = import_module("quorate.client.actor_handles").ActorHandle
+    elif name == "Replica":
+        found = import_module("quorate.client.recipes.merging").Replica
     elif name in _OF_ACTORS:
         found = getattr(import_module(f"quorate.actors.{_OF_ACTORS[name]}"), name)
     elif name in ("member", "Member", "SyncMember"):

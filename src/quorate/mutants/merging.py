@@ -16,13 +16,12 @@ from quorate.tree import merging
 GROUP = Group("merging", workload="merging", faults=("none",))
 
 _SOURCE = "documentation: merging values"
-_CUT_OFF = ("partition",)
 
 
 @GROUP.mutant(_SOURCE)
 def applies_a_delta_again(patches: Patches) -> None:
     """The log ignores a delta at or below its replica's number."""
-    patches.put(merging, "is_new", lambda record, _delta: bool(record))
+    patches.put(merging, "is_new", lambda record, delta: bool(record and delta.lines))
 
 
 @GROUP.mutant(_SOURCE)
@@ -35,13 +34,13 @@ def adds_to_a_delta_that_was_sent(patches: Patches) -> None:
     original = patches.put(Ledger, "_delta_for", delta_for)
 
 
-@GROUP.mutant(_SOURCE, faults=_CUT_OFF)
+@GROUP.mutant(_SOURCE)
 def counts_committed_deltas_again(patches: Patches) -> None:
     """A relayed delta counts only until a committed version covers it."""
     patches.put(Ledger, "_is_covered", lambda _self, _delta: False)
 
 
-@GROUP.mutant(_SOURCE, faults=_CUT_OFF)
+@GROUP.mutant(_SOURCE)
 def takes_an_older_version(patches: Patches) -> None:
     """A replica ignores the rows of a node that is behind it."""
 
@@ -55,7 +54,7 @@ def takes_an_older_version(patches: Patches) -> None:
     original_read = patches.put(ReplicaCore, "read", read)
 
 
-@GROUP.mutant(_SOURCE, faults=_CUT_OFF)
+@GROUP.mutant(_SOURCE)
 def takes_a_relay_for_a_commit(patches: Patches) -> None:
     """A relay acknowledges nothing."""
 
@@ -66,7 +65,7 @@ def takes_a_relay_for_a_commit(patches: Patches) -> None:
     original = patches.put(Replicas, "_on_answer", on_answer)
 
 
-@GROUP.mutant(_SOURCE, faults=_CUT_OFF)
+@GROUP.mutant(_SOURCE)
 def forgets_relayed_deltas_with_a_quorum(patches: Patches) -> None:
     """A replica keeps a relayed delta until a committed version covers it."""
 

@@ -1,6 +1,6 @@
 """Passes on the deltas of merging values while this node has no quorum (docs/merging.md).
 
-    to all    ~8 | string path | deltas | zeros up to a multiple of 8 bytes
+    to all    ~9 | string path | deltas | zeros up to a multiple of 8 bytes
 
 It acknowledges nothing, and may forget anything: replicas give their deltas again every second,
 and later to the log.
@@ -22,7 +22,7 @@ from quorate.tree.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.writes import require
 
-RELAYED: Final = (~8).to_bytes(8, signed=True)
+RELAYED: Final = (~9).to_bytes(8, signed=True)
 
 BYTES_MAX: Final = 32 << 20
 TURN_BYTES_MAX: Final = 2 << 20

@@ -77,10 +77,11 @@ class Participant(ABC):
         observers: to be called after every change; owned by the engine, opaque to the core.
         is_unclaimed: it has moved to another group, which has not been sent the claim yet.
         own_until_ms: in groups, until when its znode is certain not to expire.
+        outlives_sessions: it has work for a closing client even while that has no session.
     """
 
     core: SessionCore
-    is_unclaimed = _has_moved = False
+    is_unclaimed = _has_moved = outlives_sessions = False
     own_until_ms = 0
 
     def __init__(

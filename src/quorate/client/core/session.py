@@ -346,7 +346,7 @@ class SessionCore:
             self._close_session()
         if self.is_closing:
             return
-        wait_ms = self.lease.span_ms if self.participants.are_at_work else CLOSE_TIMEOUT_MS
+        wait_ms = self.work_span_ms if self.participants.are_at_work else CLOSE_TIMEOUT_MS
         if self._sweeps:
             self.made_paths.sweep(everything=True)
         self.is_closing = True
@@ -354,6 +354,13 @@ class SessionCore:
             self._wind_down(now_ms + wait_ms)
         else:
             self._close_session()
+
+    @property
+    def work_span_ms(self) -> int:
+        """How long closing waits for work: a lease, or for replicas until there is a session."""
+        if self.lease.span_ms or not any(each.outlives_sessions for each in self.participants):
+            return self.lease.span_ms
+        return self.settings.timeout_ms
 
     def wind_down(self, due_ms: int) -> None:
         """Refuse further calls and end all holds; keep the session until ``close``, or then."""

@@ -10,6 +10,7 @@ from typing import Any
 from quorate.consensus.engine import Engine
 from quorate.consensus.registry import inspector
 from quorate.learn.experiment import Experiment, Progress, Result, confirm
+from quorate.learn.experiments.cut_off_replicas import FIRES, FLUSHED, WAITS, count_on_both_sides
 from quorate.learn.figures import Bar, Bars, Cell, Cycle, Table, Tone
 from quorate.learn.run_state import Request
 from quorate.learn.scripted_run import FIRST_MS, SECOND_MS, ScriptedRun, scenario_for
@@ -154,27 +155,35 @@ def _ask_both_sides(
 
 
 def _availability(progress: Progress) -> Result:
-    minorities, majorities = [], []
+    minorities, majorities, merged = [], [], []
     for name, (node, action) in _PARTITIONS.items():
         progress(name)
         _, few, many = _ask_both_sides(node, action, ("write y 1", "read x", "local x"))
         early, few_leased, many_leased = _ask_both_sides(node, action, ("read x",), 110)
         minorities.append([Cell(name), *few, *few_leased, early])
         majorities.append([Cell(name), *many, *many_leased])
+        merged.append([Cell(name), *count_on_both_sides(node, action)])
+    sides = ("majority: threshold", "flush", "minority: threshold", "flush", "healed")
     headings = ("partition", "write", "quorum read", "local read", "lease read")
     return Result(
         "Five nodes are partitioned, and the majority overwrites x. Then clients on both sides "
-        "try each operation and wait one second.",
+        "try each operation and wait one second. In a second run, two clients on each side "
+        "add 1 to a merging count, wait for each other's update, and flush.",
         [
             Table("The majority", headings, majorities),
             Table("The minority", (*headings, "lease read at the cut"), minorities),
+            Table("A merging value, with read_only on", ("partition", *sides), merged),
         ],
         confirm(
             all(row[1:] == [_WRITTEN, *[_CURRENT] * 3] for row in majorities)
             and all(row[1] == row[2] == row[4] == _NO_ANSWER != row[3] for row in minorities)
-            and (minorities[0][3], minorities[0][5]) == (_STALE, _CURRENT),
+            and (minorities[0][3], minorities[0][5]) == (_STALE, _CURRENT)
+            and all(row[1:3] + row[4:] == [FIRES, FLUSHED, WAITS, Cell("4")] for row in merged)
+            and all(row[3] == FIRES for row in merged[:-1]),
             "The majority answers everything. The minority answers only local reads, which may be "
-            "stale, and lease reads until the lease ends, which is before the majority can write.",
+            "stale, and lease reads until the lease ends, which is before the majority can write. "
+            "A merging value takes updates on both sides, and a node that knows it has no leader "
+            "passes them on. Only their durability needs the majority.",
         ),
     )
 

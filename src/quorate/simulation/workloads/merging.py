@@ -33,7 +33,7 @@ from quorate.simulation.workloads.node_settings import server_settings
 from quorate.simulation.workloads.workload import Stage
 from quorate.simulation.world import Rng
 
-_VERBS: Final = ("update", "flush", "reopen", "seal", "reach")
+_VERBS: Final = ("update", "flush", "reopen", "seal", "reach", "split")
 
 
 def parse_step(words: Sequence[str]) -> LockStep:
@@ -43,8 +43,8 @@ def parse_step(words: Sequence[str]) -> LockStep:
         return lock_steps.parse_step(words)
     if verb not in _VERBS:
         raise ValueError(f"unknown step {verb!r}; known: settings, {', '.join(_VERBS + FAULTS)}")
-    if len(rest) != (verb in ("update", "reach")):
-        raise ValueError("update and reach take one number; flush, reopen and seal take nothing")
+    if len(rest) != (verb in ("update", "reach", "split")):
+        raise ValueError("update, reach and split take one number; the other steps take nothing")
     return LockStep(verb, "", {"number": parse_whole(rest[0]) if rest else 0})
 
 
@@ -63,6 +63,10 @@ class _Plan(StepPlan):
             fault = f"{verb} for={self._span(500, 3_000)}{' by=150ms' * (verb == 'lag')}"
             text = rng.pick((fault, fault, "flush", "flush", "reopen", f"reach {rng.pick(nodes)}"))
             self._add(rng.draw(duration_us), self._client(), text)
+        if rng.chance(0.7):  # few other partitions last until read-only mode begins
+            at_us = rng.between(duration_us // 8, duration_us // 3)
+            self._add(at_us, 1, f"split {rng.between(1, 2)}")
+            self._add(at_us + rng.between(4 * SECOND, 7 * SECOND), 1, "split 0")
         if rng.chance(0.5):
             self._add(rng.between(duration_us // 2, duration_us), self._client(), "seal")
         return sorted(self._steps, key=lambda step: step.at_us)
@@ -97,7 +101,11 @@ class MergingWorkload(LocksWorkload):
     def begin(self, step: Step, done: Callable[[], None]) -> None:
         """Start a step; a dead process skips it."""
         parsed = parse_step(step.words)
-        if parsed.verb in _VERBS:
+        if parsed.verb == "split":
+            nodes, size = list(self._cluster.hosts), parsed.options["number"]
+            self._cluster.partition(nodes[:size], nodes[size:]) if size else self._cluster.heal()
+            done()
+        elif parsed.verb in _VERBS:
             process = self._processes.get(step.client) or self._start(step.client)
             process.after(0, partial(self._act, step.client, parsed.verb, parsed.options["number"]))
             done()

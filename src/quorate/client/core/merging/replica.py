@@ -50,6 +50,8 @@ class ReplicaCore(Participant):
         remarks: for the log.
     """
 
+    outlives_sessions = True
+
     def __init__(
         self,
         state: State[Any],

@@ -370,7 +370,7 @@ class Router:
             return
         self.is_closing = True
         mains = self._sessions.mains.values()
-        spans_ms = [core.lease.span_ms for core in mains if core.participants.are_at_work]
+        spans_ms = [core.work_span_ms for core in mains if core.participants.are_at_work]
         self._calls_due_ms = now_ms + CLOSE_TIMEOUT_MS
         self._work_due_ms = now_ms + max([CLOSE_TIMEOUT_MS, *spans_ms])
         self._running.close()

@@ -1,0 +1,278 @@
+"""``client.merging`` in both clients, on real nodes. The simulator has the faults of its core."""
+
+import asyncio
+import subprocess
+import sys
+import threading
+import time
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from itertools import count
+
+import pytest
+
+import quorate
+from quorate import merging
+from quorate.testing import QuorateServer
+from support.harness import PATIENCE, Cluster, environment, wait_until
+
+pytestmark = pytest.mark.process
+
+PATHS = (f"/usage/{number}" for number in count())
+WAIT = {"timeout_ms": PATIENCE * 1_000}
+
+
+@dataclass
+class Usage:
+    total: merging.Count
+    visitors: merging.Set[str]
+    carts: merging.Map[str, merging.Versioned[list[str]]]
+
+
+@pytest.fixture(scope="module")
+def server():
+    with QuorateServer() as server:
+        yield server
+
+
+@pytest.fixture
+def client(server):
+    with quorate.connect_sync(server.hosts) as client:
+        yield client
+
+
+@pytest.fixture
+def other(server):
+    with quorate.connect_sync(server.hosts) as client:
+        yield client
+
+
+@pytest.fixture
+def path():
+    return next(PATHS)
+
+
+def total_at(client, path):
+    return client.merging(path, Usage).settled().total.so_far()
+
+
+@pytest.mark.short
+def test_a_seal_has_exactly_the_updates_that_did_not_raise(server, client, path):
+    """Threads add without pause, while an asyncio client waits for a threshold and seals."""
+    made = [0] * 3
+
+    def add(number):
+        with suppress(merging.Sealed):
+            while True:
+                usage.state.total.add()
+                made[number] += 1
+
+    async def seal():
+        async with quorate.connect(server.hosts) as second, second.merging(path, Usage) as replica:
+            await replica.when(lambda u: u.total.at_least(1_000), **WAIT)
+            return await replica.seal(**WAIT)
+
+    with client.merging(path, Usage) as usage:
+        threads = [threading.Thread(target=add, args=(n,), daemon=True) for n in range(3)]
+        for thread in threads:
+            thread.start()
+        final = asyncio.run(seal())
+        for thread in threads:
+            thread.join(PATIENCE)
+        assert merging.sealed(final).total.so_far() == sum(made)
+        assert usage.seal() == final
+        with pytest.raises(merging.Sealed):
+            usage.when(lambda u: "nobody" in u.visitors, **WAIT)
+
+
+def test_bl_8_updates_skip_the_log(client, path):
+    """Many updates are a few writes, and an idle replica sends nothing."""
+    with client.merging(path, Usage, every_ms=60_000) as usage:
+        for _ in range(10_000):
+            usage.state.total.add()
+    assert (total_at(client, path), client.get(path).version) == (10_000, 3)
+    with client.merging(path, Usage, every_ms=1):
+        time.sleep(0.3)
+        sent = client._engine.core.traffic.xid
+        time.sleep(0.3)
+        assert client._engine.core.traffic.xid == sent
+
+
+def test_the_value_does_not_grow_with_its_replicas(client, path):
+    """Neither counts nor vector clocks keep those that have left."""
+    sizes = []
+    for _ in range(40):
+        with client.merging(path, Usage) as usage:
+            usage.state.total.add()
+            usage.state.carts["ada"].write(["tea"])
+        sizes.append(len(client.get(path).data))
+    assert (sizes[-1], client.children(path)) == (sizes[10], [])
+
+
+def test_bl_9_concurrent_writes_are_siblings_until_one_replaces_them(server, client, other, path):
+    """A map of vector clocks converges, after a replica was cut off and its session expired."""
+    with client.merging(path, Usage) as one, other.merging(path, Usage) as two:
+        with server.cut(other):
+            server.expire(other)
+            two.state.carts["ada"].write(["milk"])
+            two.state.total.add(5)
+            two.when(lambda u: u.total.at_least(5), timeout_ms=0)
+            with pytest.raises(quorate.TimedOutMeanwhile, match="not durable yet"):
+                two.flush(timeout_ms=50)
+            one.state.carts["ada"].write(["tea"])
+        for each in (one, two):
+            each.when(lambda u: u.carts["ada"].siblings() == [["milk"], ["tea"]], **WAIT)
+        one.state.carts["ada"].write(["milk", "tea"])
+        two.when(lambda u: u.carts["ada"].siblings() == [["milk", "tea"]], **WAIT)
+    server.restart()
+    assert total_at(client, path) == 5
+
+
+def test_updates_that_miss_the_seal_are_returned(server, client, other, path):
+    """The seal waits for a replica until its session ends."""
+    with other.merging(path, Usage) as late:
+        with server.cut(other):
+            late.state.total.add(3)
+            with pytest.raises(quorate.TimedOutMeanwhile, match="seal"):
+                client.merging(path, Usage).seal(timeout_ms=300)
+            server.expire(other)
+            assert client.merging(path, Usage).seal(**WAIT).total.so_far() == 0
+        for _ in range(2):
+            with pytest.raises(merging.Sealed, match="take_unsaved"):
+                late.flush()
+        assert late.take_unsaved().total.so_far() == 3
+
+
+def test_a_full_value_returns_what_did_not_fit_and_goes_on_counting(client, path):
+    """Two replicas fill it before either knows of the other."""
+    names = [f"{number:01000}" for number in range(1_200)]
+    with ExitStack() as stack:
+        one, two = (stack.enter_context(client.merging(path, Usage, every_ms=1e6)) for _ in "12")
+        for replica, part in ((one, names[:600]), (two, names[600:])):
+            replica.state.total.add()
+            for name in part:
+                replica.state.visitors.add(name)
+        one.flush()
+        with pytest.raises(merging.Full):
+            two.flush()
+        unsaved = two.take_unsaved()
+        with pytest.raises(merging.Full):
+            two.state.visitors.add("new")
+        two.state.total.add()
+        saved = two.settled()
+    assert sorted([*saved.visitors, *unsaved.visitors]) == names
+    assert saved.total.so_far() == 3
+
+
+def test_a_deleted_value_begins_again(client, path, caplog):
+    """The replica says so, and shows what a new one would."""
+    with client.merging(path, Usage) as usage:
+        usage.state.total.add(7)
+        usage.state.visitors.add("ada")
+        usage.flush()
+        client.delete(path, recursive=True)
+        wait_until(lambda: "has gone back" in caplog.text, PATIENCE, "the warning")
+        usage.state.total.add()
+        assert usage.settled() == usage.state
+        assert (usage.state.total.so_far(), len(usage.state.visitors)) == (1, 0)
+
+
+def test_what_does_not_fit_the_path_is_refused(client, path):
+    """Other data stays, and a changed lattice is named; a new field is welcome."""
+
+    @dataclass
+    class Changed:
+        total: merging.Max[int]
+
+    @dataclass
+    class Wider(Usage):
+        is_over: merging.Flag
+
+    client.create(f"{path}-text", b"precious", make_parents=True)
+    with pytest.raises(quorate.UsageError, match="no merging value"):
+        client.merging(f"{path}-text", Usage).open()
+    assert client.get(f"{path}-text").data == b"precious"
+    with client.merging(path, Usage) as old, client.merging(path, Wider) as new:
+        with pytest.raises(quorate.InvalidClass, match=r"Changed\.total is a Max"):
+            client.merging(path, Changed).open()
+        new.state.is_over.set()
+        new.state.total.add()
+        old.when(lambda u: u.total.at_least(1), **WAIT)
+
+
+def test_refused_updates_wait_for_the_permission(client, path):
+    """Without WRITE nothing is added or sealed, and nothing is lost."""
+    no_write = quorate.Permission.ALL & ~quorate.Permission.WRITE
+    with client.merging(path, Usage) as usage:
+        client.set_acl(path, [quorate.AclEntry(no_write, "world", "anyone")])
+        usage.state.total.add()
+        for call in (usage.flush, usage.seal, client.merging(path, Usage).open):
+            with pytest.raises(quorate.NoAuth):
+                call()
+        assert total_at(client, path) == 0
+        client.set_acl(path, quorate.OPEN_ACL)
+    assert total_at(client, path) == 1
+
+
+FORKING = """
+import os, sys, quorate
+from dataclasses import dataclass
+from quorate import merging
+@dataclass
+class Usage:
+    total: merging.Count
+usage = quorate.connect_sync(sys.argv[1], lazy=True).merging(sys.argv[2], Usage)
+inherited = usage.state.total
+inherited.add(1)
+if os.fork():
+    sys.exit(os.wait()[1] != 0)
+try:
+    inherited.add(100)
+except quorate.UsageError:
+    usage.state.total.add(10)
+"""
+
+
+def test_a_forked_child_has_its_own_replica_and_both_flush_at_exit(server, client, path):
+    """The parent's updates count once, and its lattices refuse the child's."""
+    command = [sys.executable, "-c", FORKING, server.hosts, path]
+    subprocess.run(command, env=environment(), timeout=PATIENCE, check=True)
+    assert total_at(client, path) == 11
+
+
+def test_a_replica_follows_its_path_to_another_group():
+    """It keeps its number and its znode there."""
+    with QuorateServer(groups=2) as server, quorate.connect_sync(server.hosts) as client:
+        with client.merging("/a/b", Usage, every_ms=5) as usage:
+            for group in (2, 1, 2):
+                usage.state.total.add()
+                client.move("/a", group=group)
+                usage.state.total.add()
+            assert client.merging("/a/b", Usage).seal(**WAIT).total.so_far() == 6
+        assert client.group_of("/a/b") == 2
+
+
+def test_bl_2_a_threshold_fires_in_a_minority(tmp_path):
+    """Two of five nodes relay between their clients; with a quorum, each update counts once."""
+    with Cluster(tmp_path, 5, ["--read-only", "on"]) as cluster, ExitStack() as stack:
+        cluster.start()
+        nodes, replicas = list(cluster.nodes.values()), []
+        for node in nodes[:2]:
+            client = stack.enter_context(quorate.connect_sync(node.server))
+            client.authenticate("digest", "ada:secret")
+            replicas.append(
+                stack.enter_context(client.merging("/u", Usage, acl=quorate.CREATOR_ACL))
+            )
+            replicas[-1].state.total.add()
+            replicas[-1].flush()
+        for node in nodes[2:]:
+            node.kill()
+        for total in (4, 6):
+            for replica in replicas:
+                replica.state.total.add()
+            for replica in replicas:
+                replica.when(lambda u, total=total: u.total.at_least(total), **WAIT)
+        nodes[2].start()
+        for replica in replicas:
+            replica.flush(**WAIT)
+        assert replicas[0].seal(**WAIT).total.so_far() == replicas[1].state.total.so_far() == 6
