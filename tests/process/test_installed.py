@@ -597,9 +597,10 @@ def test_machines_are_simulated(quorate: Installation) -> None:
     assert quorate.json("simulate", "machines")["violations"] == {}
 
 
-@runs("simulate mutants", "learn")
+@runs("simulate mutants", "learn", "calm")
 def test_commands_that_remove_rules_fall_back_to_the_sources(quorate: Installation) -> None:
     """Compiled code cannot be patched, yet a mutant is caught and a lesson shows its breakage."""
     only = ("--only", "votes-for-everybody", "--seeds", 50, "--jobs", 1)
     assert quorate.json("simulate", "mutants", *only)["good"]
     assert 'a violation of "election safety"' in quorate("learn", "election", "--no-pause")
+    assert "no point of order" in quorate("calm", "quorate.learn.carts:Monotone")

@@ -4,11 +4,11 @@ Commands are imported lazily, so that a node's start does not pay for the others
 
 Exit codes: 0 success; 1 negative result (``status`` without a quorum, ``up`` lost all nodes,
 ``cluster`` or ``shell`` was refused a change, ``check`` found a history that is not linearizable,
-``simulate`` saw a violation); 2 invalid usage, setting or input file; 3 ``check`` is undecided, or
-the outcome of ``cluster`` or ``shell`` is unknown; 4 ``status --strict``: one more failure would
-lose the quorum; 130 Ctrl-C or a declined confirmation. ``serve.py`` lists a node's other codes.
-``lock`` and ``lead`` pass their command's code on, and ``jobs``, ``worker`` and ``actors`` list
-their own in their help.
+``simulate`` saw a violation, ``calm`` a divergent output); 2 invalid usage, setting or input file;
+3 ``check`` is undecided, or the outcome of ``cluster`` or ``shell`` is unknown; 4 ``status
+--strict``: one more failure would lose the quorum; 130 Ctrl-C or a declined confirmation.
+``serve.py`` lists a node's other codes. ``lock`` and ``lead`` pass their command's code on, and
+``jobs``, ``worker`` and ``actors`` list their own in their help.
 """
 
 from __future__ import annotations
@@ -69,6 +69,7 @@ _COMMANDS = {
         "quorate.cli.simulate.group",
         "Run clusters under faults, in virtual time, from seeds.",
     ),
+    "calm": ("quorate.cli.calm", "Show where a merging class or rule program needs coordination."),
     "learn": ("quorate.cli.learn.command", "Learn how consensus works, from narrated runs."),
 }
 _NEED_POSIX = ("up", "serve", "machine", "import", "snapshot", "log", "compile", "replay")

@@ -14,7 +14,7 @@ from quorate.learn.experiments import (
     state_machines,
     true_time,
 )
-from quorate.learn.stories import elections, engines, logs, partitions, transactions
+from quorate.learn.stories import calm, elections, engines, logs, partitions, transactions
 from quorate.learn.story import Story
 
 STORIES = (
@@ -31,6 +31,7 @@ STORIES = (
     engines.DUEL,
     engines.ZAB,
     transactions.TWO_PHASE_COMMIT,
+    calm.CALM,
 )
 EXPERIMENTS = (
     liveness.TIMEOUTS,

@@ -242,18 +242,19 @@ class RunWriter:
     def sent(self, sender: int, receiver: int, channel: int, payload: bytes) -> int:
         """A message leaves; return its number, for ``arrived`` and ``lost``."""
         if channel != Channel.ENGINE or self._decode is None:
-            return self._send(sender, receiver, _CHANNELS.get(channel, _UNKNOWN))
+            return self.sent_view(sender, receiver, _CHANNELS.get(channel, _UNKNOWN))
         try:
             message = self._decode(payload)
         except RemoteProtocolError:
-            return self._send(sender, receiver, _UNKNOWN)
+            return self.sent_view(sender, receiver, _UNKNOWN)
         return self.sent_message(sender, receiver, message)
 
     def sent_message(self, sender: int, receiver: int, message: Message) -> int:
         """Like ``sent``, for an engine's message that is not encoded."""
-        return self._send(sender, receiver, self._inspector.message(message))
+        return self.sent_view(sender, receiver, self._inspector.message(message))
 
-    def _send(self, sender: int, receiver: int, view: MessageView) -> int:
+    def sent_view(self, sender: int, receiver: int, view: MessageView) -> int:
+        """Like ``sent``, for a message that the caller describes."""
         if view.kind not in self.head["kinds"]:
             self.head["kinds"][view.kind] = [view.purpose.value, view.text]
         self._write("m", sender, receiver, view.kind, view.epoch, *view.values)
