@@ -21,7 +21,7 @@ POINTS = Path(__file__).with_name("acceptance_points.txt")
 PAGE = ROOT / "docs" / "acceptance.md"
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 IN_NAME = re.compile(r"(?<![a-z])(ra|rf|or|px|zb|zk|pl|ch|th|sp|rc|gr)_([1-9]\d?)(?!\d)")
-IN_TEXT = re.compile(r"\b(RA|RF|OR|PX|ZB|ZK|PL|CH|TH|SP|RC|GR)-([1-9]\d?)\b")
+IN_TEXT = re.compile(r"\b(RA|RF|OR|PX|ZB|ZK|PL|CH|TH|SP|RC|GR|BL)-([1-9]\d?)\b")
 NOT_BUILT = "Not built:"
 """Marks a point that only states what quorate leaves out."""
 
@@ -34,7 +34,7 @@ shown, and is not claimed anywhere else either. A point that is not built needs 
 
 RA, RF: Raft. PX: Paxos. ZB: ZAB, and the broadcast contract of every engine. ZK: the
 coordination service. CH: Chubby's locks. PL: Paxos Made Live, and operations.
-OR: replicated objects. GR: actors, after Orleans' grains. TH: theory. SP, RC: Spanner and
+OR: replicated objects. GR: actors, after Orleans' grains. BL: Bloom. TH: theory. SP, RC: Spanner and
 RAMCloud, several of them [by their outcome](groups-protocol.md#beside-spanner-ramcloud-and-chubby).
 
 | id | claim | shown by |

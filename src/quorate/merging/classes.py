@@ -12,9 +12,13 @@ from quorate.merging.lattices import Lattice, Shape, shape_of
 T = TypeVar("T")
 
 
-@lru_cache(maxsize=256)
 def shapes_of(cls: Any) -> dict[str, Shape]:
     """The fields of a merging class; raises ``InvalidClass`` for any other."""
+    return _shapes_of(cls if isinstance(cls, type) else repr(cls))
+
+
+@lru_cache(maxsize=256)
+def _shapes_of(cls: Any) -> dict[str, Shape]:
     if not isinstance(cls, type) or "__dataclass_fields__" not in vars(cls):
         raise InvalidClass(f"{cls!r:.80} is no dataclass; declare one whose fields are lattices")
     assert is_dataclass(cls)

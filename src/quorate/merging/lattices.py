@@ -125,9 +125,7 @@ class Lattice(ABC):
     __hash__ = None  # type: ignore[assignment]
 
     def __eq__(self, other: object) -> bool:
-        if isinstance(other, Lattice):
-            return type(self) is type(other) and self.so_far() == other.so_far()
-        return NotImplemented
+        return isinstance(other, type(self)) and self.so_far() == other.so_far()
 
     def __bool__(self) -> NoReturn:
         raise TypeError(f"{self!r:.80} is neither true nor false; ask a threshold, or so_far()")

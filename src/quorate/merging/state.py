@@ -25,7 +25,7 @@ class State(Generic[T]):
     """
 
     def __init__(self, cls: type[T], path: str) -> None:
-        shapes, self.cls, self.store = shapes_of(cls), cls, Store(path)  # type: ignore[arg-type]
+        shapes, self.cls, self.store = shapes_of(cls), cls, Store(path)
         made = {name: shapes[name].make(self.store, json.dumps(name).encode()) for name in shapes}
         self._lattices = {lattice._path: lattice for lattice in made.values()}
         self.fields = {rows.FIELD + name.encode(): str(shapes[name]).encode() for name in shapes}

@@ -44,7 +44,7 @@ def test_the_meter_refuses_at_its_limit_and_counts_every_request(tmp_path):
                 return response.status
 
     with QuorateServer() as server, quorate.connect_sync(server.hosts) as client:
-        variables = environment() | {"QUORATE_HOSTS": server.hosts}
+        variables = environment() | {"QUORATE_SERVERS": server.hosts}
         with subprocess.Popen(command, cwd=tmp_path, env=variables) as app:
             try:
                 wait_until(lambda: search("probe"), PATIENCE, "a worker")

@@ -40,7 +40,7 @@ SLEEP_ALLOWED = (
     "tests/conformance/",
     "tests/support/harness.py",
 )
-ACCEPTANCE_PREFIXES = "RA|PX|PL|ZB|ZK|CH|OR|GR|TH"
+ACCEPTANCE_PREFIXES = "RA|PX|PL|ZB|ZK|CH|OR|GR|BL|TH"
 MISSPELT_ID = re.compile(rf"\b(?:{ACCEPTANCE_PREFIXES})(?:_| |\.)?0*[1-9][0-9]?\b(?!-)")
 
 

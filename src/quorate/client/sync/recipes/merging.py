@@ -63,7 +63,7 @@ class Replica(Generic[T]):
         root: str,
         acl: Sequence[AclEntry],
     ) -> None:
-        shapes_of(cls)  # type: ignore[arg-type]
+        shapes_of(cls)
         self.path, self._cls = path, cls
         self._client, self._engine, self._shared = client, engine, shared
         self._new_core = partial(replica_host.new_replica, cls, path, every_ms, root, acl)
