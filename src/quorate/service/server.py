@@ -377,17 +377,18 @@ class CoordinationServer:
         Raises:
             RemoteProtocolError: malformed; close that peer's connection.
         """
-        if channel == _NOTICE and not is_for_timekeeper(payload):
+        if channel != _NOTICE:
+            self.replica.peer_received(peer, channel, payload)
+        elif not is_for_timekeeper(payload):
             self._tracker.receive_notice(payload)
-        elif channel == _NOTICE and payload.startswith(RELAYED):
+        elif payload.startswith(RELAYED):
             if (mode := self.service.availability.read_only).is_on:
                 mode.relay.receive(payload)
-        elif self._objects is not None and channel == _NOTICE and payload.startswith(NOTICES):
+        elif self._objects is not None and payload.startswith(NOTICES):
             self._objects.receive(peer, payload, self._now_ms)
         else:
             self.replica.peer_received(peer, channel, payload)
-            if channel == _NOTICE:
-                self._update_cap()
+            self._update_cap()
 
     def persisted(self, sequence: int) -> None:
         """Persistence step ``sequence`` and all before it are durable."""
