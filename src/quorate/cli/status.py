@@ -18,6 +18,8 @@ from quorate.cli.columns import print_table
 from quorate.cli.options import EXIT_AT_RISK, json_option, print_json, strict_option
 from quorate.cli.summary import SILENT, ClusterStatus, Metrics, ServerStatus, summarise
 from quorate.cli.tls_options import TlsFiles, tls_options
+from quorate.client.dialling import SrvName, shuffled_addresses
+from quorate.client.errors import Unreachable
 from quorate.client.hosts import read_hosts
 from quorate.client.settings import DEFAULT_SERVERS
 from quorate.cluster.addresses import Address
@@ -28,7 +30,13 @@ _NUMBERS = ("zxid", "lag", "sessions", "connections", "watches", "znodes")
 
 def _parse_servers(text: str) -> list[Address]:
     """Parse a host list as the client does, ignoring any chroot."""
-    return [Address(*endpoint) for endpoint in read_hosts(text).endpoints]
+    endpoints = read_hosts(text).endpoints
+    if isinstance(name := endpoints[0], SrvName):
+        try:
+            return sorted(Address(*at) for at in shuffled_addresses(name.look_up(name.host)))
+        except OSError as error:
+            raise Unreachable(f"{name}: {error}") from None
+    return [Address(*endpoint) for endpoint in endpoints]
 
 
 def status_context(hosts: str, tls: TlsFiles) -> ssl.SSLContext | None:

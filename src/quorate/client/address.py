@@ -17,7 +17,9 @@ NUMBER_MAX: Final = 2**31 - 1
 _UNUSUAL: Final = re.compile(r"//|/\.{1,2}(?:/|$)|[\x00-\x1f\x7f]|[^/]/$")
 
 
-def parse_hosts(hosts: str | Iterable[str]) -> tuple[tuple[Endpoint, ...], str]:
+def parse_hosts(
+    hosts: str | Iterable[str], default_port: int = DEFAULT_PORT
+) -> tuple[tuple[Endpoint, ...], str]:
     """Read ``host:port,host:port/chroot``, or a list of ``host:port``.
 
     Returns:
@@ -34,7 +36,9 @@ def parse_hosts(hosts: str | Iterable[str]) -> tuple[tuple[Endpoint, ...], str]:
             f"{text!r}: the chroot is written once, after the last node: "
             "host:port,host:port/chroot; it cannot contain a comma"
         )
-    endpoints = tuple(_parse_endpoint(node.strip()) for node in nodes.split(",") if node.strip())
+    endpoints = tuple(
+        _parse_endpoint(node.strip(), default_port) for node in nodes.split(",") if node.strip()
+    )
     if not endpoints:
         raise UsageError(f"{text!r} names no node; write host:port,host:port")
     root = (slash + chroot).rstrip("/")
@@ -43,7 +47,7 @@ def parse_hosts(hosts: str | Iterable[str]) -> tuple[tuple[Endpoint, ...], str]:
     return tuple(dict.fromkeys(endpoints)), root
 
 
-def _parse_endpoint(text: str) -> Endpoint:
+def _parse_endpoint(text: str, default_port: int) -> Endpoint:
     """``host``, ``host:port``, ``[::1]:port`` or ``::1``."""
     host, colon, port = map(str.strip, text.rpartition(":"))
     is_bare_ipv6 = ":" in host and not text.startswith("[")
@@ -56,7 +60,7 @@ def _parse_endpoint(text: str) -> Endpoint:
         raise UsageError(f"{text!r} names no host; write host:port")
     if " " in host:
         raise UsageError(f"{text!r} has a blank in its host; write a comma between nodes")
-    return Endpoint(host, int(port) if port else DEFAULT_PORT)
+    return Endpoint(host, int(port) if port else default_port)
 
 
 def encode_path(path: str, root: str = "", *, sequential: bool = False) -> bytes:

@@ -6,9 +6,11 @@ import ipaddress
 import os
 import random
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final
+
+from quorate.client.core.host_selector import Endpoint
 
 NO_ADDRESS: Final = "its name has no address"
 CLOSED_BY_NODE: Final = "it closed the connection"
@@ -17,17 +19,27 @@ READ_BYTES: Final = 1 << 16
 """From 128 KiB on, the C library maps and unmaps memory for the buffer of every read."""
 
 
-def literal_address(host: str) -> list[str]:
-    """The host as a list of one address; empty if it is a name."""
+class SrvName(Endpoint):
+    """A name whose SRV records give the nodes and their ports. ``look_up`` blocks."""
+
+    url: str
+    look_up: Callable[[str], list[Any]]
+
+    def __str__(self) -> str:
+        return self.url
+
+
+def literal_address(host: str, port: int) -> list[tuple[str, int]]:
+    """The host as a list of one address and port; empty if it is a name."""
     try:
-        return [str(ipaddress.ip_address(host))]
+        return [(str(ipaddress.ip_address(host)), port)]
     except ValueError:
         return []
 
 
-def shuffled_addresses(found: Sequence[Any]) -> list[str]:
-    """The addresses in a result of ``getaddrinfo``, in random order."""
-    addresses = list(dict.fromkeys(str(info[4][0]) for info in found))
+def shuffled_addresses(found: Sequence[Any]) -> list[tuple[str, int]]:
+    """The addresses and ports in a result of ``getaddrinfo``, in random order."""
+    addresses = list(dict.fromkeys((str(info[4][0]), int(info[4][1])) for info in found))
     random.shuffle(addresses)
     return addresses
 

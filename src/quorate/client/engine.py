@@ -22,6 +22,7 @@ from quorate.client.dialling import (
     CLOSED_BY_NODE,
     NO_ADDRESS,
     READ_BYTES,
+    SrvName,
     error_text,
     literal_address,
     replace_descriptor,
@@ -123,14 +124,16 @@ class _Link(asyncio.Protocol):
             if engine.open_socket is not None:
                 await loop.create_connection(lambda: self, sock=engine.open_socket())
                 return
-            addresses = literal_address(host) or shuffled_addresses(
-                await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+            addresses = literal_address(host, port) or shuffled_addresses(
+                await loop.run_in_executor(None, endpoint.look_up, host)
+                if isinstance(endpoint, SrvName)
+                else await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
             )
         except (OSError, UnicodeError, QuorateError) as error:
             engine.on_failed(self, error)
             return
         reason, name = NO_ADDRESS, host if engine.tls else None
-        for address in addresses:
+        for address, port in addresses:
             try:
                 await loop.create_connection(
                     lambda: self, address, port, ssl=engine.tls, server_hostname=name

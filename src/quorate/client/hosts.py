@@ -14,6 +14,7 @@ from urllib.parse import unquote
 
 from quorate.client.address import encode_path, milliseconds, parse_hosts
 from quorate.client.core.host_selector import Endpoint
+from quorate.client.dialling import SrvName, literal_address
 from quorate.client.tls import tls_context
 from quorate.client.values import Sasl
 from quorate.errors import UsageError
@@ -21,7 +22,7 @@ from quorate.errors import UsageError
 _SCHEMES: Final = ("quorate", "zk", "zookeeper")
 _DURATIONS: Final = ("session_timeout_ms", "request_timeout_ms")
 _TLS_FILES: Final = ("tls_ca", "tls_cert", "tls_key")
-_OPTIONS: Final = (*_DURATIONS, "auth", *_TLS_FILES)
+_OPTIONS: Final = (*_DURATIONS, "auth", *_TLS_FILES, "dns")
 _FORM: Final = "quorate://user:password@host:port,host:port/chroot"
 
 
@@ -81,7 +82,7 @@ def _read_list(text: str) -> Hosts:
 def _read_url(text: str) -> Hosts:
     scheme, _, rest = text.partition("://")
     scheme = scheme.lower()
-    if scheme.removesuffix("+tls") not in _SCHEMES:
+    if scheme.removesuffix("+tls").removesuffix("+srv") not in _SCHEMES:
         raise UsageError(
             "the URL must begin with quorate://, zk:// or zookeeper://; for TLS, quorate+tls://"
         )
@@ -100,6 +101,10 @@ def _read_url(text: str) -> Hosts:
     root = _decode(slash + chroot).rstrip("/")
     encode_path(root or "/")
     options = _read_options(query)
+    if "+srv" in scheme:
+        endpoints = (_read_srv_name(_decode(nodes), options.get("dns")),)
+    elif "dns" in options:
+        raise UsageError("the URL's option dns needs quorate+srv://")
     auth = None
     if at:
         name, colon, password = user.partition(":")
@@ -111,6 +116,22 @@ def _read_url(text: str) -> Hosts:
             raise UsageError(f"auth=sasl needs a user and a password: {_FORM}")
         auth = Sasl(*auth)
     return Hosts(endpoints, root, auth, scheme.endswith("+tls"), options)
+
+
+def _read_srv_name(name: str, servers: str | None) -> SrvName:
+    try:
+        from quorate.client.srv import SrvLookup  # noqa: PLC0415 - an extra
+    except ImportError:
+        raise UsageError("quorate+srv:// needs an extra: pip install 'quorate-raft[dns]'") from None
+    if ":" in name or "," in name or literal_address(name, 0):
+        raise UsageError("quorate+srv:// takes one name without a port, such as zookeeper.quorate")
+    name_servers = parse_hosts(servers, 53)[0] if servers else ()
+    if not all(literal_address(*each) for each in name_servers):
+        raise UsageError("the URL's option dns takes IP addresses: dns=10.0.0.1:53,10.0.0.2:53")
+    found = SrvName(name, 0)
+    found.url = f"quorate+srv://{name}" + (f"?dns={servers}" if servers else "")
+    found.look_up = SrvLookup(name_servers)
+    return found
 
 
 def _read_options(query: str) -> dict[str, str]:

@@ -21,6 +21,7 @@ from quorate.client.dialling import (
     CLOSED_BY_NODE,
     NO_ADDRESS,
     READ_BYTES,
+    SrvName,
     error_text,
     literal_address,
     replace_descriptor,
@@ -99,12 +100,14 @@ class SocketLink:
                 self._adopt(driver.open_socket())
                 self._open()
                 return
-            addresses = literal_address(host) or shuffled_addresses(await self._look_up(host, port))
+            addresses = literal_address(host, port) or shuffled_addresses(
+                await self._look_up(endpoint)
+            )
         except (OSError, UnicodeError, QuorateError) as error:
             driver.on_failed(self, error)
             return
         reason = NO_ADDRESS
-        for address in addresses:
+        for address, port in addresses:
             try:
                 await self._connect(address, port)
                 if driver.tls is not None:
@@ -117,13 +120,16 @@ class SocketLink:
                 return
         driver.on_closed(self, reason)
 
-    def _look_up(self, host: str, port: int) -> Future:
+    def _look_up(self, endpoint: Endpoint) -> Future:
         """Ask in a thread, because the resolver cannot be interrupted."""
         found, post = Future(), self._loop.call_soon_threadsafe
 
         def look_up() -> None:
             try:
-                addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+                if isinstance(endpoint, SrvName):
+                    addresses = endpoint.look_up(endpoint.host)
+                else:
+                    addresses = socket.getaddrinfo(*endpoint, type=socket.SOCK_STREAM)
             except (OSError, UnicodeError) as error:
                 post(partial(found.set_exception, error))
             else:

@@ -1,0 +1,69 @@
+"""Finds the nodes in the SRV records of one name, for ``quorate+srv://`` (docs/dns.md)."""
+
+from __future__ import annotations
+
+import socket
+import threading
+from collections.abc import Sequence
+from contextlib import suppress
+from queue import Empty, SimpleQueue
+from typing import Any, Final
+
+from dns.exception import DNSException
+from dns.rdatatype import AAAA, A
+from dns.resolver import Resolver
+
+from quorate.client.core.host_selector import Endpoint
+
+_LOOKUP_SECONDS: Final = 3.0
+_REFRESH_SECONDS: Final = 0.1
+"""Then the last answer is used: a reconnect must be quicker than the hang-up timeout."""
+
+
+class SrvLookup:
+    """Stands in for ``getaddrinfo``. It asks all name servers at once, since they are the nodes."""
+
+    def __init__(self, name_servers: Sequence[Endpoint]) -> None:
+        self._name_servers: Sequence[Endpoint | None] = name_servers or [None]  # the system's
+        self._found: list[Any] = []
+
+    def __call__(self, name: str) -> list[Any]:
+        """The first answer, or else the last one known; raises OSError if there is neither."""
+        errors: SimpleQueue[str] = SimpleQueue()
+
+        def ask(server: Endpoint | None) -> None:
+            try:
+                self._found = _resolve(name, server)
+                errors.put("")
+            except (DNSException, OSError) as error:
+                errors.put(str(error))
+
+        reason = "no name server answers"
+        with suppress(Empty, RuntimeError):  # the latter: too many threads
+            for each in self._name_servers:
+                threading.Thread(None, ask, "quorate-resolver", (each,), daemon=True).start()
+            for _ in self._name_servers:
+                reason = errors.get(timeout=_REFRESH_SECONDS if self._found else _LOOKUP_SECONDS)
+                if not reason:
+                    break
+        if not self._found:
+            raise OSError(reason)
+        return self._found
+
+
+def _resolve(name: str, server: Endpoint | None) -> list[Any]:
+    resolver = Resolver(configure=server is None)
+    if server is not None:
+        resolver.port, resolver.nameservers = server.port, [server.host]
+    resolver.use_edns(0)
+    answer = resolver.resolve(name, "SRV", lifetime=_LOOKUP_SECONDS)
+    glue = [each for each in answer.response.additional if each.rdtype in (A, AAAA)]
+    found: list[Any] = []
+    for record in answer:
+        hosts = [at.address for each in glue if each.name == record.target for at in each]
+        for host in hosts or [record.target.to_text(omit_final_dot=True)]:
+            with suppress(OSError, UnicodeError):  # the other nodes may do
+                found += socket.getaddrinfo(host, record.port, type=socket.SOCK_STREAM)
+    if not found:
+        raise OSError("no target of its SRV records has an address")
+    return found
