@@ -13,7 +13,7 @@ COPY src ./src
 ARG COMMIT=
 RUN test -z "$COMMIT" || echo "$COMMIT" >src/quorate/commit.txt
 RUN python -m venv /opt/quorate \
- && /opt/quorate/bin/pip install --no-cache-dir --no-compile '.[fast]' \
+ && /opt/quorate/bin/pip install --no-cache-dir --no-compile '.[fast,dns]' \
  && /opt/quorate/bin/python -m compileall -q /opt/quorate/lib
 
 FROM python:3.12-slim-bookworm

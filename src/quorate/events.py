@@ -140,6 +140,12 @@ FEW_DESCRIPTORS = Event(
     "{wanted}",
     "the open-file limit is too low for connections_max",
 )
+DNS_FAILED = Event(
+    "dns_failed",
+    WARNING,
+    "a DNS query from {source} got no answer: {error}. This is a bug; the node goes on",
+    "answering a DNS query raised an unexpected error",
+)
 SOCKET_TROUBLE = Event(
     "socket_trouble",
     WARNING,

@@ -51,6 +51,12 @@ class LocalNode:
     admin: Address
     group: int = 0  # 0 in a single cluster
     process: subprocess.Popen[bytes] | None = None
+    dns: Address | None = None
+
+    @property
+    def dns_flags(self) -> list[str]:
+        """Its options for DNS, if it has an address for that."""
+        return [f"--dns-listen={self.dns}", "--dns-names=all"] if self.dns else []
 
     @property
     def name(self) -> str:
@@ -159,6 +165,14 @@ class LocalCluster:
         files = TlsFiles(here / "ca.pem", here / "client.pem", here / "client-key.pem")
         return files.context(checks_hostname=False)
 
+    def add_dns(self, port: int) -> None:
+        """Give the nodes DNS ports from this one on, as far apart as their client ports."""
+        taken = [at for node in self.nodes for at in (node.client, node.peer, node.admin)]
+        for node in self.nodes:
+            node.dns = Address(HOST, port + node.client.port - self.nodes[0].client.port)
+            if node.dns in taken or node.dns.port >= 1 << 16:
+                raise UsageError(f"{node.name} cannot have {node.dns}; choose another --dns-port")
+
     def check_ports(self) -> None:
         """Check that all ports are free before starting any node.
 
@@ -166,17 +180,19 @@ class LocalCluster:
             UsageError: one is not; the message says which and what to do.
         """
         for node in self.nodes:
-            uses = (("clients", node.client), ("peers", node.peer), ("admin", node.admin))
+            uses = [("clients", node.client), ("peers", node.peer), ("admin", node.admin)]
+            uses += [("DNS", node.dns), ("DNS over UDP", node.dns)] if node.dns else []
             for use, address in uses:
-                with socket.socket() as sock:
-                    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                kind = socket.SOCK_DGRAM if "UDP" in use else socket.SOCK_STREAM
+                with socket.socket(type=kind) as sock:
+                    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, "UDP" not in use)
                     try:
                         sock.bind(address)
                     except OSError as error:
                         raise UsageError(
                             f"port {address.port} ({node.name}, {use}) cannot be used: "
                             f"{error.strerror}; free it (is another cluster running?) or "
-                            "choose another --base-port"
+                            f"choose another {'--dns-port' if 'DNS' in use else '--base-port'}"
                         ) from None
 
     def check_directory(self) -> None:
@@ -295,6 +311,7 @@ def _serve_command(node: LocalNode, members: str, certificates: Path | None) -> 
         *("--peer-listen", str(node.peer), "--cluster", members),
         *("--admin-listen", str(node.admin)),
         *(("--group", str(node.group)) if node.group else ()),
+        *node.dns_flags,
     ]
     if certificates is None:
         return [*command, "--listen", str(node.client)]

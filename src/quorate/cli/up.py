@@ -17,12 +17,19 @@ from typing import Any
 import click
 
 from quorate.cli.ask import status_page
-from quorate.cli.local_cluster import GROUP_PORT_STEP, PEER_PORT_OFFSET, LocalCluster, LocalNode
+from quorate.cli.local_cluster import (
+    GROUP_PORT_STEP,
+    HOST,
+    PEER_PORT_OFFSET,
+    LocalCluster,
+    LocalNode,
+)
 from quorate.cli.options import DIRECTORY, read_duration_ms
 from quorate.cli.up_machines import LocalMachines, MachineWatcher
 from quorate.cli.up_screen import Screen
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import UsageError
+from quorate.node.settings.dns_settings import require_dns_extra
 from quorate.node.settings.object_settings import check_sources, parse_classes
 
 _POLL_SECONDS_STARTING = 0.05
@@ -187,6 +194,12 @@ class Watcher:
     help="Client port of node 1; its peer port is 100 and its admin port 200 higher.",
 )
 @click.option(
+    "--dns-port",
+    metavar="PORT",
+    type=click.IntRange(1, 65000),
+    help="Answer DNS queries: node 1 on this port, node 2 on the next (needs the extra dns).",
+)
+@click.option(
     "--tls",
     "with_tls",
     is_flag=True,
@@ -219,6 +232,7 @@ def command(
     rebuild_after: int | None,
     directory: Path,
     base_port: int,
+    dns_port: int | None,
     with_tls: bool,
     opens_page: bool,
     record: bool,
@@ -257,7 +271,12 @@ def command(
         cluster.flags += ["--engine", engine]
     cluster.check_directory()
     cluster.flags += ["--objects", classes] if classes else []
+    if dns_port is not None:
+        require_dns_extra("--dns-port")
+        cluster.add_dns(dns_port)
     cluster.check_ports()
+    if dns_port is not None:
+        click.echo(f"DNS: dig @{HOST} -p {dns_port} zookeeper.quorate SRV")
     if engine != DEFAULT_ENGINE:
         click.echo(f"the {engine} engine is for study, and has fixed membership (docs/engines.md)")
     # Not an Event: its ``set`` would wait for a lock that the interrupted ``wait`` may hold.

@@ -72,7 +72,7 @@ class LocalMachines(LocalCluster):
                 *(sys.executable, "-m", "quorate", "machine", "--stop-with-stdin"),
                 *("--name", machine.name, "--zone", _ZONES[at % len(_ZONES)]),
                 *("--data", str(machine.directory / "data"), "--cluster", founders),
-                *("--secret-file", str(self.secret_file()), *self.flags),
+                *("--secret-file", str(self.secret_file()), *self.flags, *machine.dns_flags),
             ]
             with machine.log.open("ab") as log:
                 machine.process = subprocess.Popen(  # noqa: S603 - our own program

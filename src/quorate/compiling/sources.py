@@ -47,7 +47,7 @@ COMPILED_PARTS = (
 )
 """The packages and modules on the request path."""
 INTERPRETED_PARTS = (
-    *("consensus/study", "replication/state_machine"),
+    *("consensus/study", "replication/state_machine", "service/dns"),
     *("protocol/actor_layout", "protocol/actor_records", "protocol/actor_status"),
 )
 """Exceptions within them."""

@@ -76,6 +76,7 @@ from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
 from quorate.storage.store import Store
 
 if TYPE_CHECKING:
+    from quorate.node.listeners.dns import DnsListener
     from quorate.node.recorder import Recorder
 
 _RESERVED_DESCRIPTORS = 256  # WAL, snapshots, listeners, peer and admin connections
@@ -119,6 +120,7 @@ class Node:
         self._loop = asyncio.get_running_loop()
         self._outcome: asyncio.Future[_Outcome] = self._loop.create_future()
         self._listeners: dict[str, asyncio.Server] = {}
+        self._dns: DnsListener | None = None
         self._socket_errors = 0  # outside any connection, such as running out of descriptors
         self._is_stopping = False
         self._log = owner.log
@@ -297,6 +299,8 @@ class Node:
             self._code.start(self._server)
         self._watch.start()
         self._security.start()
+        if self._dns is not None:
+            self._dns.start()
         self._log_start()
         self._members.start(join_settings(self._settings), self._leave)
         self._certificates.start()
@@ -362,6 +366,7 @@ class Node:
             peers=tuple(self._members.addresses()),
             lines_left_out=self._log.bound.suppressed if self._log is not None else 0,
             backup_seconds=self._backups.saved_seconds,
+            dns_queries=self._dns.results if self._dns is not None else {},
         )
         return render(METRICS, sources)
 
@@ -432,8 +437,7 @@ class Node:
             if self._recorder is not None:
                 self._recorder.start()
         except BaseException:  # including cancellation while waiting
-            for listener in self._listeners.values():
-                listener.close()
+            self._close_listeners()
             raise
 
     async def _listen(self) -> None:
@@ -464,6 +468,25 @@ class Node:
             secured = clients.secure(self._clients.connect)
             await self._listen_on("--client-tls-listen", settings.tls.client_tls_listen, secured)
         await self._listen_on("--listen", settings.listen, self._clients.connect)
+        if settings.dns_listen:
+            from quorate.node.listeners.dns import DnsListener  # noqa: PLC0415 - an extra
+
+            self._dns = DnsListener(settings, self._server, self._reached, self.why_not_ready)
+            await self._listen_on("--dns-listen", settings.dns_listen, self._dns.connect)
+            for what, listener in self._listeners.items():
+                if what.startswith("--dns-listen"):
+                    self._dns.bind_beside(listener, what)
+
+    def _reached(self) -> dict[int, tuple[str, str]]:
+        """The peer and client addresses of this node and of those linked to it."""
+        own = self.hello
+        return {**self._peers.announced(), own.node_id: (own.address, own.client_address)}
+
+    def _close_listeners(self) -> None:
+        for listener in self._listeners.values():
+            listener.close()
+        if self._dns is not None:
+            self._dns.close()
 
     async def _listen_on(
         self, flag: str, addresses: tuple[Address, ...], connect: Callable[[], asyncio.Protocol]
@@ -583,8 +606,7 @@ class Node:
 
     async def _drain(self) -> None:
         deadline = self._loop.time() + self._settings.drain_timeout_ms / 1000
-        for listener in self._listeners.values():
-            listener.close()
+        self._close_listeners()
         voters = set(self._server.configuration().voters)
         if voters - {self._settings.node_id} and self._server.progress()["role"] == "leader":
             await self._transfer(voters - {self._settings.node_id}, deadline)
@@ -658,8 +680,7 @@ class Node:
         self._scrubber.stop()
         self._preparer.stop()
         self._peers.close()
-        for listener in self._listeners.values():
-            listener.close()
+        self._close_listeners()
         seconds = self._settings.drain_timeout_ms / 1000
         if not self._disk.stop(seconds) or not self._snapshots.stop(seconds):
             events.DISK_UNFINISHED.log(seconds=seconds)

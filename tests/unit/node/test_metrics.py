@@ -77,6 +77,7 @@ def node(tmp_path: Path, *, voters: tuple[int, ...] = (1,)) -> MetricSources:
         process=read_process_usage(tmp_path),
         peers=(2, 3),
         lines_left_out=4,
+        dns_queries={"noerror": 1},
     )
 
 

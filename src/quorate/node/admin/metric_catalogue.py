@@ -12,7 +12,7 @@ from __future__ import annotations
 import platform
 from collections import Counter
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from quorate import __version__
@@ -41,6 +41,7 @@ class MetricSources:
         peers: ids of the other members that this node dials.
         lines_left_out: suppressed log lines.
         backup_seconds: Unix time of the last fresh backup from this process; 0: none.
+        dns_queries: counts by result.
     """
 
     status: dict[str, Any]
@@ -51,6 +52,7 @@ class MetricSources:
     peers: tuple[int, ...]
     lines_left_out: int
     backup_seconds: int = 0
+    dns_queries: dict[str, int] = field(default_factory=dict)
 
 
 def _status(key: str) -> Callable[[MetricSources], Any]:
@@ -259,6 +261,10 @@ _CLIENTS = (
     Metric("quorate_outstanding_request_bytes", "gauge",
            "Size of this node's outstanding client requests.",
            _status("outstanding_bytes")),
+    Metric("quorate_dns_queries_total", "counter",
+           "DNS queries by response code, or truncated, limited, ignored, error; absent without "
+           "--dns-listen.",
+           lambda p: [((result,), count) for result, count in p.dns_queries.items()], ("result",)),
 )  # fmt: skip
 
 _DISK = (

@@ -163,6 +163,7 @@ class _Steps:
             ("--admin-listen", (settings.admin_listen,)),
             ("--client-tls-listen", settings.tls.client_tls_listen),
             ("--listen", settings.listen),
+            ("--dns-listen", settings.dns_listen),
         ):
             for address in addresses:
                 if address is not None and (reason := _why_absent(address)):

@@ -155,6 +155,13 @@ class MachineSettings:
                 raise SettingsError(
                     f"{origins[key]}: a machine chooses {key} for each of its nodes; leave it out"
                 )
+        for each in self.values.get("dns_listen") or ():
+            is_among = -GROUP_PORTS < each.port - self.address.port < PORTS
+            if is_among or each.port + GROUP_PORTS > 1 << 16:
+                raise SettingsError(
+                    f"--dns-listen {each}: a machine needs {GROUP_PORTS} ports from this one on, "
+                    f"apart from its {PORTS} from {self.address.port} on; choose another"
+                )
         flags = self.node_flags(1, 1, self.data / "group") | {
             "peer_listen": self._bound(OWN_PEER_OFFSET),
             "peer_address": str(shifted(self.address, OWN_PEER_OFFSET)),
@@ -166,8 +173,10 @@ class MachineSettings:
         """A node's flags by key, except for those that name other nodes."""
         values, at = self.values, (group - 1) % GROUP_PORTS
         has_tls = any(values.get(key) for key in ("tls_cert", "client_tls_cert"))
+        dns = ",".join(str(shifted(each, at)) for each in values.get("dns_listen") or ())
         return {
             **self.flags,
+            **({"dns_listen": dns} if dns else {}),
             **{key: f"{values[key]}.group-{group}" for key in _OUTPUTS if values.get(key)},
             "id": str(node_id),
             "data": str(data),

@@ -139,6 +139,11 @@ class PeerNetwork:
         """Ids of the nodes with an established link."""
         return [node for node, link in self._links.items() if link.is_established]
 
+    def announced(self) -> dict[int, tuple[str, str]]:
+        """The peer and client address of each node that is linked both ways."""
+        hellos = [self._incoming[node].hello for node in self.linked() if node in self._incoming]
+        return {each.node_id: (each.address, each.client_address) for each in hellos if each}
+
     def versions(self) -> dict[str, int]:
         """The version of the protocol agreed with each linked node, by node id."""
         return {

@@ -45,6 +45,7 @@ from quorate.node.settings.client_limits import (
     take_client_limits,
     words_text,
 )
+from quorate.node.settings.dns_settings import DNS_SETTINGS, complete_dns
 from quorate.node.settings.ensemble_settings import AS_LISTEN, ENSEMBLE_SETTINGS, NOT_ADVERTISED
 from quorate.node.settings.group_settings import GROUP_SETTINGS, GroupsSecret, check_group
 from quorate.node.settings.object_settings import OBJECT_SETTINGS, check_retired, check_sources
@@ -245,6 +246,7 @@ SETTINGS: tuple[Setting, ...] = (
     *ENSEMBLE_SETTINGS,
     *GROUP_SETTINGS,
     *AUDIT_SETTINGS,
+    *DNS_SETTINGS,
     Setting.duration("slow_disk", "250ms", "Log and count WAL writes that take longer than this."),
     Setting.switch(
         "batch_scheduling",
@@ -335,6 +337,11 @@ class NodeSettings:
     profile: Path | None
     audit_log: Path | None
     audit_data: str
+    dns_listen: tuple[Address, ...]
+    dns_zone: str
+    dns_names: str
+    dns_ttl_ms: int
+    dns_rate_max: int
     record: Path | None
     record_bytes: int
     log_level: str
@@ -444,6 +451,7 @@ def complete(
     if advertised == AS_LISTEN:
         advertised = _advertised_address(listen)
     known["client_address"] = "" if advertised == NOT_ADVERTISED else advertised
+    complete_dns(known)
     settings = NodeSettings(**known)
     check_sources(settings.objects, settings.data)
     check_retired(settings.retired_classes, settings.objects)
@@ -525,6 +533,7 @@ def _check(settings: NodeSettings) -> None:
         *(("--client-tls-listen", address) for address in settings.tls.client_tls_listen),
         ("--peer-listen", settings.peer_listen),
         ("--admin-listen", settings.admin_listen),
+        *(("--dns-listen", address) for address in settings.dns_listen),
     ):
         if address is None:
             continue
