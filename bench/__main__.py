@@ -35,6 +35,7 @@ COMMANDS = {
     "installed": "2 min     an installed node against this checkout",
     "objects": "1 min     objects in an embedded member, beside PySyncObj",
     "object-costs": "2 min     CPU of a command in a node; pauses of an upgrade of 100,000 objects",
+    "dns-departure": "30 s      how long a killed member stays in the DNS answers, against 1 s",
     "read-modes": "2 min     what linearizable reads cost",
     "recording": "80 s      what --record costs, and whether its replay has the node's digest",
     "server-cpu": "10 s      CPU of a write on three nodes, and in which functions",
