@@ -11,7 +11,7 @@ from types import FunctionType
 
 async def run(text: str) -> None:
     """Execute the program."""
-    code = compile(text, "<page>", "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
+    code = compile(text, "<page>", "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT, dont_inherit=True)
     result = FunctionType(code, {"__name__": "__main__"})()
     if inspect.isawaitable(result):
         await result

@@ -16,9 +16,8 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER, SHARED, queue
-from quorate.tree.acl import READ
 from quorate.tree.tree import Tree
-from quorate.tree.znode import Znode
+from quorate.tree.znode import is_public
 
 NODES: Final = b"zookeeper"
 CHILDREN_MAX: Final = 1_000
@@ -162,7 +161,7 @@ class Zone:
     def _children(self, path: bytes) -> list[bytes]:
         """The oldest children, if this node has all and everybody may list them."""
         znode, group = self.tree.znodes[path], self.tree.state.group
-        if not _is_public(znode) or (group and not group.sees_all(path, is_recursive=False)):
+        if not is_public(znode) or (group and not group.sees_all(path, is_recursive=False)):
             return []
         children = list(islice(znode.children or (), CHILDREN_MAX))
         self.children_read += len(children)
@@ -179,14 +178,8 @@ class Zone:
         ]
         # A dead leader's delay marker has no session, so nobody leads while it is first.
         znodes = [self.tree.znodes[names[place.name]] for place in places]
-        notes = [
-            z.data for z in znodes if z.ephemeral_owner in self.tree.sessions and _is_public(z)
-        ]
+        notes = [z.data for z in znodes if z.ephemeral_owner in self.tree.sessions and is_public(z)]
         return list(dict.fromkeys(note for note in notes if note and len(note) <= NOTE_BYTES_MAX))
-
-
-def _is_public(znode: Znode) -> bool:
-    return any(each.scheme == "world" and each.permissions & READ for each in znode.acl.entries)
 
 
 class RateLimit:

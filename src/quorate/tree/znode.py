@@ -25,7 +25,7 @@ from typing import Any, Final, TypeAlias
 
 from quorate.protocol.integers import int32_at
 from quorate.protocol.zookeeper import CONTAINER_OWNER, STAT
-from quorate.tree.acl import OPEN_ACL, Acl
+from quorate.tree.acl import OPEN_ACL, READ, Acl
 from quorate.tree.page import PagedChildren
 
 VERSION_MAX: Final = 2**31 - 1
@@ -123,6 +123,12 @@ def shown_data(znode: Znode) -> bytes | None:
 
 Stored: TypeAlias = Znode | bytes
 """A znode as the tree keeps it: an object, or packed."""
+
+
+def is_public(znode: Znode) -> bool:
+    """Whether a client without a login may read it."""
+    # Not ``permits``: it updates a cache, which a recorded node's replay would not.
+    return any(entry.scheme == "world" and entry.permissions & READ for entry in znode.acl.entries)
 
 
 def has_ttl(owner: int) -> bool:

@@ -12,12 +12,13 @@ from dataclasses import asdict
 from itertools import islice
 from typing import Any
 
-from quorate.node.admin.locks import PARTITION_LOCK, contended_paths, is_public
+from quorate.node.admin.locks import PARTITION_LOCK, contended_paths
 from quorate.node.admin.search import is_actor_class, small_directories
 from quorate.protocol.actor_layout import ROOT
 from quorate.protocol.actor_status import ClassStatus
 from quorate.protocol.recipe_layout import EXCLUSIVE, queue
 from quorate.tree.tree import Tree
+from quorate.tree.znode import is_public
 
 CLASSES_MAX = 30
 PARTITIONS_MAX = 2_000

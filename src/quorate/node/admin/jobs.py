@@ -11,11 +11,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.node.admin.locks import contended_paths, is_public
+from quorate.node.admin.locks import contended_paths
 from quorate.node.admin.search import small_directories
 from quorate.protocol import job_record, job_status
 from quorate.protocol.recipe_layout import EXCLUSIVE, queue
 from quorate.tree.tree import Tree
+from quorate.tree.znode import is_public
 
 CHILDREN_MAX = 5_000
 JOBS_MAX = 100

@@ -13,9 +13,8 @@ from itertools import chain, islice
 from typing import Any
 
 from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place, queue
-from quorate.protocol.zookeeper import Permission
 from quorate.tree.tree import Tree
-from quorate.tree.znode import Znode
+from quorate.tree.znode import Znode, is_public
 
 EPHEMERALS_MAX = 50_000
 CHILDREN_MAX = 5_000
@@ -52,15 +51,6 @@ def contended_paths(tree: Tree) -> tuple[set[bytes], bool]:
         path.rpartition(b"/")[0] for path in islice(ephemerals, EPHEMERALS_MAX) if _SEEMS(path)
     }
     return parents, any(ephemerals)
-
-
-def is_public(znode: Znode) -> bool:
-    """Whether a client without a login may read it."""
-    # Not ``permits``: it updates a cache, which a recorded node's replay would not.
-    return any(
-        entry.scheme == "world" and entry.permissions & Permission.READ
-        for entry in znode.acl.entries
-    )
 
 
 def _lock(
