@@ -35,7 +35,8 @@ shown, and is not claimed anywhere else either. A point that is not built needs 
 RA, RF: Raft. PX: Paxos. ZB: ZAB, and the broadcast contract of every engine. ZK: the
 coordination service. CH: Chubby's locks. PL: Paxos Made Live, and operations.
 OR: replicated objects. GR: actors, after Orleans' grains. BL: Bloom. TH: theory. SP, RC:
-Spanner and RAMCloud, several of them [by their outcome](groups-protocol.md#beside-spanner-ramcloud-and-chubby).
+Spanner and RAMCloud, several of them
+[by their outcome](groups-protocol.md#beside-spanner-ramcloud-and-chubby).
 
 | id | claim | shown by |
 |---|---|---|

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from quorate.client.sync import Client as SyncClient
     from quorate.client.sync import Hold as SyncHold
     from quorate.client.sync import connect as connect_sync
+    from quorate.client.sync.recipes.merging import Replica as SyncReplica
     from quorate.embedded import Member, SyncMember, member
     from quorate.objects import (
         InvalidClass,
@@ -113,6 +114,7 @@ __all__ = [
     "SyncClient",
     "SyncHold",
     "SyncMember",
+    "SyncReplica",
     "ThisCall",
     "TimedOut",
     "TimedOutBefore",
@@ -167,8 +169,9 @@ def __getattr__(name: str) -> Any:
         found = getattr(import_module("quorate.client.sync"), _BLOCKING[name])
     elif name == "ActorHandle":
         found = import_module("quorate.client.actor_handles").ActorHandle
-    elif name == "Replica":
-        found = import_module("quorate.client.recipes.merging").Replica
+    elif name in ("Replica", "SyncReplica"):
+        package = "quorate.client" if name == "Replica" else "quorate.client.sync"
+        found = import_module(f"{package}.recipes.merging").Replica
     elif name in _OF_ACTORS:
         found = getattr(import_module(f"quorate.actors.{_OF_ACTORS[name]}"), name)
     elif name in ("member", "Member", "SyncMember"):

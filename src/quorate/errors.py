@@ -101,7 +101,11 @@ class Refused(DidNotHappen):
 
     def __init__(self, reason: Any = ..., path: Any = ..., part: Any = ..., *more: Any) -> None:
         given = [each for each in (reason, path, part, *more) if each is not ...]
-        is_own = type(self).__module__ in (__name__, "quorate.client.errors")
+        is_own = type(self).__module__ in (
+            __name__,
+            "quorate.client.errors",
+            "quorate.merging.store",
+        )
         super().__init__(*(given[:1] if is_own else given))
         if isinstance(path, str):
             self.path = path

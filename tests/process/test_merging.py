@@ -177,6 +177,50 @@ def test_a_deleted_value_begins_again(client, path, caplog):
         assert (usage.state.total.so_far(), len(usage.state.visitors)) == (1, 0)
 
 
+def test_a_flush_after_a_reset_has_stored_its_updates(client, path):
+    """Also one that the old value had, and when the replica may not delete its old znode."""
+    no_delete = quorate.Permission.ALL & ~quorate.Permission.DELETE
+    with client.merging(path, Usage, every_ms=1e6) as usage:
+        usage.state.visitors.add("ada")
+        usage.flush()
+        client.set_acl(path, [quorate.AclEntry(no_delete, "world", "anyone")])
+        client.set(path, b"")
+        usage.state.visitors.add("ada")
+        with pytest.raises(quorate.OutcomeUnknown, match="deleted or restored"):
+            usage.flush()
+        usage.take_unsaved()
+        usage.state.total.add(5)
+        assert usage.settled().total.so_far() == 5
+        client.set_acl(path, quorate.OPEN_ACL)
+
+
+def test_rows_out_of_order_are_refused_until_they_are_restored(client, path):
+    """The node would not find them."""
+    with client.merging(path, Usage) as usage:
+        good = client.get(path).data
+        client.set(path, good + b"field a\tCount\n")
+        usage.state.total.add()
+        for call in (usage.flush, client.merging(path, Usage).open):
+            with pytest.raises(quorate.UsageError, match="was edited"):
+                call()
+        client.set(path, good)
+    assert total_at(client, path) == 1
+
+
+def test_a_large_value_passes_a_small_request_max():
+    """An item that cannot is returned. A replica opens with all rows, over several turns."""
+    with QuorateServer(request_max="16KiB") as server, quorate.connect_sync(server.hosts) as client:
+        with client.merging("/u", Usage) as usage:
+            usage.state.visitors.add("x" * 16_380)
+            for number in range(3_000):
+                usage.state.visitors.add(str(number))
+            with pytest.raises(quorate.Refused, match="request_max"):
+                usage.flush()
+            assert len(usage.take_unsaved().visitors) == 1
+        with client.merging("/u", Usage) as usage:
+            assert len(usage.state.visitors) == 3_000
+
+
 def test_what_does_not_fit_the_path_is_refused(client, path):
     """Other data stays, and a changed lattice is named; a new field is welcome."""
 
@@ -227,7 +271,7 @@ inherited.add(1)
 if os.fork():
     sys.exit(os.wait()[1] != 0)
 try:
-    inherited.add(100)
+    inherited.at_least(1)
 except quorate.UsageError:
     usage.state.total.add(10)
 """
@@ -238,6 +282,46 @@ def test_a_forked_child_has_its_own_replica_and_both_flush_at_exit(server, clien
     command = [sys.executable, "-c", FORKING, server.hosts, path]
     subprocess.run(command, env=environment(), timeout=PATIENCE, check=True)
     assert total_at(client, path) == 11
+
+
+POOLED = (
+    FORKING.partition("inherited")[0]
+    + """
+import concurrent.futures, multiprocessing
+def work(_):
+    usage.state.total.add()
+with concurrent.futures.ProcessPoolExecutor(2, multiprocessing.get_context("fork")) as pool:
+    list(pool.map(work, range(100)))
+"""
+)
+
+
+def test_the_workers_of_a_pool_flush_when_they_end(server, client, path):
+    """They run no ``atexit``."""
+    command = [sys.executable, "-c", POOLED, server.hosts, path]
+    subprocess.run(command, env=environment(), timeout=PATIENCE, check=True)
+    assert total_at(client, path) == 100
+
+
+def test_the_first_use_knows_the_committed_state(server, client, other, path):
+    """So a new process passes no limit and no seal. A client lets go of old sealed values."""
+    for month in (f"{path}/{number}" for number in range(8)):
+        other.merging(month, Usage).state.total.add(5)
+        other.merging(month, Usage).seal(**WAIT)
+        assert client.children(month) == []
+        state = client.merging(month, Usage).state
+        assert state.total.at_least(5)
+        with pytest.raises(merging.Sealed, match=f"^{month} is sealed"):
+            state.total.add()
+    assert len(client._replicas) <= 6
+
+    async def main():
+        async with quorate.connect(server.hosts) as third:
+            with pytest.raises(quorate.UsageError, match="ready"):
+                third.merging(month, Usage).state.total.add()
+            assert await third.merging(month, Usage).ready() == state
+
+    asyncio.run(main())
 
 
 def test_a_replica_follows_its_path_to_another_group():

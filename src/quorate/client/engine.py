@@ -74,6 +74,10 @@ class Engine(Driver):
         self._callers_loop()
         return await work(self)
 
+    def without_await(self, _call: Callable[[], Coroutine[Any, Any, T]], advice: str) -> T:
+        """Refuse what only the blocking client can do."""
+        raise UsageError(advice)
+
     async def sleep(self, duration_ms: int) -> None:
         """Let the caller wait."""
         await asyncio.sleep(duration_ms / 1000)

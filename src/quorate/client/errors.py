@@ -237,7 +237,10 @@ _MISTAKES: Final[dict[int, tuple[type[UsageError], str]]] = {
         "the service cannot use this access control list: it needs 1 to 1,000 entries, all valid",
     ),
     ErrorCode.BAD_ARGUMENTS: (UsageError, "the service rejected the arguments as invalid"),
-    ErrorCode.NOT_MERGING: (UsageError, "the znode is no merging value; use another path"),
+    ErrorCode.NOT_MERGING: (
+        UsageError,
+        "the znode is no merging value, or was edited; restore it, or use another path",
+    ),
     ErrorCode.ACROSS_SHARDS: (
         UsageError,
         "this cannot be done at a placed or spread path, or across groups (docs/groups.md#limits)",

@@ -16,8 +16,9 @@ from quorate.client.errors import TimedOutMeanwhile
 from quorate.client.log import work_logger
 from quorate.client.naming import own_note
 from quorate.client.values import AclEntry
+from quorate.client.values import State as Connection
 from quorate.errors import UsageError
-from quorate.merging.state import State
+from quorate.merging.state import FORKED, State
 
 IN_PROCESS: Final[weakref.WeakSet[Any]] = weakref.WeakSet()
 """States and handles, which a forked child must ``disown``."""
@@ -29,7 +30,7 @@ def new_replica(
     """A replica of this process, not started yet."""
     state = State(cls, path)
     state.store.writer = os.urandom(8).hex().encode()
-    state.store.guard = partial(_require_process, os.getpid(), path)
+    state.store.guard = partial(_require_process, os.getpid())
     IN_PROCESS.add(state)
     replica = ReplicaCore(state, every_ms, root=root, note=own_note(None), acl=acl)
     replica.observers.append(partial(_log, replica))
@@ -43,18 +44,16 @@ async def flush(replica: ReplicaCore, due_ms: int | None, driver: Driver) -> Non
     driver.wake(replica)
     await driver.until(replica, lambda: replica.has_sent(number) or bool(replica.refusal), due_ms)
     if not replica.has_sent(number):
+        why = "" if replica.core.state is Connection.CONNECTED else f"; {replica.core.last_failure}"
         raise copy(replica.refusal) or TimedOutMeanwhile(
             f"{replica.parent}: some updates are not durable yet, and are sent for as long as the "
-            f"client is open; {replica.core.last_failure}"
+            f"client is open{why}"
         )
 
 
-def _require_process(pid: int, path: str) -> None:
-    if os.getpid() != pid:
-        raise UsageError(
-            f"this state of {path} belongs to the parent process; ask the replica for its `state` "
-            "after the fork, with a client of connect_sync(lazy=True)"
-        )
+def _require_process(pid: int) -> None:
+    if os.getpid() != pid:  # uWSGI forks without Python's hooks
+        raise UsageError(FORKED)
 
 
 def _log(replica: ReplicaCore) -> None:

@@ -29,7 +29,7 @@ class Items:
         """Read an item; as plain JSON if it was written with another annotation."""
         try:
             item = self._decode(text)
-        except msgspec.ValidationError:
+        except Exception:  # also those of its class
             item = msgspec.json.decode(text)
         return _hashable(item) if self._are_keys else item
 
@@ -49,7 +49,7 @@ class Items:
             split(b"max x\t" + text)
             self._decode(b"0" if isinstance(item, float) else text)
         except (*_UNFIT, RemoteProtocolError):
-            reason = "it takes finite numbers, text, dates or flat tuples of those, as annotated"
+            reason = "it takes int, finite float, str, dates or flat tuples of those, as annotated"
             raise self._refusal(item, reason) from None
         return self._checked(item, text)
 

@@ -18,6 +18,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from copy import deepcopy
 from dataclasses import fields, is_dataclass
+from functools import partial, reduce
 from typing import (
     Any,
     ClassVar,
@@ -104,6 +105,10 @@ class Lattice(ABC):
         made: Self = self._shape.make()
         return made
 
+    def _detach(self) -> None:
+        """Stand alone from now on."""
+        self._store = None
+
     def _appear(self) -> None:
         if self._place is not None:
             above, key = self._place
@@ -125,6 +130,8 @@ class Lattice(ABC):
     __hash__ = None  # type: ignore[assignment]
 
     def __eq__(self, other: object) -> bool:
+        if isinstance(other, (int, float, set, dict)):
+            raise TypeError(f"{self!r:.80} may still grow; ask a threshold, or compare so_far()")
         return isinstance(other, type(self)) and self.so_far() == other.so_far()
 
     def __bool__(self) -> NoReturn:
@@ -147,6 +154,7 @@ class Leaf(Lattice):
         super()._set_up(shape, store, path)
         self._value: Any = self._BOTTOM
         self._fresh: Any = b""
+        self._rows: rows.Rows = {}
         self._key, self._size_bytes = b"%b [%b]" % (self._WORD, path), 0
 
     @abstractmethod
@@ -191,9 +199,12 @@ class Leaf(Lattice):
             fresh, self._fresh = self._fresh, b""
         return self._fresh_row(fresh)
 
-    def _show(self, store: Store, row: bytes, *, may_shrink: bool) -> None:
-        """Take on all that is known of its row, beside the fresh updates."""
+    def _show(self, store: Store, key: bytes, row: bytes, *, may_shrink: bool) -> None:
+        """Take on all that is known of a row. Equal keys, such as 1 and 1.0, have one each."""
         with self._lock:
+            self._rows[key] = row
+            if len(self._rows) > 1:
+                row = reduce(partial(rows.join, key), self._rows.values())
             if row := rows.join(self._key, row, self._fresh_row(self._fresh)):
                 self._value = self._read(row) if may_shrink else self._join(self._read(row))
                 self._resize(store, len(self._key) + len(row) + 2)
@@ -326,6 +337,9 @@ class Count(Leaf):
     def _fresh_row(self, fresh: Any) -> bytes:
         return b"%d" % min(fresh, rows.SUM_MAX) if fresh else b""
 
+    def _detach(self) -> None:
+        self._store, self._merged, self._origin = None, {self._origin: self._value}, object()
+
     def _merge(self, other: Self) -> None:
         own = other._value - sum(other._merged.values())
         for origin, share in [*other._merged.items(), (other._origin, own)]:
@@ -405,6 +419,11 @@ class _Keyed(Lattice, Generic[K, V]):
         for key, value in other._items.copy().items():
             self._at(key)._merge(value)
 
+    def _detach(self) -> None:
+        self._store = None
+        for value in self._items.values():
+            value._detach()
+
     def size_at_least(self, bound: int) -> bool:
         """Whether it is known to have this many different keys or elements."""
         return len(self._items) >= bound
@@ -474,6 +493,14 @@ class Map(_Keyed[K, V]):
     def items(self) -> list[tuple[K, V]]:
         """The keys that are known, with their lattices."""
         return list(self._items.copy().items())
+
+    def keys(self) -> list[K]:
+        """The keys that are known."""
+        return list(self)
+
+    def values(self) -> list[V]:
+        """Their lattices."""
+        return list(self._items.copy().values())
 
     def so_far(self) -> dict[K, Any]:
         """What is known of each key."""

@@ -5,16 +5,29 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Any, Final, Generic, NoReturn, TypeVar
 
 from quorate.errors import InvalidClass, QuorateError, UsageError
 from quorate.merging.classes import instance_of, merge, shapes_of
 from quorate.merging.items import path_of
+from quorate.merging.lattices import Flag
 from quorate.merging.store import Sealed, Store
 from quorate.protocol import merging_rows as rows
 from quorate.protocol.merging_rows import Rows
 
 T = TypeVar("T")
+
+FORKED: Final = (
+    "this merging value belongs to the parent process; ask the replica for its `state` after the "
+    "fork, with a client of connect_sync(lazy=True)"
+)
+
+
+class _Inherited(Flag):
+    def __getattribute__(self, name: str) -> NoReturn:
+        raise UsageError(FORKED)
+
+    __getitem__ = __contains__ = __getattribute__
 
 
 class State(Generic[T]):
@@ -57,20 +70,27 @@ class State(Generic[T]):
             self.store.refusal = self.store.refusal or error
 
     def disown(self) -> None:
-        """In a forked child: let every update ask the store's guard."""
-        self.store.lock._at_fork_reinit()  # type: ignore[attr-defined]
-        for leaf in list(self.store.leaves.values()):
-            if leaf._fresh:
-                leaf._take()
+        """In a forked child: let every use of a lattice raise, since it would learn nothing."""
+        for lattice in [*self._lattices.values(), *self.store.leaves.values()]:
+            lattice.__class__ = _Inherited
 
     def show(self, known: Rows, *, may_shrink: bool = False) -> None:
         """Take on these rows. Those that this class cannot read are another release's."""
         store = self.store
         for key, row in known.items():
-            with suppress(LookupError, AttributeError, ValueError, TypeError, RecursionError):
+            with suppress(Exception):  # the classes of keys may raise anything
                 leaf = store.leaves[key] if key in store.leaves else self._leaf_of(key)
-                if leaf._key == key:
-                    leaf._show(store, row, may_shrink=may_shrink or key.startswith(rows.VERSIONS))
+                if key.startswith(leaf._WORD):
+                    leaf._show(
+                        store, key, row, may_shrink=may_shrink or key.startswith(rows.VERSIONS)
+                    )
+
+    def detached(self, *, is_sealed: bool) -> T:
+        """The value, as a copy that belongs to no replica. A sealed one takes no updates."""
+        self.store.refusal, self.store.is_final = sealed_error(self.store.path), is_sealed
+        for lattice in () if is_sealed else self._lattices.values():
+            lattice._detach()
+        return instance_of(self.cls, {json.loads(name): v for name, v in self._lattices.items()})
 
     def _leaf_of(self, key: bytes) -> Any:
         field, *texts = path_of(key)
@@ -81,15 +101,10 @@ class State(Generic[T]):
 
 
 def copy_of(cls: type[T], path: str, stored: Rows) -> T:
-    """An instance with these rows, which belongs to no replica. A sealed one takes no updates."""
+    """An instance with these rows."""
     state = State(cls, path)
-    state.require_fields(stored)
     state.show(stored)
-    if rows.SEALED not in stored:
-        return merge(state.value, state.value)
-    state.refuse(sealed_error(path))
-    state.store.is_final = True
-    return state.value
+    return state.detached(is_sealed=rows.SEALED in stored)
 
 
 def sealed_error(path: str) -> Sealed:

@@ -5,10 +5,12 @@ from __future__ import annotations
 from _thread import RLock  # gevent leaves it alone, and a signal handler may enter it again
 from collections.abc import Callable
 from copy import copy
-from typing import Any
+from typing import Any, Final
 
 from quorate.errors import QuorateError, Refused
 from quorate.protocol.merging_rows import FULL_BYTES
+
+_BOOKKEEPING_BYTES: Final = 10_000
 
 
 class Sealed(Refused):
@@ -37,7 +39,7 @@ class Store:
         self.updated: list[Any] = []
         self.refusal: QuorateError | None = None
         self.guard: Callable[[], None] = lambda: None
-        self.writer, self.writes, self.size_bytes = b"", 0, 0
+        self.writer, self.writes, self.size_bytes = b"", 0, _BOOKKEEPING_BYTES
         self.is_full = self.is_final = False
 
     def admit(self, growth_bytes: int) -> None:

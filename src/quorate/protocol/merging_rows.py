@@ -66,6 +66,14 @@ def parse(lines: bytes) -> Rows:
     return dict([split(line) for line in lines.split(b"\n") if line])
 
 
+def parse_whole(data: bytes) -> Rows:
+    """Read the data of a znode. A node would miss rows that are out of order."""
+    found = parse(data[len(HEAD) :])
+    if data and data != HEAD + encode(dict(sorted(found.items()))):
+        raise RemoteProtocolError("the data is no merging value, or its rows are not sorted")
+    return found
+
+
 def encode(rows: Rows) -> bytes:
     """The lines of these rows."""
     return b"".join([key + b"\t" + value + b"\n" for key, value in rows.items()])
@@ -154,7 +162,8 @@ class Document:
 
     def replicas(self) -> Rows:
         """The rows of all replicas, without the changes."""
-        return parse(self._data[self._search(REPLICA) : self._search(REPLICA + b"~")])
+        found = parse(self._data[self._search(REPLICA) : self._search(REPLICA + b"~")])
+        return {key: value for key, value in found.items() if value and key.startswith(REPLICA)}
 
     def _search(self, key: bytes) -> int:
         """The start of the first line that is not below this key."""

@@ -91,12 +91,13 @@ def growth_bytes(state: State, reader: Reader) -> int:
     path, _step, delta = reader.string(), reader.int32(), read_delta(reader)
     znode = state.znodes.shown(path)
     document = Document(b"" if znode is None else znode.data or b"")
-    return sum(
-        [
-            max(0, len(value) - len(old)) if (old := document.get(key)) else len(key + value) + 2
-            for key, value in rows.parse(delta.lines).items()
-        ]
-    )
+    size_bytes = document.size_bytes
+    for key, value in sorted(rows.parse(delta.lines).items()):
+        old = document.get(key)
+        document.put(
+            key, old if old and key.startswith(rows.BOOKKEEPING) else rows.join(key, old, value)
+        )
+    return document.size_bytes - size_bytes
 
 
 def _take_step(
@@ -149,7 +150,7 @@ def _declare(document: Document, fields: Rows) -> bool:
 
 
 def _forget_absent(document: Document, present: dict[bytes, None], date_seconds: int) -> None:
-    records = [each for each in document.replicas().items() if each[1] and each[0] not in present]
+    records = [each for each in document.replicas().items() if each[0] not in present]
     absent = sorted([(date_seconds - int(record.split()[1]), key) for key, record in records])
     for position, (silence_seconds, key) in enumerate(absent):
         if position >= ABSENT_MAX or silence_seconds > SILENCE_SECONDS_MAX:

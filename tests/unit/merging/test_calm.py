@@ -5,12 +5,14 @@ import random
 import runpy
 import sys
 import textwrap
+from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
+from quorate import merging
 from quorate.cli.main import cli
 from quorate.errors import InvalidClass
 from quorate.learn.carts import CLICKS, REPLICAS, Destructive, Disorderly, Monotone, ordered
@@ -257,3 +259,21 @@ def test_bl_5_the_command_lists_points_with_their_rule(load, tmp_path):
     cls = load(with_body("return '<script>' not in self.s"))
     run(f"{cls.__module__}:C", "--html", str(page := tmp_path / "new" / "c.html"))
     assert "&lt;script&gt;" in page.read_text()
+
+
+def test_a_helper_that_raises_under_a_threshold_is_a_point_of_order():
+    """What follows its call runs or not, depending on what has arrived."""
+
+    @dataclass
+    class Meter:
+        used: merging.Count
+
+        def _refuse(self):
+            raise ValueError
+
+        def use(self):
+            if self.used.at_least(1):
+                self._refuse()
+            self.used.add()
+
+    assert calm.analyse(Meter).labels["use"] == "divergent"

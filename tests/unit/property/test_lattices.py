@@ -135,6 +135,30 @@ def test_another_replica_reads_the_same_key(kind, item):
     assert copy_of(state.cls, "/a", state.take()).it.so_far() == {item}
 
 
+@pytest.mark.parametrize("keys", [(1, 1.0), (0.0, -0.0), ((1, "a"), (True, "a"))])
+def test_equal_keys_add_up_however_they_are_written(keys):
+    """Two replicas make two rows."""
+    stored = {}
+    for key in keys:
+        state = state_of(Bag)
+        state.value.it.add(key, 3)
+        stored |= state.take()
+    assert copy_of(state.cls, "/a", stored).it.so_far() == {keys[0]: 6}
+
+
+def test_an_element_that_its_class_refuses_still_counts():
+    """An older release has added it."""
+
+    @dataclass(frozen=True)
+    class Seat:
+        row: int
+
+        def __post_init__(self):
+            assert self.row > 0
+
+    assert len(copy_of(state_of(Set[Seat]).cls, "/a", {b'set ["it",{"row":0}]': b"1"}).it) == 1
+
+
 def test_nodes_order_times_of_different_zones():
     """The later one has the smaller text in its own zone."""
     state, noon = state_of(Max[datetime]), datetime(2027, 1, 1, 12, tzinfo=UTC)

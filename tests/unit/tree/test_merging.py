@@ -66,6 +66,15 @@ def test_dead_replicas_are_forgotten_and_their_deltas_void(caller, monkeypatch):
     assert (len(stored(caller)), stored(caller)[b'sum ["n"]']) == (3, b"30")
 
 
+def test_siblings_count_towards_the_cap_on_data(caller):
+    """A concurrent write replaces nothing."""
+    lines = [b'versions ["v"]\t%016x:1:"%b"\n' % (writer, b"x" * 1_000) for writer in (0, 1)]
+    caller.do(exchange(ADD, 0, 1, lines[0]))
+    assert (
+        merging.growth_bytes(caller.tree.state, Reader(exchange(ADD, 1, 1, lines[1]).body)) > 1_000
+    )
+
+
 def test_an_exchange_needs_the_feature_level(caller):
     """As in a release without it."""
     caller.tree.begin_batch(0, 1)
@@ -99,6 +108,9 @@ def test_damaged_requests_and_data_stop_nothing(caller, seed):
     good = changes(caller).lines
 
     def damaged(data):
+        head, *rest, end = data.split(b"\n") if data is good else (data, b"")
+        if rest and rng.random() < 0.3:
+            data = b"\n".join([head, *rng.sample(rest * 2, len(rest) + 2), end])
         data = bytearray(data)
         for _ in range(rng.randrange(3)):
             data[rng.randrange(len(data))] = rng.choice(b'\t\n :"[\\-e019a\0\xff')

@@ -180,7 +180,13 @@ class Engine:
         self._post(self._keeper.detach, participant)
 
     def share(self, replica: ReplicaCore) -> None:
+        from quorate.client.sync.exits import flush_at_exit  # noqa: PLC0415 - loads msgspec
+
         self._run(partial(_called, partial(self._keeper.share, replica)))
+        flush_at_exit(replica, self.with_driver)
+
+    def without_await(self, call: Callable[[], T], _advice: str) -> T:
+        return call()
 
     def finish(self, call: ParkedCall, due_ms: int | None) -> None:
         try:

@@ -77,6 +77,7 @@ class _Walk:
         self._units: list[Unit] = []
         self._locals: dict[str, Any] = {}
         self._spent: list[str] = []  # loop variables, which keep the last element to arrive
+        self._raises = 0
         self._is_sealed = False
         self._is_guarded = False  # whether this code runs depends on what has arrived
 
@@ -148,6 +149,7 @@ class _Walk:
             ):
                 self._bind(node, name, self._value(value))
             case ast.Assign() | ast.AugAssign() | ast.Raise() | ast.Assert():
+                self._raises += isinstance(node, (ast.Raise, ast.Assert))
                 self._fixed(node, *ast.iter_child_nodes(node))
             case _ if not isinstance(node, (ast.Return, ast.Pass, ast.Break, ast.Continue)):
                 self._point(node)
@@ -250,12 +252,13 @@ class _Walk:
         return _FIXED if is_pure(member) and not callable(member) else self._point(node)
 
     def _inline(self, node: ast.expr, member: Any) -> Any:
-        """A question may be asked anywhere; a helper's updates may not depend on an answer."""
-        written = len(self.writes)
+        """A question may be asked anywhere; a helper's effects may not depend on an answer."""
+        before = len(self.writes), self._raises
         with self._branch():
             self._is_guarded = False
             result = self.method(member)
-        return self._point(node) if self._is_guarded and len(self.writes) > written else result
+        has_effects = before != (len(self.writes), self._raises)
+        return self._point(node) if self._is_guarded and has_effects else result
 
     def _combined(self, node: ast.expr, operands: list[ast.expr], *, rises: bool = False) -> str:
         """``and`` and ``or`` keep a truth value rising, unless they choose a value or an update."""
@@ -282,8 +285,12 @@ class _Walk:
                     if grows and function is all:
                         self._point(node, _CHANGES)
                     return self._combined(node, [test], rises=grows)
-        if self._is_guarded and inspect.isfunction(function):
-            self._point(node)  # it may change its arguments
+            case [test] if function is bool:
+                return self._combined(node, [test])
+        if inspect.isfunction(function):  # it may raise, or change its arguments
+            self._raises += 1
+            if self._is_guarded:
+                self._point(node)
         if function is not UNKNOWN:
             return self._fixed(node, *ast.iter_child_nodes(node))
         if not isinstance(node.func, ast.Attribute):

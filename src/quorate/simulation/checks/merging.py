@@ -70,7 +70,7 @@ class MergingChecker:
         znode = tree.znodes.get(PATH.encode())
         if znode is not None and znode.mzxid > self._version:
             was_sealed, self._version = rows.SEALED in self.stored, znode.mzxid
-            self.stored = rows.parse((znode.data or b"").removeprefix(rows.HEAD))
+            self.stored = rows.parse_whole(znode.data or b"")
             if was_sealed or rows.SEALED in self.stored:
                 self.a_sealed_state_is_exact(tree, was_sealed=was_sealed)
 

@@ -9,6 +9,7 @@ Invariants:
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Any, Final
 
 from quorate.merging.state import State
@@ -19,8 +20,11 @@ from quorate.protocol.merging_rows import Rows
 DELTA_BYTES: Final = 32 << 10
 """A delta of this size takes no further key; a node applies it within some milliseconds."""
 
+TURN_ROWS: Final = 1_000
+"""Shown at a time: a large value must not keep the client from renewing its leases."""
 
-@dataclass(slots=True)
+
+@dataclass(slots=True, eq=False)
 class Pending:
     """A delta of this replica that is not known to be committed."""
 
@@ -41,6 +45,8 @@ class Ledger:
         number: of its latest delta.
         unsaved: its updates that will never be committed.
         is_in_doubt: nobody can tell any more whether some others were.
+        unshown: the keys at which the state lags, and whether each may shrink.
+        delta_bytes: as ``DELTA_BYTES``; small until the node's limit for requests is known.
         revision: rises whenever the state may have changed.
     """
 
@@ -52,6 +58,9 @@ class Ledger:
         self.relayed: dict[tuple[bytes, int], tuple[Delta, Rows]] = {}
         self.unsaved: Rows = {}
         self.is_in_doubt = False
+        self.unshown: dict[bytes, bool] = {}
+        self.delta_bytes = DELTA_BYTES // 16
+        self._latest: dict[bytes, Pending] = {}  # the last delta with each key
 
     @property
     def replica(self) -> bytes:
@@ -61,23 +70,27 @@ class Ledger:
     def collect(self) -> None:
         """Move the program's updates into deltas."""
         for key, value in self.state.take().items():
-            old = self.committed.get(key, b"")
-            if rows.join(key, old, value) != old:
-                delta = self._delta_for(key)
-                delta.size_bytes += 0 if key in delta.rows else len(key) + len(value)
-                delta.rows[key] = rows.join(key, delta.rows.get(key, b""), value)
-                delta.revision += 1
-                self.revision += 1
+            # Even one that seems to change nothing: the value may have been replaced meanwhile.
+            delta = self._latest[key] = self._delta_for(key)
+            delta.size_bytes += 0 if key in delta.rows else len(key) + len(value)
+            delta.rows[key] = rows.join(key, delta.rows.get(key, b""), value)
+            delta.revision += 1
+            self.revision += 1
 
     def _delta_for(self, key: bytes) -> Pending:
-        pending = self.pending
-        for delta in pending:
-            if key in delta.rows and not delta.is_sent:
-                return delta
-        if not pending or pending[-1].is_sent or pending[-1].size_bytes >= DELTA_BYTES:
+        pending, latest = self.pending, self._latest.get(key)
+        if latest is not None and not latest.is_sent:
+            return latest
+        if not pending or pending[-1].is_sent or pending[-1].size_bytes >= self.delta_bytes:
             self.number += 1
             pending.append(Pending(self.number))
         return pending[-1]
+
+    def _remove(self, delta: Pending) -> None:
+        self.pending.remove(delta)
+        for key in delta.rows:
+            if self._latest.get(key) is delta:
+                del self._latest[key]
 
     def encoded(self, delta: Pending) -> Delta:
         """A delta as it is sent."""
@@ -115,16 +128,25 @@ class Ledger:
                 changes |= more
         if is_replaced:
             changes |= dict.fromkeys(self.state.store.leaves.copy(), b"")
-        if changes := {key: b"" for key in changes if not key.startswith(rows.BOOKKEEPING)}:
-            self.state.show(self.known(changes), may_shrink=is_replaced)
-            self.revision += 1
+        for key in changes:
+            if not key.startswith(rows.BOOKKEEPING):
+                self.unshown[key] = is_replaced or self.unshown.get(key, False)
+        self.show()
         return is_replaced
+
+    def show(self) -> None:
+        """Bring the state up to date, or a part of it."""
+        keys = {key: self.unshown.pop(key) for key in list(islice(self.unshown, TURN_ROWS))}
+        for key, row in self.known(dict.fromkeys(keys, b"")).items():
+            self.state.show({key: row}, may_shrink=keys[key])
+        self.revision += bool(keys)
 
     def _commit(self, answer: Answer) -> tuple[Rows, bool]:
         committed, is_replaced = self.committed, False
-        changes = rows.parse(answer.lines.removeprefix(rows.HEAD))
-        if answer.lines.startswith(rows.HEAD):
-            whole = dict.fromkeys(committed, b"") | changes
+        if not answer.lines.startswith(rows.HEAD):
+            changes = rows.parse(answer.lines)
+        else:
+            whole = dict.fromkeys(committed, b"") | rows.parse_whole(answer.lines)
             changes = {key: value for key, value in whole.items() if value != committed.get(key)}
             is_replaced = not all(
                 key.startswith(rows.BOOKKEEPING) or rows.covers(key, value, committed[key])
@@ -140,7 +162,8 @@ class Ledger:
         if record := committed.get(rows.REPLICA + self.replica):
             self.joined = self.joined or self.version
             while self.pending and self.pending[0].number <= rows.number_of(record):
-                delta = self.pending.pop(0).rows
+                delta = self.pending[0].rows
+                self._remove(self.pending[0])
                 changes |= delta
                 if rows.FULL in committed:
                     self.give_up({k: v for k, v in delta.items() if self._is_left_out(k, v)})
@@ -171,12 +194,12 @@ class Ledger:
     def drop(self, deltas: list[Pending]) -> None:
         """Stop trying to commit these deltas."""
         is_final = rows.SEALED in self.committed and not self.is_forgotten
-        for delta in deltas:
+        for delta in list(deltas):
+            self._remove(delta)
             if delta.is_sent and not (is_final or delta.is_refused):
                 self.is_in_doubt = True
             else:
                 self.give_up(delta.rows)
-        self.pending = [each for each in self.pending if each not in deltas]
 
     def give_up(self, lost: Rows) -> None:
         """Keep updates for the program, which takes them in a thread of its own."""

@@ -5,7 +5,7 @@ nothing changes. ``replicas.py`` keeps the time, since a request may wait throug
 
 Invariants:
     * one delta at a time is on its way, so that none overtakes a refused one
-    * it gives up its row, which lets a seal go on, only when it refuses updates and has no delta
+    * it gives up its znode, which lets a seal go on, only when it refuses updates and has no delta
     * every update is committed, or ``loss`` says so
 """
 
@@ -13,9 +13,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Final
 
-from quorate.client.core.merging.ledger import Ledger
+from quorate.client.core.merging.ledger import DELTA_BYTES, Ledger
 from quorate.client.core.participant import (
     PARENT,
     REFUSED_RETRY_MS,
@@ -27,17 +28,18 @@ from quorate.client.core.participant import (
     value_of,
 )
 from quorate.client.core.requests import Request
-from quorate.client.errors import ClientClosed, NoNode, Unsupported
+from quorate.client.errors import ClientClosed, NoNode, Unsupported, error_of
 from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.client.values import State as Connection
-from quorate.errors import OutcomeUnknown, QuorateError, Refused, UsageError
+from quorate.errors import OutcomeUnknown, QuorateError, Refused, RemoteProtocolError, UsageError
 from quorate.merging.state import State, sealed_error
 from quorate.merging.store import Full, Sealed
 from quorate.protocol import merging as wire
 from quorate.protocol import merging_rows as rows
 from quorate.protocol.jute import INT, LONG, encode_buffer
 from quorate.protocol.merging import Answer, Delta
-from quorate.protocol.zookeeper import OpCode
+from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX
 
 _UNSUPPORTED: Final = "merging values need quorate at feature level 2; see `quorate status`"
 
@@ -48,9 +50,11 @@ class ReplicaCore(Participant):
     Attributes:
         refusal: why its latest request was refused; it tries again.
         remarks: for the log.
+        was_awaited: a caller has waited for its beginning, so no later one need.
     """
 
     outlives_sessions = True
+    was_awaited = False
 
     def __init__(
         self,
@@ -68,6 +72,7 @@ class ReplicaCore(Participant):
         self._flush_number = self._retry_ms = self._told_revision = 0
         self._is_due = self._has_left = self._is_in_step = False
         self._remarked = ("", "")
+        self._why_lost = ""
 
     def read(self, opcode: int, since: int, rest: bytes) -> Request[Answer]:
         """A request for what has changed."""
@@ -97,11 +102,11 @@ class ReplicaCore(Participant):
         ledger, path = self.ledger, self.parent
         if not ledger.is_in_doubt and not ledger.unsaved:
             return None
-        kind, why = Refused, "it was deleted or restored, or has forgotten this silent replica"
-        if rows.SEALED in ledger.committed:
-            kind, why = Sealed, "it was sealed while this replica had no session"
-        elif rows.FULL in ledger.committed:
+        kind, why = Refused, self._why_lost
+        if rows.FULL in ledger.committed:
             kind, why = Full, "it is full"
+        elif rows.SEALED in ledger.committed:
+            kind, why = Sealed, why or "it was sealed while this replica was cut off"
         elif self.error is not None:
             why = str(self.error)
         if ledger.is_in_doubt:
@@ -153,6 +158,7 @@ class ReplicaCore(Participant):
     def on_interval(self) -> bool:
         """Collect the updates, and allow a request; return whether it must be woken."""
         self.ledger.collect()
+        self.ledger.show()
         self._is_due = True
         if has_news := self._told_revision != self.ledger.revision:
             self._tell()
@@ -191,6 +197,8 @@ class ReplicaCore(Participant):
     def _on_refusal(self, error: QuorateError) -> None:
         if isinstance(error, Unsupported):
             error = Unsupported(f"{self.parent}: {_UNSUPPORTED}", self.parent)
+        elif isinstance(error, RemoteProtocolError):
+            error = error_of(ErrorCode.NOT_MERGING, "merging", self.parent)
         if self.wants_out or (isinstance(error, UsageError) and not self.was_granted):
             self._finish(error)
         else:
@@ -201,16 +209,19 @@ class ReplicaCore(Participant):
         """Take one step."""
         ledger, may_write = self.ledger, self.core.now_ms >= self._retry_ms
         is_stopped = ledger.state.store.refusal is not None
-        if ledger.is_forgotten and not self._has_left:
+        if ledger.unshown and not self.wants_out:
+            yield from self._catch_up()
+        elif ledger.is_forgotten and not self._has_left:
+            self._why_lost = "it was deleted or restored, or has forgotten this silent replica"
             ledger.rename(b"%016x" % self.core.rng.randrange((1 << 64) - 1))
             self._is_in_step = False
             self._tell()
-            yield from self._clean_up()
         elif rows.SEALED in ledger.committed:
             ledger.state.require_fields(ledger.committed)
             self.was_granted = True
             self._finish(sealed_error(self.parent))
         elif is_stopped and not ledger.pending and not self._has_left:
+            yield from self._drop_znode()  # first, so that a sealed value can be deleted at once
             (answer,) = yield [self.exchange(wire.LEAVE, Delta(ledger.replica))]
             if not isinstance(answer, NoNode):
                 value_of(answer)
@@ -222,9 +233,7 @@ class ReplicaCore(Participant):
         elif may_write and not self.has_sent(ledger.number if self._is_due else self._flush_number):
             if self._is_due:
                 self._flush_number = ledger.number
-            delta = ledger.pending[0]
-            delta.is_sent, delta.is_refused = True, False
-            yield from self._ask(self.exchange(wire.ADD, ledger.encoded(delta)))
+            yield from self._send()
         elif self._is_due and self._has_alarm:
             yield from self._ask()
         else:
@@ -235,20 +244,48 @@ class ReplicaCore(Participant):
         """Whether the value may have changed, or its own znode may be gone."""
         return PARENT not in self._watches or not (self._has_left or self._name in self._watches)
 
+    def _catch_up(self) -> Steps[None]:
+        while self.ledger.unshown and not self.wants_out:
+            yield self.core.now_ms
+            self.ledger.show()
+            self._tell()
+
+    def _send(self) -> Steps[None]:
+        ledger, delta = self.ledger, self.ledger.pending[0]
+        request = self.exchange(wire.ADD, ledger.encoded(delta))
+        if len(request.body) + HEADS_BYTES_MAX > self.core.traffic.request_bytes_max:
+            self._why_lost = "they exceed the node's request_max"
+            ledger.drop([delta])  # or it would hold up all later ones, and a seal
+            self._tell()
+            return
+        delta.is_sent, delta.is_refused = True, False
+        yield from self._ask(request)
+        if delta in ledger.pending:
+            self._retry_ms = max(self._retry_ms, self.core.now_ms + RETRY_MS)
+
     def _new_prefix(self) -> str:
         return super()._new_prefix()[:16] + self.ledger.replica.decode() + wire.LABEL
+
+    def _drop_znode(self) -> Steps[None]:
+        self._unwatch(keep=())
+        if self._prefix:
+            with suppress(Refused):  # it then goes with its session
+                yield from self._delete_own()
+        self._prefix = self._name = ""
 
     def _join(self) -> Steps[None]:
         """Begin in a new session. A row that it had must not be made again: its number is lost."""
         ledger, self._is_in_step = self.ledger, False
-        if not (self._has_znode and self._name):
-            yield from self._clean_up()
+        if not (self._has_znode and ledger.replica.decode() in self._name):
+            yield from self._drop_znode()
             yield from self._create()
         if self.core.is_foreign:  # ZooKeeper would close the connection
             raise Unsupported(_UNSUPPORTED)
         delta = Delta(ledger.replica, lines=rows.encode(ledger.state.fields))
         yield from self._ask(self.exchange(wire.ADD if ledger.joined else wire.JOIN, delta))
         ledger.state.require_fields(ledger.committed)
+        ledger.delta_bytes = min(DELTA_BYTES, self.core.traffic.request_bytes_max // 4)
+        yield from self._catch_up()
         if self._has_znode and ledger.joined:
             self._is_in_step = True
             self._set_stage(Stage.HOLDING)

@@ -29,7 +29,6 @@ PATIENCE_MS: Final = 500
 """A session that only changes its node needs no relay."""
 
 RELAY_TIMEOUT_MS: Final = 4_000
-_RELAY_BYTES: Final = 256 << 10
 
 
 @dataclass(slots=True)
@@ -94,12 +93,13 @@ class Replicas:
         if self._relays[core].state is not State.CONNECTED:
             return
         repeats, given = now_ms >= pace.repeat_ms, list[Delta]()
+        room_bytes = core.traffic.request_bytes_max // 4
         known = [delta for delta, _ in ledger.relayed.values()]
         # Those with the most news first, since not all may fit.
         for each in sorted(ledger.pending, key=lambda d: d.relayed_revision - d.revision):
             known.append(Delta(ledger.replica, 0, each.number, each.revision))
             is_due = repeats or each.relayed_revision < each.revision
-            if ledger.joined and is_due and sum(len(d.lines) for d in given) < _RELAY_BYTES:
+            if ledger.joined and is_due and sum(len(d.lines) for d in given) < room_bytes:
                 each.relayed_revision = each.revision
                 given.append(ledger.encoded(each))
         body = encode_deltas(given) + encode_deltas(known)

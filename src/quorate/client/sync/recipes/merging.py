@@ -8,10 +8,12 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Final, Generic, Self, TypeVar
+from itertools import islice
+from typing import TYPE_CHECKING, Final, Generic, Self, TypeVar, cast
 
 from quorate.client import replica_host
 from quorate.client.clock import due, left, now_ms
+from quorate.client.core.merging.ledger import TURN_ROWS
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.participant import Stage
 from quorate.client.errors import (
@@ -25,10 +27,11 @@ from quorate.client.errors import (
 )
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.follow import get_or_none
-from quorate.client.values import AclEntry, State
+from quorate.client.values import AclEntry
+from quorate.client.values import State as Connection
 from quorate.errors import RemoteProtocolError, UsageError
 from quorate.merging.classes import shapes_of
-from quorate.merging.state import copy_of
+from quorate.merging.state import State, copy_of
 from quorate.protocol import merging_rows as rows
 from quorate.protocol.merging import SEAL, Delta
 from quorate.protocol.zookeeper import ErrorCode
@@ -43,12 +46,15 @@ ANSWER_MS: Final = 2_000
 
 SEAL_POLL_MS: Final = 100
 
+ENDED_MAX: Final = 4
+"""A client keeps so many of its sealed replicas, so that it need not read them again."""
+
 
 class Replica(Generic[T]):
     """Made by ``Client.merging``.
 
     One that is used without being opened is the client's: it begins at its first use in each
-    process, serves all such handles of its path and class, and ends with the client.
+    process, serves all such handles of its path and class, and ends with the client at the latest.
     """
 
     def __init__(
@@ -69,22 +75,50 @@ class Replica(Generic[T]):
         self._new_core = partial(replica_host.new_replica, cls, path, every_ms, root, acl)
         self._opened: ReplicaCore | None = None
         self._state: T | None = None
-        replica_host.IN_PROCESS.add(self)
 
     @property
     def state(self) -> T:
         """What this replica knows. Update it and ask it from any thread; neither costs I/O."""
-        if self._state is None:
-            self._state = self._core().ledger.state.value
-        return self._state
+        if self._state is not None:
+            return self._state
+        if (core := self._begun()) is not None and core.was_awaited:
+            return cast("T", core.ledger.state.value)
+        advice = f"the replica of {self.path} has not begun; open it, or get its state from ready()"
+        return self._engine.without_await(self.ready, advice)
 
-    def _core(self) -> ReplicaCore:
-        name = (os.getpid(), self.path, self._cls)
-        core = self._opened or self._shared.get(name)
-        core = core or self._shared.setdefault(name, self._new_core())
-        if not hasattr(core, "core"):
-            self._engine.share(core)
+    def ready(self) -> T:
+        """Return ``state``. Unless this handle is open, begin the client's replica if need be."""
+        return cast("T", (self._core()).ledger.state.value)
+
+    @property
+    def _name(self) -> object:
+        return os.getpid(), self.path, self._cls
+
+    def _begun(self) -> ReplicaCore | None:
+        return self._opened or self._shared.get(self._name)
+
+    def _core(self, due_ms: int | None = None) -> ReplicaCore:
+        if (core := self._begun()) is None:
+            ended = [name for name, each in self._shared.copy().items() if _is_spent(each)]
+            for name in ended[:-ENDED_MAX]:
+                self._shared.pop(name, None)
+            core = self._shared.setdefault(self._name, self._new_core())
+        if not core.was_awaited:
+            self._begin(core, due_ms)
         return core
+
+    def _begin(self, core: ReplicaCore, due_ms: int | None = None) -> None:
+        """Wait for the committed state: it may be sealed, or beyond a limit."""
+        self._engine.share(core)
+        limit_ms = now_ms() + ANSWER_MS
+        self._engine.until(core, partial(_has_begun, core), min(limit_ms, due_ms or limit_ms))
+        if core.ledger.joined:  # a large value takes longer
+            self._engine.until(core, partial(_has_caught_up, core), due_ms)
+        if (error := core.error or core.refusal) is not None and not core.was_granted:
+            if _is_spent(core) and self._shared.get(self._name) is core:
+                self._shared.pop(self._name, None)
+            raise copy(error)
+        core.was_awaited |= core.was_granted or now_ms() >= limit_ms or due_ms is None
 
     def disown(self) -> None:
         """Let go of the parent's replica; a fork calls this in the child."""
@@ -103,23 +137,25 @@ class Replica(Generic[T]):
         if self._opened is not None and not self._opened.wants_out:
             raise UsageError("this replica is open already; call merging() for another one")
         core = self._new_core()
-        self._engine.share(core)
         try:
-            self._engine.until(core, partial(_has_begun, core), due(ANSWER_MS))
-            _require_admitted(core)
+            self._begin(core)
         except BaseException:
-            self._engine.abandon(core)
+            if hasattr(core, "core"):
+                self._engine.abandon(core)
             raise
-        self._opened, self._state = core, None
+        replica_host.IN_PROCESS.add(self)
+        self._opened, self._state = core, core.ledger.state.value
         return self
 
     def close(self, *, timeout_ms: float | None = None) -> None:
-        """Refuse further updates and flush; raises as ``flush`` does. The client's only flushes."""
-        if (core := self._opened) is not None:
+        """Refuse further updates and flush; raises as ``flush`` does."""
+        if (core := self._begun()) is not None:
             self._engine.abandon(core)
-        self.flush(timeout_ms=timeout_ms)
-        if core is not None and core.core.state is State.CONNECTED:
-            self._engine.until(core, lambda: core.stage is Stage.OUT, due(ANSWER_MS))
+            self.flush(timeout_ms=timeout_ms)
+            if core is not self._opened:
+                self._shared.pop(self._name, None)
+            if core.core.state is Connection.CONNECTED:
+                self._engine.until(core, lambda: core.stage is Stage.OUT, due(ANSWER_MS))
 
     def __enter__(self) -> Self:
         return self.open()
@@ -134,7 +170,8 @@ class Replica(Generic[T]):
             Sealed: it is false of the final state.
             ClientClosed: the replica was closed first.
         """
-        core, due_ms = self._core(), due(timeout_ms)
+        due_ms = due(timeout_ms)
+        core = self._core(due_ms)
         while True:
             revision, is_over = core.ledger.revision, core.is_over
             if threshold(core.ledger.state.value):
@@ -156,9 +193,6 @@ class Replica(Generic[T]):
             self._send(core, timeout_ms)
             if (loss := core.loss()) is not None:
                 raise loss
-
-    def _begun(self) -> ReplicaCore | None:
-        return self._opened or self._shared.get((os.getpid(), self.path, self._cls))
 
     def _send(self, core: ReplicaCore, timeout_ms: float | None) -> None:
         default_ms = self._engine.core.settings.request_timeout_ms
@@ -182,7 +216,7 @@ class Replica(Generic[T]):
         due_ms = due(timeout_ms)
         self.flush(timeout_ms=timeout_ms)
         self._client.sync(self.path, timeout_ms=left(due_ms))
-        return copy_of(self._cls, self.path, self._read(due_ms))
+        return self._copy_of(self._read(due_ms))
 
     def seal(self, *, timeout_ms: float | None = None) -> T:
         """End the value for good, and return its final state, which is the same for every caller.
@@ -192,10 +226,10 @@ class Replica(Generic[T]):
         Raises:
             OutcomeUnknown: updates may be refused already; call it again to finish.
         """
-        core, due_ms = self._core(), due(timeout_ms)
+        due_ms = due(timeout_ms)
+        core = self._core(due_ms)
         try:
             self._engine.until(core, partial(_has_begun, core), due_ms)
-            _require_admitted(core)
             while True:
                 request = core.exchange(SEAL, Delta())
                 request.due_ms = due_ms
@@ -203,17 +237,25 @@ class Replica(Generic[T]):
                     stored = self._read(due_ms)
                     if rows.SEALED not in stored:
                         raise NoNode(f"{self.path} was sealed, and deleted since", self.path)
-                    return copy_of(self._cls, self.path, stored)
+                    return self._copy_of(stored)
                 self._send(core, left(due_ms))
                 self._engine.sleep(SEAL_POLL_MS)
         except (TimedOut, Unreachable, ClientClosed) as error:
             reason = f"the seal may wait for replicas, which are the children of {self.path}"
             raise as_unknown(error, f"{reason}; call seal() again") from error
 
+    def _copy_of(self, stored: rows.Rows) -> T:
+        state, rest = State(self._cls, self.path), iter(stored.items())
+        state.require_fields(stored)
+        while part := dict(islice(rest, TURN_ROWS)):
+            state.show(part)
+            self._engine.sleep(0)
+        return state.detached(is_sealed=rows.SEALED in stored)
+
     def _read(self, due_ms: int | None) -> rows.Rows:
         znode = get_or_none(self._client, self.path, left(due_ms))
         try:
-            return {} if znode is None else rows.parse(znode.data.removeprefix(rows.HEAD))
+            return {} if znode is None else rows.parse_whole(znode.data)
         except RemoteProtocolError:
             raise error_of(ErrorCode.NOT_MERGING, "merging", self.path) from None
 
@@ -222,9 +264,12 @@ def _has_begun(core: ReplicaCore) -> bool:
     return core.was_granted or core.is_over or core.refusal is not None
 
 
-def _require_admitted(core: ReplicaCore) -> None:
-    if (error := core.error or core.refusal) is not None and not core.was_granted:
-        raise copy(error)
+def _has_caught_up(core: ReplicaCore) -> bool:
+    return core.is_over or not core.ledger.unshown
+
+
+def _is_spent(core: ReplicaCore) -> bool:
+    return core.is_over and core.loss() is None
 
 
 def _has_news(core: ReplicaCore, revision: int) -> bool:

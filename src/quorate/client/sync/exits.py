@@ -1,0 +1,48 @@
+"""Flushes the replicas of blocking clients when their process ends.
+
+The workers of multiprocessing and Celery end without ``atexit``, but each has a hook of its own.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+import sys
+import weakref
+from collections.abc import Callable
+from functools import cache, partial
+from typing import Any, Final
+
+from quorate.client.clock import due
+from quorate.client.core.merging.replica import ReplicaCore
+from quorate.client.log import work_logger
+from quorate.client.replica_host import flush
+from quorate.errors import QuorateError
+
+EXIT_MS: Final = 5_000
+
+
+def flush_at_exit(replica: ReplicaCore, with_driver: Callable[[Any], None]) -> None:
+    """Register a replica, with its engine's way to the driver."""
+    _replicas_of(os.getpid())[replica] = weakref.WeakMethod(with_driver)
+
+
+@cache
+def _replicas_of(pid: int) -> weakref.WeakKeyDictionary[ReplicaCore, Any]:
+    replicas: weakref.WeakKeyDictionary[ReplicaCore, Any] = weakref.WeakKeyDictionary()
+
+    def flush_all(**_: object) -> None:
+        due_ms = due(EXIT_MS)
+        for replica, way in list(replicas.items()) if os.getpid() == pid else ():
+            if not replica.is_over and (with_driver := way()):
+                try:
+                    with_driver(partial(flush, replica, due_ms))
+                except QuorateError as error:
+                    work_logger.warning("the process ends: %s", error)
+
+    atexit.register(flush_all)
+    if util := sys.modules.get("multiprocessing.util"):
+        util.Finalize(None, flush_all, exitpriority=0)
+    if signals := sys.modules.get("celery.signals"):
+        signals.worker_process_shutdown.connect(flush_all, weak=False)
+    return replicas
