@@ -13,7 +13,7 @@ import ssl
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import partial
 from typing import Final
 
 from quorate.client.core.host_selector import Endpoint
@@ -43,6 +43,8 @@ class SocketLink:
         written: the beginning of the next ``write``, which a caller has sent already.
     """
 
+    _file: io.FileIO | None = None
+
     def __init__(self, driver: Owner, loop: LoopThread, endpoint: Endpoint) -> None:
         self.descriptor = -1
         self.written = b""
@@ -60,10 +62,13 @@ class SocketLink:
         """Whether bytes pass as they are, and none waits to be sent."""
         return self._socket is not None and self._tls is None and not self._unsent
 
-    @cached_property
+    @property
     def file(self) -> io.FileIO:
         """The open socket, with methods that are written in C even under gevent."""
-        return io.FileIO(self.descriptor, "r+", closefd=False)
+        # Before Python 3.12, ``cached_property`` takes a lock that a fork can leave locked.
+        if self._file is None:
+            self._file = io.FileIO(self.descriptor, "r+", closefd=False)
+        return self._file
 
     def write(self, data: bytes) -> None:
         """Send, or buffer."""
