@@ -49,6 +49,7 @@ __version__ = "0.1.0"
 __all__ = [
     "CREATOR_ACL",
     "OPEN_ACL",
+    "PARENT_ACL",
     "READ_ACL",
     "Acl",
     "AclEntry",
@@ -56,6 +57,7 @@ __all__ = [
     "AuthFailed",
     "BadVersion",
     "Barrier",
+    "Cache",
     "CallFailed",
     "Changes",
     "Client",

@@ -425,7 +425,7 @@ async def test_ch_10_members_come_and_go_with_their_clients(ann, bob):
 
 
 @with_two_clients
-async def test_ch_7_follow_never_shows_an_old_value(ann, bob):
+async def test_follow_never_shows_an_old_value(ann, bob):
     """It reports absence, deletion and recreation, and is silent while nothing changes."""
     async with ann.follow("/v") as values:
         assert await anext(values) is None
@@ -445,7 +445,7 @@ async def test_ch_7_follow_never_shows_an_old_value(ann, bob):
 
 @pytest.mark.short
 @with_two_clients
-async def test_ch_7_follow_never_goes_back_and_reaches_the_last_value(ann, bob):
+async def test_follow_never_goes_back_and_reaches_the_last_value(ann, bob):
     """While another client writes without a pause, versions only rise."""
 
     async def write():

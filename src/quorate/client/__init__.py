@@ -19,6 +19,7 @@ from quorate.client.errors import *
 from quorate.client.naming import escape
 from quorate.client.placement import Groups
 from quorate.client.recipes.barrier import Barrier
+from quorate.client.recipes.cache import Cache
 from quorate.client.recipes.counter import Counter
 from quorate.client.recipes.election import Election
 from quorate.client.recipes.follow import Changes
@@ -34,6 +35,7 @@ from quorate.client.transaction import Result, Transaction
 from quorate.client.values import (
     CREATOR_ACL,
     OPEN_ACL,
+    PARENT_ACL,
     READ_ACL,
     Acl,
     AclEntry,
@@ -53,12 +55,14 @@ from quorate.protocol.zookeeper import Permission
 __all__ = [
     "CREATOR_ACL",
     "OPEN_ACL",
+    "PARENT_ACL",
     "READ_ACL",
     "Acl",
     "AclEntry",
     "AuthFailed",
     "BadVersion",
     "Barrier",
+    "Cache",
     "CallFailed",
     "Changes",
     "Client",

@@ -35,10 +35,12 @@ from quorate.client.errors import (
 from quorate.client.naming import keyed, noted
 from quorate.client.placement import Groups, groups_of, require_no_shard, within_shard
 from quorate.client.recipes.barrier import Barrier
+from quorate.client.recipes.cache import Cache
 from quorate.client.recipes.counter import Counter
 from quorate.client.recipes.election import Election
 from quorate.client.recipes.follow import Changes, get_or_none, last_change
 from quorate.client.recipes.hold import Hold
+from quorate.client.recipes.inheriting import ensure_inheriting, resolved
 from quorate.client.recipes.job import Job
 from quorate.client.recipes.lock import Lock
 from quorate.client.recipes.members import Members
@@ -58,6 +60,7 @@ from quorate.client.values import (
     Stat,
     State,
     Znode,
+    inherits,
 )
 from quorate.client.watch import States, Watch
 from quorate.errors import DidNotHappen, QuorateError
@@ -335,7 +338,7 @@ class Client:
             sequential: append an increasing sequence number to its name.
             container: delete it some time after its last child is deleted.
             ttl_ms: delete it after this long without children or changes.
-            acl: its access control list; by default open to all.
+            acl: its access control list; by default open to all. ``PARENT_ACL`` inherits.
             make_parents: create missing ancestors first; they remain if the call then fails.
             timeout_ms: raise ``TimedOut`` after this long.
 
@@ -348,6 +351,10 @@ class Client:
         """
         due_ms = due(timeout_ms)
         wire_path = encode_path(path, self._root, sequential=sequential)
+        if acl is not OPEN_ACL and inherits(acl):
+            if make_parents:
+                await self.ensure(path[: path.rfind("/")] or "/", acl=acl, timeout_ms=left(due_ms))
+            acl = await resolved(self._engine, acl, wire_path, path, due_ms)
         part = requests.create_part(
             wire_path,
             data,
@@ -379,6 +386,9 @@ class Client:
         wire_path = encode_path(path, self._root).decode()
         names = wire_path[1:].split("/")
         above = ["/" + "/".join(names[: end + 1]) for end in range(len(names))]
+        if inherits(acl):
+            await ensure_inheriting(Client(self._engine), above, acl, due_ms)
+            return
         router = self._engine.router
         near = above if router is None else within_shard(router, above)
         answers = await self._create_all(near, acl, due_ms)
@@ -774,6 +784,17 @@ class Client:
             return Changes(self.watch(path), partial(get_or_none, self, path), key=last_change)
         return Setting(self, self._engine, Decoding(path, kind, decode, default), self._root)
 
+    def cache(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> Cache:
+        """A znode in memory: ``async with client.cache("/a") as cache: await cache.get()``.
+
+        It is never stale as long as all writes go through a cache (docs/caches.md).
+
+        Args:
+            path: of the znode; it need not exist.
+            acl: of the znode and its parents, if the cache's ``set`` creates them.
+        """
+        return Cache(self, self._engine, path, self._root, acl)
+
     async def update(
         self,
         path: str,
@@ -924,8 +945,9 @@ class Client:
             NoNode: there is no such znode.
             BadVersion: the list was changed since.
         """
-        wire_path = encode_path(path, self._root)
-        return await self._call(requests.set_acl(wire_path, path, acl, version), timeout_ms)
+        wire_path, due_ms = encode_path(path, self._root), due(timeout_ms)
+        acl = await resolved(self._engine, acl, wire_path, path, due_ms)
+        return await self._call(requests.set_acl(wire_path, path, acl, version), left(due_ms))
 
     def _call(self, request: requests.Request[T], timeout_ms: float | None) -> Awaitable[T]:
         if timeout_ms is not None:

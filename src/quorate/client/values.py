@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 from enum import Enum
 from typing import Final, NamedTuple, Self
 
+from quorate.client.errors import NoAuth, shown_path
 from quorate.errors import UsageError
 from quorate.protocol.zookeeper import Permission
 from quorate.protocol.zookeeper import Stat as WireStat
@@ -149,6 +150,25 @@ READ_ACL: Final = (AclEntry(Permission.READ, "world", "anyone"),)
 
 CREATOR_ACL: Final = (AclEntry(Permission.ALL, "auth", ""),)
 """All permissions for the caller's authenticated identities, none for others."""
+
+PARENT_ACL: Final = (AclEntry(Permission.ALL, "parent", ""),)
+"""Stands for the entries that the znode's parent has at the time of the call."""
+
+
+def inherits(acl: object) -> bool:
+    """Whether this argument is ``PARENT_ACL``, or a list that includes it."""
+    return isinstance(acl, (tuple, list)) and PARENT_ACL[0] in acl
+
+
+def inherited(acl: Sequence[AclEntry], above: Sequence[AclEntry], parent: str) -> list[AclEntry]:
+    """The list with these entries of the parent in place of ``PARENT_ACL``."""
+    if any(entry.scheme == "digest" and entry.id.endswith(":x") for entry in above):
+        raise NoAuth(  # the copy would lock those users out
+            f"the access control list of {shown_path(parent)} cannot be inherited: the service "
+            "hides its digests from this client; give the client the permission ADMIN there",
+            parent,
+        )
+    return [*above, *(entry for entry in acl if entry not in PARENT_ACL)]
 
 
 def acl_for_contenders(entries: Sequence[AclEntry]) -> list[AclEntry]:

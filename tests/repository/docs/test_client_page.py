@@ -1,4 +1,4 @@
-"""docs/client.md, docs/locks.md, docs/jobs.md and docs/groups.md are executed."""
+"""The pages of the client and its recipes are executed."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from repository.docs.test_readme import WITH_AWAIT, blocks, promised_output, run
 from support import ROOT
 from support.local_cluster import local_cluster, on_ports
 
-PAGES = [ROOT / "docs" / name for name in ("client.md", "locks.md", "jobs.md", "groups.md")]
+PAGES = [
+    ROOT / "docs" / name for name in ("client.md", "locks.md", "jobs.md", "caches.md", "groups.md")
+]
 STRICT = [WITH_AWAIT[0], "-X", "dev", "-W", "error", *WITH_AWAIT[1:]]
 
 
@@ -22,7 +24,7 @@ def test_every_block_of_the_page_does_what_it_says(page: Path, tmp_path: Path) -
     """The blocks run in order, as at one prompt, and print exactly what the page promises."""
     program = "\n".join(blocks(page.read_text(encoding="utf-8"), "python"))
     promised = promised_output(program)
-    assert len(promised) > (0 if page.name in ("jobs.md", "groups.md") else 10)
+    assert len(promised) > (10 if page.name in ("client.md", "locks.md") else 0)
     flags = ("--groups", "4", "--nodes", "1") if page.name == "groups.md" else ()
     with local_cluster(tmp_path, *flags) as base_port:
         out = run(STRICT, input=on_ports(program, base_port))

@@ -19,7 +19,7 @@ from struct import Struct
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from quorate.client.errors import BadVersion, Unsupported, error_of, where_of
-from quorate.client.values import OPEN_ACL, Acl, AclEntry, Stat, Znode
+from quorate.client.values import OPEN_ACL, Acl, AclEntry, Stat, Znode, inherits
 from quorate.errors import QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import (
@@ -501,6 +501,11 @@ def encode_acl(acl: Sequence[Any]) -> bytes:
     """An access control list as it is sent."""
     if acl is OPEN_ACL:
         return wire.OPEN_ACL_WIRE
+    if inherits(acl):
+        raise UsageError(
+            "PARENT_ACL works in the client's create, ensure, set_acl, update, counter and cache; "
+            "here, pass the entries of get_acl(parent), which needs ADMIN to show digests"
+        )
     try:
         return wire.encode_acl(
             *[(int(permissions), scheme, id_) for permissions, scheme, id_ in acl]

@@ -13,6 +13,7 @@ from the asyncio client; the files that it writes say so in their first line.
 from quorate.client.sync.client import Client
 from quorate.client.sync.connecting import connect
 from quorate.client.sync.recipes.barrier import Barrier
+from quorate.client.sync.recipes.cache import Cache
 from quorate.client.sync.recipes.counter import Counter
 from quorate.client.sync.recipes.election import Election
 from quorate.client.sync.recipes.follow import Changes
@@ -27,6 +28,7 @@ from quorate.client.sync.watch import States, Watch
 
 __all__ = [
     "Barrier",
+    "Cache",
     "Changes",
     "Client",
     "Counter",

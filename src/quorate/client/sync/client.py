@@ -38,10 +38,12 @@ from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.barrier import Barrier
+from quorate.client.sync.recipes.cache import Cache
 from quorate.client.sync.recipes.counter import Counter
 from quorate.client.sync.recipes.election import Election
 from quorate.client.sync.recipes.follow import Changes, get_or_none, last_change
 from quorate.client.sync.recipes.hold import Hold
+from quorate.client.sync.recipes.inheriting import ensure_inheriting, resolved
 from quorate.client.sync.recipes.job import Job
 from quorate.client.sync.recipes.lock import Lock
 from quorate.client.sync.recipes.members import Members
@@ -60,6 +62,7 @@ from quorate.client.values import (
     Stat,
     State,
     Znode,
+    inherits,
 )
 from quorate.errors import DidNotHappen, QuorateError
 from quorate.objects import Shared
@@ -327,7 +330,7 @@ class Client:
             sequential: append an increasing sequence number to its name.
             container: delete it some time after its last child is deleted.
             ttl_ms: delete it after this long without children or changes.
-            acl: its access control list; by default open to all.
+            acl: its access control list; by default open to all. ``PARENT_ACL`` inherits.
             make_parents: create missing ancestors first; they remain if the call then fails.
             timeout_ms: raise ``TimedOut`` after this long.
 
@@ -340,6 +343,10 @@ class Client:
         """
         due_ms = due(timeout_ms)
         wire_path = encode_path(path, self._root, sequential=sequential)
+        if acl is not OPEN_ACL and inherits(acl):
+            if make_parents:
+                self.ensure(path[: path.rfind("/")] or "/", acl=acl, timeout_ms=left(due_ms))
+            acl = resolved(self._engine, acl, wire_path, path, due_ms)
         part = requests.create_part(
             wire_path,
             data,
@@ -371,6 +378,9 @@ class Client:
         wire_path = encode_path(path, self._root).decode()
         names = wire_path[1:].split("/")
         above = ["/" + "/".join(names[: end + 1]) for end in range(len(names))]
+        if inherits(acl):
+            ensure_inheriting(Client(self._engine), above, acl, due_ms)
+            return
         router = self._engine.router
         near = above if router is None else within_shard(router, above)
         answers = self._create_all(near, acl, due_ms)
@@ -764,6 +774,17 @@ class Client:
             return Changes(self.watch(path), partial(get_or_none, self, path), key=last_change)
         return Setting(self, self._engine, Decoding(path, kind, decode, default), self._root)
 
+    def cache(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> Cache:
+        """A znode in memory: ``with client.cache("/a") as cache: cache.get()``.
+
+        It is never stale as long as all writes go through a cache (docs/caches.md).
+
+        Args:
+            path: of the znode; it need not exist.
+            acl: of the znode and its parents, if the cache's ``set`` creates them.
+        """
+        return Cache(self, self._engine, path, self._root, acl)
+
     def update(
         self,
         path: str,
@@ -914,8 +935,9 @@ class Client:
             NoNode: there is no such znode.
             BadVersion: the list was changed since.
         """
-        wire_path = encode_path(path, self._root)
-        return self._call(requests.set_acl(wire_path, path, acl, version), timeout_ms)
+        wire_path, due_ms = encode_path(path, self._root), due(timeout_ms)
+        acl = resolved(self._engine, acl, wire_path, path, due_ms)
+        return self._call(requests.set_acl(wire_path, path, acl, version), left(due_ms))
 
     def _call(self, request: requests.Request[T], timeout_ms: float | None) -> T:
         if timeout_ms is not None:

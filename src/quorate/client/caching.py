@@ -1,0 +1,75 @@
+"""The part of a cache that runs on the client's event loop, for both clients.
+
+Only that loop changes a ``CacheCore``, so callers in other threads need no lock.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from copy import copy
+from functools import partial
+from typing import Final
+
+from quorate.client.clock import now_ms
+from quorate.client.core.cache import LOCKS, CacheCore
+from quorate.client.core.participant import Stage
+from quorate.client.driver import Driver
+from quorate.client.errors import ClientClosed, Refused, TimedOutUnreachable, shown_path
+from quorate.client.log import work_logger
+from quorate.client.naming import own_note
+from quorate.client.values import Znode
+from quorate.errors import QuorateError
+
+ADVICE: Final = f"caches keep their locks below {LOCKS}, outside any chroot (docs/caches.md#access)"
+
+
+class Caching:
+    """Starts a cache's core at the first read in each process, and waits for its answers."""
+
+    def __init__(self, path: str, root: str) -> None:
+        self.core: CacheCore | None = None
+        self._path, self._root = path, root
+        self._driver: Driver | None = None
+        self._is_closed = self._has_warned = False
+
+    def require_open(self) -> None:
+        """Raise if the cache is closed."""
+        if self._is_closed:
+            raise ClientClosed(f"the cache of {shown_path(self._path)} is closed; make another one")
+
+    async def read(self, due_ms: int | None, driver: Driver) -> Znode | None:
+        """Read through the core."""
+        core = self.core
+        if core is None or driver is not self._driver:
+            core = CacheCore(self._path, root=self._root, note=own_note())
+            driver.detach(core)
+            self.core, self._driver = core, driver
+        if self._is_closed:  # another thread may have closed it before it had this core
+            driver.abandon(core)
+        ticket = core.want(driver.detach, now_ms())
+        driver.wake(core)
+        if due_ms is None:
+            due_ms = now_ms() + driver.settings.request_timeout_ms
+        await driver.until(
+            core, lambda: core.answered >= ticket or core.stage is not Stage.WAITING, due_ms
+        )
+        self.require_open()
+        where = f"the cache of {shown_path(self._path)}"
+        if core.answered < ticket:
+            reason = f"{where}: no node answered in time; {core.core.last_failure}"
+            raise copy(core.error) or TimedOutUnreachable(reason)
+        answer, refusal = core.answer, core.reader and core.reader.error
+        if isinstance(answer, QuorateError):
+            raise copy(answer)  # each caller adds its own traceback
+        if isinstance(refusal, Refused) and not self._has_warned:
+            self._has_warned = True
+            work_logger.warning("%s asks the service at each read: %s; %s", where, refusal, ADVICE)
+        return answer
+
+    def close(self) -> None:
+        """Let go without waiting. Any thread may call this, and so may the garbage collector."""
+        self._is_closed = True
+        core, driver = self.core, self._driver
+        if core is not None and driver is not None and not driver.is_forked:
+            with suppress(RuntimeError):  # the loop is closed
+                driver.loop.call_soon_threadsafe(partial(driver.abandon, core))

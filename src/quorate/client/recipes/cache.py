@@ -1,0 +1,165 @@
+"""A znode that is read from memory and is never stale. ``core/cache.py`` has the rules."""
+
+from __future__ import annotations
+
+import weakref
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Self, TypeVar
+
+from quorate.client.address import encode_path
+from quorate.client.caching import ADVICE, Caching
+from quorate.client.clock import due, left, now_ms
+from quorate.client.core.cache import Writer
+from quorate.client.core.requests import encode_acl
+from quorate.client.driver import LOOK_MS
+from quorate.client.engine import Engine
+from quorate.client.errors import (
+    HoldLostBefore,
+    NoAuth,
+    NodeExists,
+    NoNode,
+    TimedOutBefore,
+    TimedOutUnreachable,
+    shown_path,
+)
+from quorate.client.naming import own_note
+from quorate.client.recipes.hold import Hold
+from quorate.client.recipes.inheriting import resolved
+from quorate.client.transaction import Result, Transaction
+from quorate.client.values import AclEntry, Stat, Znode, inherits
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+T = TypeVar("T")
+
+
+class Cache:
+    """Made by ``Client.cache``; use it from as many tasks as you like."""
+
+    def __init__(
+        self, client: Client, engine: Engine, path: str, root: str, acl: Sequence[AclEntry]
+    ) -> None:
+        self.path, self._wire_path = path, encode_path(path, root)
+        if not inherits(acl):
+            encode_acl(acl)  # to refuse a bad one now
+        self._client, self._engine, self._acl = client, engine, acl
+        self._caching = Caching(path, root)
+        weakref.finalize(self, self._caching.close).atexit = False  # exit handlers may read
+
+    async def get(self, *, timeout_ms: float | None = None) -> Znode | None:
+        """The znode, or None; it shows every write through a cache that has returned.
+
+        Raises:
+            Unreachable: the copy may be stale, and no node answers in time.
+        """
+        self._caching.require_open()
+        core, engine, due_ms = self._caching.core, self._engine, due(timeout_ms)
+        if core is not None and not engine.is_forked and core.core in engine.cores:
+            if now_ms() - core.core.now_ms > 2 * LOOK_MS:
+                await engine.sleep(0)  # a caller that polls would keep the client from a recall
+            if (copy := core.copy) is not None and copy.is_valid(now_ms()):
+                return copy.znode
+        return await engine.with_driver(partial(self._caching.read, due_ms))
+
+    async def set(
+        self,
+        data: bytes,
+        *,
+        version: int | None = None,
+        if_unchanged: Znode | Stat | None = None,
+        timeout_ms: float | None = None,
+    ) -> Stat:
+        """As ``Client.set``, once every cache has let go of its copy or lost its lease.
+
+        Without a condition, a missing znode is created, with its parents.
+        """
+        path, due_ms = self.path, due(timeout_ms)
+        while True:
+            try:
+                return await self._write(
+                    lambda it: it.set(path, data, version=version, if_unchanged=if_unchanged),
+                    due_ms,
+                )
+            except NoNode:
+                if version not in (None, -1) or if_unchanged is not None:
+                    raise
+            with suppress(NodeExists, NoNode):  # another client was faster
+                return await self._create(data, due_ms)
+
+    async def delete(
+        self,
+        *,
+        version: int | None = None,
+        if_unchanged: Znode | Stat | None = None,
+        missing_ok: bool = False,
+        timeout_ms: float | None = None,
+    ) -> None:
+        """As ``Client.delete``, once every cache has let go of its copy or lost its lease."""
+        try:
+            await self._write(
+                lambda it: it.delete(self.path, version=version, if_unchanged=if_unchanged),
+                due(timeout_ms),
+            )
+        except NoNode:
+            if not missing_ok:
+                raise
+
+    async def _create(self, data: bytes, due_ms: int | None) -> Stat:
+        unrooted = type(self._client)(self._engine)  # the znode may be the chroot itself
+        parent = self._wire_path.decode().rpartition("/")[0] or "/"
+        await unrooted.ensure(parent, acl=self._acl, timeout_ms=left(due_ms))
+        acl = await resolved(self._engine, self._acl, self._wire_path, self.path, due_ms)
+        created = await self._write(lambda it: it.create(self.path, data, acl=acl), due_ms)
+        return created.stat
+
+    async def _write(self, add: Callable[[Transaction], Result[T]], due_ms: int | None) -> T:
+        """The guard orders the write before the release, or refuses it, whoever stops waiting."""
+        add(self._client.transaction())  # a bad argument raises before any cache is disturbed
+        while True:
+            self._caching.require_open()
+            writer = Writer(self._wire_path, own_note(), self._engine.detach)
+            try:
+                if await self._gets_turn(writer, due_ms):
+                    hold = Hold(self._engine, writer)
+                    async with self._client.transaction(under=hold, timeout_ms=left(due_ms)) as it:
+                        result = add(it)
+                    return result.value
+            except HoldLostBefore:
+                pass
+            finally:
+                self._engine.abandon(writer)
+
+    async def _gets_turn(self, writer: Writer, due_ms: int | None) -> bool:
+        """Without a deadline it outwaits any lease, but not an outage."""
+        where = f"{shown_path(self.path)} was not written"
+        try:
+            return await self._engine.enter(
+                writer, due_ms or due(self._engine.core.settings.request_timeout_ms)
+            )
+        except NoAuth as error:
+            raise NoAuth(f"{where}: {error}; {ADVICE}", error.path) from None
+        except TimedOutBefore as error:
+            if isinstance(error, TimedOutUnreachable) or not writer.was_blocked:
+                reason = f"{where}: the service did not answer, or take a write, in time"
+                raise TimedOutUnreachable(reason) from error
+            if due_ms is None:
+                return False
+            note = writer.blocker[:100].decode(errors="replace")
+            who = f"the cache in {note!r}" if note else "an earlier write"
+            raise TimedOutBefore(f"{where}: still waiting for {who} after timeout_ms") from None
+
+    async def close(self) -> None:
+        """Let go of the copy, so that no write waits for this cache."""
+        self._caching.close()
+        if (core := self._caching.core) is not None and core.reader and not core.reader.error:
+            await self._engine.leave(core.reader)
+
+    async def __aenter__(self) -> Self:
+        self._caching.require_open()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

@@ -1,0 +1,47 @@
+# Written by tools/sync_twin.py from client/recipes/inheriting.py: change that one.
+"""``PARENT_ACL``. The protocol has no inheritance, so the client copies the parent's list."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from quorate.client.clock import left
+from quorate.client.core import requests
+from quorate.client.core.alarms import parent_of
+from quorate.client.errors import NoAuth, NodeExists
+from quorate.client.sync.engine import Engine
+from quorate.client.values import AclEntry, inherited, inherits
+
+if TYPE_CHECKING:
+    from quorate.client.sync.client import Client
+
+
+def resolved(
+    engine: Engine, acl: Sequence[AclEntry], wire_path: bytes, path: str, due_ms: int | None
+) -> Sequence[AclEntry]:
+    """The list for a znode at this path, with its parent's entries in place of ``PARENT_ACL``."""
+    if not inherits(acl):
+        return acl
+    parent = parent_of(wire_path), path.rpartition("/")[0] or "/"
+    # A lagging node would hand on a permission that was taken away.
+    sync, read = requests.sync(*parent), requests.get_acl(*parent)
+    sync.due_ms = read.due_ms = due_ms
+    engine.call(sync)
+    found = engine.call(read)
+    return inherited(acl, found.entries, parent[1])
+
+
+def ensure_inheriting(
+    client: Client, paths: list[str], acl: Sequence[AclEntry], due_ms: int | None
+) -> None:
+    """Create those that are missing one by one: another client may make one with its own list."""
+    client.sync(paths[-1], timeout_ms=left(due_ms))
+    missing = []
+    with suppress(NoAuth):  # only a znode that exists can deny READ
+        while paths and client.exists(paths[-1], timeout_ms=left(due_ms)) is None:
+            missing.append(paths.pop())
+    for path in reversed(missing):
+        with suppress(NodeExists):
+            client.create(path, acl=acl, timeout_ms=left(due_ms))

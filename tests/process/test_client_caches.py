@@ -1,0 +1,410 @@
+"""Caches and ``PARENT_ACL`` in ordinary programs, on real nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import pytest
+
+import quorate
+from quorate import CREATOR_ACL, PARENT_ACL, READ_ACL, AclEntry
+from quorate.client.core.cache import LOCKS, lock_of
+from quorate.client.sync.transaction import Transaction
+from support.groups import Groups
+from support.harness import PATIENCE, Cluster, environment, wait_until
+from support.services import SYSTEMS, Ensemble
+
+pytestmark = pytest.mark.process
+
+ANN = ("ann", "secret")
+
+
+@pytest.fixture(scope="module", params=SYSTEMS)
+def hosts(request, tmp_path_factory):
+    with Ensemble(request.param, tmp_path_factory.mktemp(request.param)) as servers:
+        yield servers.hosts
+
+
+@pytest.fixture
+def path(request):
+    return f"/{request.node.originalname}/value"
+
+
+@pytest.fixture
+def ann(hosts):
+    with quorate.connect_sync(hosts, auth=ANN) as client:
+        yield client
+
+
+@pytest.fixture
+def bob(hosts):
+    with quorate.connect_sync(hosts) as client:
+        yield client
+
+
+@pytest.fixture
+def single(tmp_path):
+    with Cluster(tmp_path, 1) as cluster:
+        cluster.start()
+        yield cluster
+
+
+def holds(client, path):
+    return client.lock(lock_of(path.encode())).contenders()
+
+
+def from_memory(cache):
+    """Wait until a read needs no time, and return it."""
+
+    def read():
+        cache.get()
+        with suppress(quorate.TimedOut):
+            return [cache.get(timeout_ms=0) for _ in range(100)]
+
+    return wait_until(read, PATIENCE, "a copy")[0]
+
+
+def race(writing, caches, between=lambda _: None):
+    """Two threads read each cache while numbers are written; none sees an outdated one."""
+    written, done = 0, threading.Event()
+
+    def read(cache):
+        while not done.wait(0.001):
+            least = written
+            assert int(cache.get().data) >= least
+
+    writing.set(b"0")
+    with ThreadPoolExecutor(2 * len(caches)) as pool:
+        readers = [pool.submit(read, cache) for cache in caches * 2]
+        try:
+            for number in range(1, 25):
+                between(number)
+                writing.set(b"%d" % number)
+                written = number
+                assert {int(cache.get().data) for cache in caches} == {number}
+        finally:
+            done.set()
+    for reader in readers:
+        reader.result()
+
+
+@pytest.mark.short
+def test_ch_7_a_znode_and_its_absence_are_served_from_memory(single):
+    """Even without a node, but only for the lease."""
+    with quorate.connect_sync(single.servers, session_timeout_ms=3_000, hangup_timeout_ms=0) as ann:
+        here, missing = ann.cache("/a"), ann.cache("/b")
+        here.set(b"1")
+        assert (from_memory(here).data, from_memory(missing)) == (b"1", None)
+        single.kill_all()
+        assert (here.get().data, missing.get()) == (b"1", None)
+        with pytest.raises(quorate.Unreachable):
+            wait_until(lambda: not here.get(timeout_ms=50), PATIENCE, "the end of the lease")
+        with pytest.raises(quorate.Unreachable, match="/a was not written"):
+            here.set(b"2", timeout_ms=50)
+
+
+def test_threads_chroots_and_caches_of_one_client_agree(hosts, ann, bob, path):
+    """A lock beside them stays held."""
+    with quorate.connect_sync(hosts + path) as inside, ann.lock(path + "-lock"):
+        own = ann.cache(path)
+        race(inside.cache("/"), [own, bob.cache(path)])
+        race(own, [own, ann.cache(path), inside.cache("/")])
+        assert ann.children(path) == []
+
+
+def test_caches_follow_their_znode_and_their_lock_between_groups(tmp_path):
+    """The znode is a spread path in the end, and so is the parent of the locks."""
+    with Groups(tmp_path, 2) as groups:
+        groups.start()
+        with (
+            quorate.connect_sync(groups.servers) as ann,
+            quorate.connect_sync(groups[2].servers) as bob,
+        ):
+
+            def move(number):
+                if number % 4 == 0:
+                    ann.move("/a" if number % 8 else LOCKS, group=2 - (number - 4) // 8 % 2)
+
+            race(ann.cache("/a/b"), [ann.cache("/a/b"), bob.cache("/a/b")], move)
+            ann.spread(LOCKS)
+            ann.spread("/a")
+            for path in ["/a", *(f"/a/{number}" for number in range(8))]:
+                with bob.cache(path) as cache:
+                    from_memory(cache)
+                    ann.cache(path).set(b"new")
+                    assert cache.get().data == b"new"
+
+
+def test_conditions_errors_and_plain_writes(ann, bob, path):
+    """A refused write changes nothing, and a plain one arrives by the watch."""
+    cache = ann.cache(path)
+    cache.delete(missing_ok=True)
+    with pytest.raises(quorate.NoNode):
+        cache.set(b"", version=0)
+    with pytest.raises(quorate.UsageError, match="bytes"):
+        cache.set("text")
+    assert cache.set(b"1", version=cache.set(b"0").version).version == 1
+    with pytest.raises(quorate.BadVersion):
+        cache.delete(version=0)
+    assert from_memory(cache).data == b"1"
+    ann.set(path, b"own")
+    assert cache.get().data == b"own"
+    bob.delete(path)
+    wait_until(lambda: cache.get() is None, PATIENCE, "the event")
+
+
+def test_a_writer_that_has_lost_its_turn_queues_again(ann, bob, path, monkeypatch):
+    """The cache that has filled meanwhile is recalled too."""
+    cache, commit, seen = bob.cache(path), Transaction.commit, []
+    cache.set(b"old")
+
+    def late(self):
+        if not seen:
+            bob.sync()
+            bob.delete(lock_of(path.encode()), recursive=True)
+        seen.append(cache.get().data)
+        commit(self)
+
+    monkeypatch.setattr(Transaction, "commit", late)
+    assert ann.cache(path).set(b"new").version == 1
+    assert (seen, cache.get().data) == ([b"old", b"old"], b"new")
+
+
+def test_a_blocked_loop_holds_writes_up_and_a_polling_one_does_not(hosts, bob, path):
+    """The timeout names the process, and leaves the znode as it was."""
+
+    async def main():
+        async with quorate.connect(hosts, session_timeout_ms=20_000) as ann:
+            cache, other = ann.cache(path), bob.cache(path)
+            assert await asyncio.gather(*(cache.get() for _ in range(500))) == [None] * 500
+            with pytest.raises(quorate.TimedOutBefore, match=r"the cache in '.*:\d+'"):
+                other.set(b"never", timeout_ms=2_000)
+            assert (other.get(), await cache.get()) == (None, None)
+            with ThreadPoolExecutor(1) as pool:
+                write = pool.submit(other.set, b"new", timeout_ms=8_000)
+                while not write.done():
+                    await cache.get()
+            assert (await cache.get()).stat.mzxid == write.result().mzxid
+
+    asyncio.run(main())
+
+
+def test_a_cancelled_write_leaves_nothing_stale_and_nothing_behind(hosts, bob, path):
+    """It is cancelled later each time."""
+
+    async def main():
+        async with quorate.connect(hosts) as ann, ann.cache(path) as cache:
+            for number in range(40):
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(cache.set(b"%d" % number), number / 2_000)
+                stat, znode = await ann.exists(path), await cache.get()
+                assert stat == (znode and znode.stat)
+            await cache.set(b"last", timeout_ms=PATIENCE * 1_000)
+            await asyncio.to_thread(wait_until, lambda: not holds(bob, path), PATIENCE, "no hold")
+
+    asyncio.run(main())
+
+
+def test_a_closed_or_dropped_cache_lets_go(ann, path):
+    """After its own end or its client's, it serves nothing."""
+    with ann.cache(path) as closed:
+        from_memory(closed)
+        assert len(holds(ann, path)) == 1
+    ann.cache(path).get()
+    wait_until(lambda: not holds(ann, path), PATIENCE, "no hold")
+    with pytest.raises(quorate.ClientClosed):
+        closed.get()
+    with ann.cache(path) as cache:
+        from_memory(cache)
+        ann.close()
+        for call in (cache.get, cache.delete):
+            with pytest.raises(quorate.ClientClosed):
+                call()
+
+
+def test_closing_the_client_ends_the_calls_that_wait(single):
+    """They wait for a node."""
+
+    async def main():
+        async with quorate.connect(single.servers) as ann:
+            single.kill_all()
+            cache = ann.cache("/a")
+            calls = asyncio.gather(cache.get(), cache.set(b""), return_exceptions=True)
+            await asyncio.sleep(0.1)
+        assert [type(each) for each in await calls] == [quorate.ClientClosed] * 2
+        with pytest.raises(quorate.ClientClosed):
+            await cache.get()
+
+    asyncio.run(main())
+
+
+READING = """
+import sys, quorate
+with quorate.connect_sync(sys.argv[1], session_timeout_ms=2_000) as client:
+    cache = client.cache("/a")
+    for _ in sys.stdin:
+        print(cache.get().data.decode(), flush=True)
+"""
+
+
+def test_a_write_outwaits_a_stopped_process_and_a_dead_one(single):
+    """Also beyond its request timeout. The first read after the stop is not stale."""
+    command, pipe = [sys.executable, "-c", READING, single.servers], subprocess.PIPE
+    with (
+        quorate.connect_sync(single.servers, request_timeout_ms=1_000) as ann,
+        subprocess.Popen(command, env=environment(), stdin=pipe, stdout=pipe, bufsize=0) as reader,
+    ):
+        cache = ann.cache("/a")
+        try:
+            for data in (b"old", b"new"):
+                cache.set(data)
+                reader.stdin.write(b"\n")
+                reader.send_signal(signal.SIGCONT)
+                assert reader.stdout.readline().strip() == data
+                reader.send_signal(signal.SIGSTOP)
+        finally:
+            reader.kill()
+        assert cache.set(b"last", timeout_ms=PATIENCE * 1_000).version == 2
+
+
+def test_threads_that_write_while_their_client_closes_know_the_outcome(ann, bob, path):
+    """No write that is reported as not having happened is applied."""
+    cache, done = ann.cache(path), []
+    cache.set(b"")
+
+    def write():
+        while True:
+            done.append(cache.set(b""))
+            cache.get()
+
+    with ThreadPoolExecutor(6) as pool:
+        writers = [pool.submit(write) for _ in range(6)]
+        try:
+            wait_until(lambda: len(done) > 30, PATIENCE, "some writes")
+        finally:
+            ann.close()
+    errors = [type(each.exception()) for each in writers]
+    assert set(errors) <= {quorate.ClientClosed, quorate.ConnectionLost}
+    assert 0 <= bob.cache(path).get().version - len(done) <= errors.count(quorate.ConnectionLost)
+
+
+FORKING = """
+import os, sys, quorate
+lazy = quorate.connect_sync(sys.argv[1], lazy=True).cache(sys.argv[2])
+with quorate.connect_sync(sys.argv[1]) as client, client.cache(sys.argv[2]) as eager:
+    lazy.set(b"old"), lazy.get(), eager.get()
+    if not os.fork():
+        lazy.set(b"new")
+        try:
+            eager.get()
+        except quorate.UsageError:
+            print(lazy.get().data)
+        sys.exit()
+    print(os.wait()[1], lazy.get().data, eager.get().data)
+"""
+
+
+def test_a_child_never_serves_its_parents_copy(hosts, path):
+    """A lazy client's cache starts anew there, and another one refuses."""
+    command = [sys.executable, "-c", FORKING, hosts, path]
+    out = subprocess.check_output(command, env=environment(), text=True, timeout=PATIENCE)
+    assert out == "b'new'\n0 b'new' b'new'\n"
+
+
+FORKING_EARLY = """
+import io, os, signal, sys, threading, quorate
+client = quorate.connect_sync(sys.argv[1], lazy=True)
+plain, inside, forked = io.FileIO, threading.Event(), threading.Event()
+
+def slow(*arguments, **named):
+    io.FileIO = plain
+    inside.set(), forked.wait()
+    return plain(*arguments, **named)
+
+io.FileIO = slow
+client.open(), inside.wait()
+if not os.fork():
+    signal.alarm(20)
+    threading.Thread(target=forked.wait, daemon=True).start()  # takes the id of the lost thread
+    for _ in range(20):
+        client.sync()
+    sys.exit()
+forked.set()
+print(os.wait()[1])
+"""
+
+
+def test_a_fork_while_the_client_first_lends_its_socket_leaves_no_lock(single):
+    """The child's thread would wait for it for ever."""
+    command = [sys.executable, "-c", FORKING_EARLY, single.servers]
+    assert subprocess.check_output(command, env=environment(), timeout=PATIENCE) == b"0\n"
+
+
+def test_a_cache_gives_only_the_rights_of_the_acl(ann, bob, path):
+    """READ is enough to keep a copy."""
+    ann.cache(path, acl=[*READ_ACL, *CREATOR_ACL]).set(b"1")
+    cache = bob.cache(path)
+    assert from_memory(cache).data == b"1"
+    with pytest.raises(quorate.NoAuth):
+        cache.set(b"2")
+    ann.set_acl(path, CREATOR_ACL)
+    with pytest.raises(quorate.NoAuth):
+        cache.get()
+
+
+def test_a_client_that_is_shut_out_of_the_locks_reads_without_a_copy(single, caplog):
+    """It is told once, and cannot write past the other caches."""
+    with (
+        quorate.connect_sync(single.servers, auth=ANN) as ann,
+        quorate.connect_sync(single.servers) as bob,
+    ):
+        ann.create(LOCKS, acl=CREATOR_ACL)
+        cache = bob.cache("/a")
+        assert cache.get() is None
+        race(ann.cache("/a"), [cache, ann.cache("/a")])
+        with pytest.raises(quorate.NoAuth, match=r"/a was not written.*caches\.md"):
+            cache.delete()
+    assert caplog.text.count("asks the service at each read") == 1
+
+
+def test_ch_12_an_acl_is_inherited_at_creation(hosts, ann, path):
+    """Also through missing parents and a chroot; a later change of the parent's is not."""
+    ann.create(path, acl=CREATOR_ACL, make_parents=True)
+    with quorate.connect_sync(f"{hosts}{path}/root", auth=ANN) as client:
+        client.create("/a/b", acl=PARENT_ACL, make_parents=True)
+        client.create("/a/", acl=PARENT_ACL, sequential=True)
+        client.counter("/c/d", acl=PARENT_ACL).add()
+        client.cache("/e/f", acl=PARENT_ACL).set(b"")
+        client.set_acl(client.create("/g"), PARENT_ACL)
+    own, below = AclEntry.digest(*ANN), ann.descendants(path)
+    wider = ann.create(f"{path}/wider", acl=[*PARENT_ACL, *READ_ACL])
+    ann.set_acl(path, READ_ACL)
+    assert [ann.get_acl(each).entries for each in below] == [(own,)] * 9
+    assert set(ann.get_acl(wider).entries) == {own, *READ_ACL}
+
+
+def test_ch_12_what_cannot_inherit_is_refused(ann, bob, path):
+    """Hidden digests, a missing parent, and the calls that cannot read first."""
+    world = AclEntry(quorate.Permission.READ | quorate.Permission.CREATE, "world", "anyone")
+    ann.create(path, acl=[*CREATOR_ACL, world], make_parents=True)
+    with pytest.raises(quorate.NoAuth, match="ADMIN"):
+        bob.create(f"{path}/a", acl=PARENT_ACL)
+    with pytest.raises(quorate.NoNode):
+        ann.create(f"{path}/a/b", acl=PARENT_ACL)
+    for call in (
+        lambda: ann.transaction().create(path, acl=PARENT_ACL),
+        lambda: ann.lock(path, acl=PARENT_ACL),
+        lambda: ann.barrier(path, 2, acl=PARENT_ACL).wait(),
+        lambda: ann.members(path, acl=PARENT_ACL).join().open(),
+        lambda: ann.job(path, print, every_ms=1_000, acl=PARENT_ACL).open(),
+        lambda: ann.object(path, dict, acl=PARENT_ACL),
+    ):
+        with pytest.raises(quorate.UsageError, match="PARENT_ACL works in"):
+            call()
+    assert ann.children(path) == []
