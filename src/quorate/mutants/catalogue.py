@@ -10,6 +10,7 @@ from __future__ import annotations
 from quorate.errors import SettingsError
 from quorate.mutants import (
     actors,
+    caches,
     commits,
     cutter,
     disks,
@@ -60,6 +61,7 @@ GROUPS: tuple[Group, ...] = (
     start_up.GROUP,
     locks.GROUP,
     jobs.GROUP,
+    caches.GROUP,
     objects.GROUP,
     actors.GROUP,
     merging.GROUP,

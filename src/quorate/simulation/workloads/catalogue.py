@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from quorate.errors import SettingsError
 from quorate.simulation.workloads.actors.workload import ActorsInGroupsWorkload, ActorsWorkload
+from quorate.simulation.workloads.caches import CachesWorkload
 from quorate.simulation.workloads.cells import CellsWorkload
 from quorate.simulation.workloads.groups.audits import AuditsWorkload
 from quorate.simulation.workloads.groups.moves import MovesWorkload
@@ -25,6 +26,7 @@ _WORKLOADS: dict[str, tuple[Callable[[], Workload], str]] = {
     "tree": (TreeWorkload, "coordination servers and ZooKeeper clients: znodes, sessions, watches"),
     "locks": (LocksWorkload, "coordination servers and quorate's client: locks and elections"),
     "jobs": (JobsWorkload, "coordination servers and quorate's client: a periodic job"),
+    "caches": (CachesWorkload, "coordination servers and quorate's client: a cached znode"),
     "objects": (ObjectsWorkload, "replicated objects: commands, parked calls and an upgrade"),
     "actors": (ActorsWorkload, "workers and callers of actors: a bank, messages and reminders"),
     "merging": (MergingWorkload, "replicas of a merging value: updates, relays and a seal"),
