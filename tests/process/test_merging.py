@@ -131,8 +131,11 @@ def test_bl_9_concurrent_writes_are_siblings_until_one_replaces_them(server, cli
 def test_updates_that_miss_the_seal_are_returned(server, client, other, path):
     """The seal waits for a replica until its session ends."""
     with other.merging(path, Usage) as late:
+        late.state.visitors.add("ada")
+        late.flush()
         with server.cut(other):
             late.state.total.add(3)
+            late.state.visitors.add("ada")
             with pytest.raises(quorate.TimedOutMeanwhile, match="seal"):
                 client.merging(path, Usage).seal(timeout_ms=300)
             server.expire(other)
@@ -140,7 +143,8 @@ def test_updates_that_miss_the_seal_are_returned(server, client, other, path):
         for _ in range(2):
             with pytest.raises(merging.Sealed, match="take_unsaved"):
                 late.flush()
-        assert late.take_unsaved().total.so_far() == 3
+        unsaved = late.take_unsaved()
+        assert (unsaved.total.so_far(), len(unsaved.visitors)) == (3, 0)
 
 
 def test_a_full_value_returns_what_did_not_fit_and_goes_on_counting(client, path):
@@ -211,6 +215,7 @@ def test_a_large_value_passes_a_small_request_max():
     """An item that cannot is returned. A replica opens with all rows, over several turns."""
     with QuorateServer(request_max="16KiB") as server, quorate.connect_sync(server.hosts) as client:
         with client.merging("/u", Usage) as usage:
+            usage.state.total.add()
             usage.state.visitors.add("x" * 16_380)
             for number in range(3_000):
                 usage.state.visitors.add(str(number))
@@ -218,7 +223,7 @@ def test_a_large_value_passes_a_small_request_max():
                 usage.flush()
             assert len(usage.take_unsaved().visitors) == 1
         with client.merging("/u", Usage) as usage:
-            assert len(usage.state.visitors) == 3_000
+            assert (len(usage.state.visitors), usage.state.total.so_far()) == (3_000, 1)
 
 
 def test_what_does_not_fit_the_path_is_refused(client, path):
@@ -322,6 +327,20 @@ def test_the_first_use_knows_the_committed_state(server, client, other, path):
             assert await third.merging(month, Usage).ready() == state
 
     asyncio.run(main())
+
+
+def test_the_replica_of_a_client_begins_again_after_a_close(server, client, path):
+    """Also after one that timed out, whose updates it still sends."""
+    usage = client.merging(path, Usage)
+    usage.ready()
+    with server.pause():
+        usage.state.total.add()
+        with pytest.raises(quorate.TimedOutMeanwhile):
+            usage.close(timeout_ms=50)
+    wait_until(lambda: b"replica" not in client.get(path).data, PATIENCE, "its end")
+    client.sync()
+    usage.state.total.add()
+    assert total_at(client, path) == 2
 
 
 def test_a_replica_follows_its_path_to_another_group():

@@ -49,7 +49,10 @@ class Collection:
     ordered = False
 
     def __init__(self, columns: str) -> None:
-        self._row: Any = namedtuple("Row", columns)  # type: ignore[misc]  # noqa: PYI024
+        try:
+            self._row: Any = namedtuple("Row", columns)  # type: ignore[misc]  # noqa: PYI024
+        except ValueError as error:
+            raise InvalidClass(f"the columns {columns!r} must be Python names: {error}") from None
         self.columns: tuple[str, ...] = tuple(columns.replace(",", " ").split())
 
     def __set_name__(self, _: type, name: str) -> None:
@@ -59,7 +62,7 @@ class Collection:
         """Check the values, and name them."""
         if not (isinstance(values, tuple) and len(values) == len(self.columns) and _fits(values)):
             raise UsageError(
-                f"a row of {self.name} is a tuple ({', '.join(self.columns)}) of strings, numbers, "
+                f"a row of {self.name} is a tuple {self.columns} of strings, numbers, "
                 f"None or tuples of these, not {values!r:.100}"
             )
         row: Row = self._row(*map(plain, values))
@@ -71,7 +74,8 @@ class Collection:
 
     def _rule(self, operator: str, function: Callable[..., Iterable[Row]]) -> Rule:
         if not inspect.isgeneratorfunction(function):
-            raise InvalidClass("a rule is a method that yields rows, and has one operator")
+            name = getattr(function, "function", function).__name__
+            raise InvalidClass(f"{name}: a rule is a method that yields rows, and has one operator")
         parameters = inspect.getfullargspec(function)
         joined, whole = tuple(parameters.args[1:]), tuple(parameters.kwonlyargs)
         if parameters.args[:1] != ["self"] or parameters.varargs or parameters.varkw:

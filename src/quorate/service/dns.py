@@ -1,6 +1,6 @@
 """The DNS zone: what a name means in the tree (docs/dns.md), without the wire format.
 
-A name is a path read backwards. The nodes stand at ``/zookeeper``, which no application can use.
+A name is a path read backwards. The nodes stand at ``/zookeeper``, which is reserved.
 
 Invariants:
     * a lookup changes nothing, and reads at most ``CHILDREN_MAX`` children for each label
@@ -155,8 +155,8 @@ class Zone:
             return wanted
         if len(self.tree.znodes[path or b"/"].children or ()) > CHILDREN_MAX:
             return b""
-        wanted = wanted.lower()
-        return max((at for at in self._children(path or b"/") if at.lower() == wanted), default=b"")
+        alike = (at for at in self._children(path or b"/") if len(at) == len(wanted))
+        return max((at for at in alike if at.lower() == wanted.lower()), default=b"")
 
     def _children(self, path: bytes) -> list[bytes]:
         """The oldest children, if this node has all and everybody may list them."""
@@ -164,7 +164,7 @@ class Zone:
         if not is_public(znode) or (group and not group.sees_all(path, is_recursive=False)):
             return []
         children = list(islice(znode.children or (), CHILDREN_MAX))
-        self.children_read += len(children)
+        self.children_read += sum(1 + len(at) // 256 for at in children)  # names may be long
         return children
 
     def _notes(self, path: bytes) -> list[bytes]:

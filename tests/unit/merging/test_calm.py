@@ -17,6 +17,7 @@ from quorate.cli.main import cli
 from quorate.errors import InvalidClass
 from quorate.learn.carts import CLICKS, REPLICAS, Destructive, Disorderly, Monotone, ordered
 from quorate.merging import calm
+from quorate.merging.rules import Channel, Program, Table
 from quorate.mutants.calm import analysis_misses_a_negation
 from quorate.objects.loading import import_classes
 from quorate.simulation.rules import Peers
@@ -277,3 +278,17 @@ def test_a_helper_that_raises_under_a_threshold_is_a_point_of_order():
             self.used.add()
 
     assert calm.analyse(Meter).labels["use"] == "divergent"
+
+
+def test_a_key_that_two_messages_may_claim_is_a_point_of_order():
+    """Each peer would keep the first to arrive."""
+
+    class Register(Program):
+        put = Channel("to name value")
+        stored = Table("name value", key="name")
+
+        @stored.now
+        def keep(self, put):
+            yield put.name, put.value
+
+    assert calm.analyse(Register).divergent == ["stored"]

@@ -97,7 +97,7 @@ class SessionCore:
         self.state = State.SUSPENDED
         self.session = Session(0, settings.timeout_ms)
         self.endpoint: Endpoint | None = None
-        self.last_failure = "no node was tried yet"
+        self.last_failure = "no node has answered yet"
         self.failure: QuorateError | None = None
         self.watching = Watching()
         self.alarms = Alarms(self)

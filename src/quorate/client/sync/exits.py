@@ -42,7 +42,9 @@ def _replicas_of(pid: int) -> weakref.WeakKeyDictionary[ReplicaCore, Any]:
 
     atexit.register(flush_all)
     if util := sys.modules.get("multiprocessing.util"):
-        util.Finalize(None, flush_all, exitpriority=0)
+        register = partial(util.Finalize, None, exitpriority=0)
+        register(flush_all)
+        util.register_after_fork(flush_all, register)  # a worker clears those of its imports
     if signals := sys.modules.get("celery.signals"):
         signals.worker_process_shutdown.connect(flush_all, weak=False)
     return replicas

@@ -30,7 +30,8 @@ def analyse_program(program: type[Program]) -> Report:
     for rule in rules:
         code, own = rule.function.__code__, points[rule.target.name]
         where = code.co_name, code.co_filename
-        used = [*rule.joined, *rule.whole, *[rule.target.name] * (rule.operator in _REMOVES)]
+        reads_target = rule.operator in _REMOVES or bool(rule.target.key)
+        used = [*rule.joined, *rule.whole, *[rule.target.name] * reads_target]
         racing = tuple(name for name in behind if any(each in behind[name] for each in used))
         if reason := "; ".join(_reasons(rule, passing)):
             own.append(Point(*where, code.co_firstlineno, reason, bool(racing), racing))
@@ -46,6 +47,8 @@ def analyse_program(program: type[Program]) -> Report:
 def _reasons(rule: Rule, passing: list[str]) -> Iterator[str]:
     if rule.operator in _REMOVES:
         yield f"{_REMOVES[rule.operator]} rows of {rule.target.name}"
+    elif 0 < len(rule.target.key) < len(rule.target.columns):
+        yield f"fails if {rule.target.name} has another row with that key"
     for name in rule.whole:
         yield f"negates or aggregates {name}"
     if len(rule.joined) > 1:

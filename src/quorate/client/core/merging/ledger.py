@@ -201,8 +201,23 @@ class Ledger:
             else:
                 self.give_up(delta.rows)
 
+    def trim(self, delta: Pending, excess_bytes: int) -> None:
+        """Give up the largest rows of a delta; or all, if it may not change."""
+        if delta.is_sent or not delta.rows:
+            self.drop([delta])
+            return
+        for size_bytes, key in sorted(
+            ((len(k + v), k) for k, v in delta.rows.items()), reverse=True
+        ):
+            if excess_bytes > 0:
+                excess_bytes -= size_bytes
+                del self._latest[key]
+                self.give_up({key: delta.rows.pop(key)})
+
     def give_up(self, lost: Rows) -> None:
         """Keep updates for the program, which takes them in a thread of its own."""
         for key, value in lost.items():
-            with self.state.store.lock:
-                self.unsaved[key] = rows.join(key, self.unsaved.get(key, b""), value)
+            final = self.committed.get(key, b"") if rows.SEALED in self.committed else b""
+            if rows.join(key, final, value) != final:
+                with self.state.store.lock:
+                    self.unsaved[key] = rows.join(key, self.unsaved.get(key, b""), value)

@@ -1,7 +1,7 @@
 """One replica of a merging value: when it joins, sends a delta, reads, and leaves.
 
 It makes at most one request in an interval, unless a flush or a backlog hurries it, and none while
-nothing changes. ``replicas.py`` keeps the time, since a request may wait through a whole outage.
+nobody updates. ``replicas.py`` keeps the time, since a request may wait through a whole outage.
 
 Invariants:
     * one delta at a time is on its way, so that none overtakes a refused one
@@ -253,9 +253,11 @@ class ReplicaCore(Participant):
     def _send(self) -> Steps[None]:
         ledger, delta = self.ledger, self.ledger.pending[0]
         request = self.exchange(wire.ADD, ledger.encoded(delta))
-        if len(request.body) + HEADS_BYTES_MAX > self.core.traffic.request_bytes_max:
+        if (
+            excess := len(request.body) + HEADS_BYTES_MAX - self.core.traffic.request_bytes_max
+        ) > 0:
             self._why_lost = "they exceed the node's request_max"
-            ledger.drop([delta])  # or it would hold up all later ones, and a seal
+            ledger.trim(delta, excess)  # or it would hold up all later ones, and a seal
             self._tell()
             return
         delta.is_sent, delta.is_refused = True, False
@@ -281,8 +283,8 @@ class ReplicaCore(Participant):
             yield from self._create()
         if self.core.is_foreign:  # ZooKeeper would close the connection
             raise Unsupported(_UNSUPPORTED)
-        delta = Delta(ledger.replica, lines=rows.encode(ledger.state.fields))
-        yield from self._ask(self.exchange(wire.ADD if ledger.joined else wire.JOIN, delta))
+        step, fields = (wire.ADD, {}) if ledger.joined else (wire.JOIN, ledger.state.fields)
+        yield from self._ask(self.exchange(step, Delta(ledger.replica, lines=rows.encode(fields))))
         ledger.state.require_fields(ledger.committed)
         ledger.delta_bytes = min(DELTA_BYTES, self.core.traffic.request_bytes_max // 4)
         yield from self._catch_up()

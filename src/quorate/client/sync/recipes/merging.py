@@ -9,7 +9,7 @@ from contextlib import suppress
 from copy import copy
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final, Generic, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, cast
 
 from quorate.client import replica_host
 from quorate.client.clock import due, left, now_ms
@@ -40,6 +40,8 @@ if TYPE_CHECKING:
     from quorate.client.sync.client import Client
 
 T = TypeVar("T")
+Name: TypeAlias = tuple[int, str, type]
+"""Of a replica that belongs to its client: the pid, the path and the class."""
 
 ANSWER_MS: Final = 2_000
 """How long opening waits for the service. The replica goes on without its answer."""
@@ -61,7 +63,7 @@ class Replica(Generic[T]):
         self,
         client: Client,
         engine: Engine,
-        shared: dict[object, ReplicaCore],
+        shared: dict[Name, ReplicaCore],
         path: str,
         cls: type[T],
         *,
@@ -81,7 +83,7 @@ class Replica(Generic[T]):
         """What this replica knows. Update it and ask it from any thread; neither costs I/O."""
         if self._state is not None:
             return self._state
-        if (core := self._begun()) is not None and core.was_awaited:
+        if (core := self._begun()) is not None and core.was_awaited and not core.wants_out:
             return cast("T", core.ledger.state.value)
         advice = f"the replica of {self.path} has not begun; open it, or get its state from ready()"
         return self._engine.without_await(self.ready, advice)
@@ -91,21 +93,30 @@ class Replica(Generic[T]):
         return cast("T", (self._core()).ledger.state.value)
 
     @property
-    def _name(self) -> object:
+    def _name(self) -> Name:
         return os.getpid(), self.path, self._cls
 
     def _begun(self) -> ReplicaCore | None:
         return self._opened or self._shared.get(self._name)
 
     def _core(self, due_ms: int | None = None) -> ReplicaCore:
+        if (core := self._begun()) is not None and (core.wants_out or not core.was_granted):
+            self._let_go(self._name, core)
         if (core := self._begun()) is None:
-            ended = [name for name, each in self._shared.copy().items() if _is_spent(each)]
-            for name in ended[:-ENDED_MAX]:
-                self._shared.pop(name, None)
+            ended = [each for each in self._shared.copy().items() if each[1].is_over]
+            for name, each in ended[:-ENDED_MAX]:
+                self._let_go(name, each)
             core = self._shared.setdefault(self._name, self._new_core())
         if not core.was_awaited:
             self._begin(core, due_ms)
         return core
+
+    def _let_go(self, name: Name, core: ReplicaCore) -> None:
+        """Forget a replica of the client, once a flush has nothing more to say of it."""
+        if core.is_over and core.loss() is None and name[0] == os.getpid():
+            with core.ledger.state.store.lock:  # another thread may replace it
+                if self._shared.get(name) is core:
+                    del self._shared[name]
 
     def _begin(self, core: ReplicaCore, due_ms: int | None = None) -> None:
         """Wait for the committed state: it may be sealed, or beyond a limit."""
@@ -115,8 +126,6 @@ class Replica(Generic[T]):
         if core.ledger.joined:  # a large value takes longer
             self._engine.until(core, partial(_has_caught_up, core), due_ms)
         if (error := core.error or core.refusal) is not None and not core.was_granted:
-            if _is_spent(core) and self._shared.get(self._name) is core:
-                self._shared.pop(self._name, None)
             raise copy(error)
         core.was_awaited |= core.was_granted or now_ms() >= limit_ms or due_ms is None
 
@@ -151,9 +160,7 @@ class Replica(Generic[T]):
         """Refuse further updates and flush; raises as ``flush`` does."""
         if (core := self._begun()) is not None:
             self._engine.abandon(core)
-            self.flush(timeout_ms=timeout_ms)
-            if core is not self._opened:
-                self._shared.pop(self._name, None)
+            self._flush(core, timeout_ms)
             if core.core.state is Connection.CONNECTED:
                 self._engine.until(core, lambda: core.stage is Stage.OUT, due(ANSWER_MS))
 
@@ -190,9 +197,12 @@ class Replica(Generic[T]):
             Sealed, Full, Refused, OutcomeUnknown: some never will be; see ``take_unsaved``.
         """
         if (core := self._begun()) is not None:
-            self._send(core, timeout_ms)
-            if (loss := core.loss()) is not None:
-                raise loss
+            self._flush(core, timeout_ms)
+
+    def _flush(self, core: ReplicaCore, timeout_ms: float | None) -> None:
+        self._send(core, timeout_ms)
+        if (loss := core.loss()) is not None:
+            raise loss
 
     def _send(self, core: ReplicaCore, timeout_ms: float | None) -> None:
         default_ms = self._engine.core.settings.request_timeout_ms
@@ -266,10 +276,6 @@ def _has_begun(core: ReplicaCore) -> bool:
 
 def _has_caught_up(core: ReplicaCore) -> bool:
     return core.is_over or not core.ledger.unshown
-
-
-def _is_spent(core: ReplicaCore) -> bool:
-    return core.is_over and core.loss() is None
 
 
 def _has_news(core: ReplicaCore, revision: int) -> bool:
