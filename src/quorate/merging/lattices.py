@@ -44,6 +44,7 @@ K = TypeVar("K")
 V = TypeVar("V", bound="Lattice")
 
 AMOUNT_MAX: Final = 2**63 - 1
+_QUICK_AMOUNTS: Final = 2**30 - 1 if getattr(sys, "_is_gil_enabled", lambda: True)() else 0
 
 
 class Shape(NamedTuple):
@@ -190,14 +191,15 @@ class Leaf(Lattice):
         store.size_bytes += size_bytes - self._size_bytes
         self._size_bytes, store.leaves[self._key] = size_bytes, self
 
-    def _fresh_row(self, fresh: Any) -> bytes:
-        return bytes(fresh)
+    def _fresh_row(self) -> bytes:
+        """What the fresh updates add to ``_value``."""
+        return bytes(self._fresh)
 
     def _take(self) -> bytes:
         """Hand over the fresh updates."""
         with self._lock:
             fresh, self._fresh = self._fresh, b""
-        return self._fresh_row(fresh)
+        return bytes(fresh)
 
     def _show(self, store: Store, key: bytes, row: bytes, *, may_shrink: bool) -> None:
         """Take on all that is known of a row. Equal keys, such as 1 and 1.0, have one each."""
@@ -205,7 +207,7 @@ class Leaf(Lattice):
             self._rows[key] = row
             if len(self._rows) > 1:
                 row = reduce(partial(rows.join, key), self._rows.values())
-            if row := rows.join(self._key, row, self._fresh_row(self._fresh)):
+            if row := rows.join(self._key, row, self._fresh_row()):
                 self._value = self._read(row) if may_shrink else self._join(self._read(row))
                 self._resize(store, len(self._key) + len(row) + 2)
                 self._appear()
@@ -294,6 +296,9 @@ class Count(Leaf):
     """The sum of all additions.
 
     One that stands alone remembers where each share was added, so that no merge counts it twice.
+
+    The sum is ``_value`` and ``_fresh`` together. Most additions take no lock, which would double
+    their time: under the GIL, no other thread runs within a line that has no call and no loop.
     """
 
     _WORD, _BOTTOM = b"sum", 0
@@ -305,28 +310,35 @@ class Count(Leaf):
 
     def add(self, amount: int = 1) -> None:
         """Add a whole number that is not negative."""
-        if type(amount) is not int or not 0 < amount <= AMOUNT_MAX:
-            if not hasattr(amount, "__index__") or not 0 <= amount <= AMOUNT_MAX:
-                raise UsageError(
-                    f"a count grows by whole numbers from 0 to 2**63 - 1, not {amount!r:.80}; "
-                    "count in a smaller unit, and what is taken back in a second count"
-                )
-            if not (amount := int(amount)):
+        if type(amount) is int and amount > 0 and amount < _QUICK_AMOUNTS:
+            try:
+                self._fresh += amount
                 return
-        with self._lock:
-            if not self._fresh:
+            except TypeError:  # it is no number before the first update of a delta
+                pass
+        if not hasattr(amount, "__index__") or not 0 <= amount <= AMOUNT_MAX:
+            raise UsageError(
+                f"a count grows by whole numbers from 0 to 2**63 - 1, not {amount!r:.80}; "
+                "count in a smaller unit, and what is taken back in a second count"
+            )
+        if amount := int(amount):
+            with self._lock:
                 self._begin(1)
-                self._fresh = self._fresh or 0  # a signal handler may have added meanwhile
-            self._fresh += amount
-            self._value += amount
+                self._fresh = (self._fresh or 0) + amount
 
     def at_least(self, bound: float) -> bool:
         """Whether it is known to have reached this bound."""
-        return bool(self._value >= bound)
+        return self.so_far() >= bound
 
     def so_far(self) -> int:
         """A lower bound of the sum."""
-        return int(self._value)
+        with self._lock:
+            return int(self._value + (self._fresh or 0))
+
+    def _take(self) -> bytes:
+        with self._lock:
+            fresh, self._fresh, self._value = self._fresh, b"", self._value + (self._fresh or 0)
+        return b"%d" % min(fresh, rows.SUM_MAX) if fresh else b""
 
     def _join(self, value: Any) -> Any:
         return max(self._value, value)
@@ -334,14 +346,14 @@ class Count(Leaf):
     def _read(self, row: bytes) -> Any:
         return int(row)
 
-    def _fresh_row(self, fresh: Any) -> bytes:
-        return b"%d" % min(fresh, rows.SUM_MAX) if fresh else b""
+    def _fresh_row(self) -> bytes:
+        return b"0" if self._fresh else b""
 
     def _detach(self) -> None:
         self._store, self._merged, self._origin = None, {self._origin: self._value}, object()
 
     def _merge(self, other: Self) -> None:
-        own = other._value - sum(other._merged.values())
+        own = other.so_far() - sum(other._merged.values())
         for origin, share in [*other._merged.items(), (other._origin, own)]:
             if (more := share - self._merged.get(origin, 0)) > 0:
                 self._merged[origin] = share

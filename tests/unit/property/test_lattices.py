@@ -2,6 +2,8 @@
 
 import copy
 import enum
+import sys
+import threading
 import uuid
 from dataclasses import asdict, dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, timedelta, timezone
@@ -107,6 +109,26 @@ def test_bl_3_a_quorum_of_votes_fires_once_in_every_order():
             votes = merge(votes, vote)
             answers.append(votes.size_at_least(3))
         assert answers == [len(set(order[: n + 1])) >= 3 for n in range(5)]
+
+
+def test_no_addition_is_lost_between_threads():
+    """They switch as often as they can, while one takes deltas."""
+    state, taken, interval = State(All, "/a"), 0, sys.getswitchinterval()
+
+    def add():
+        for _ in range(50_000):
+            state.value.count.add()
+
+    threads = [threading.Thread(target=add) for _ in range(3)]
+    sys.setswitchinterval(1e-6)
+    try:
+        for thread in threads:
+            thread.start()
+        while any(thread.is_alive() for thread in threads) or state.store.updated:
+            taken += sum(map(int, state.take().values()))
+    finally:
+        sys.setswitchinterval(interval)
+    assert taken == state.value.count.so_far() == 150_000
 
 
 class Plan(enum.Enum):

@@ -17,6 +17,7 @@ from quorate.client.core.merging.replicas import Replicas
 from quorate.merging.state import State
 from quorate.protocol import merging_rows as rows
 from quorate.protocol.merging import SEAL, Delta
+from quorate.replication.log_state import LEVEL_WITH_MERGING
 from quorate.service.server import ServerSettings
 from quorate.simulation.checks.merging import PATH, MergingChecker, Tally, Use
 from quorate.simulation.faults.draft import MS, SECOND
@@ -187,6 +188,11 @@ class MergingWorkload(LocksWorkload):
 
     def is_settled(self) -> bool:
         """Whether the replicas have converged, and a seal has ended them."""
+        is_held_back = all(
+            each.replica.log_state.level < LEVEL_WITH_MERGING for each in self._cores()
+        )
+        if is_held_back and not all(host.alive for host in self._cluster.hosts.values()):
+            return super().is_settled()  # a member is gone for good, so replicas are refused
         if not self._has_converged and not self._lagging():
             self._has_converged = True
             for use in self._living():
