@@ -74,7 +74,7 @@ class Engine(Driver):
         self._callers_loop()
         return await work(self)
 
-    def without_await(self, _call: Callable[[], Coroutine[Any, Any, T]], advice: str) -> T:
+    def if_blocking(self, _call: Callable[[], Coroutine[Any, Any, T]], advice: str) -> T:
         """Refuse what only the blocking client can do."""
         raise UsageError(advice)
 

@@ -23,6 +23,8 @@ from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED
 
 _RAISE: Final = opmap["RAISE_VARARGS"]
 _EXACT_PARTS: Final = "__quorate_exact__"
+_LAST_CHOICE: Final = ("quorate.merging.", "quorate.service.")
+"""Their exceptions have names, such as ``Full``, by which a method most likely means another."""
 
 
 def is_deliberate(error: BaseException, files: Container[str]) -> bool:
@@ -99,5 +101,6 @@ def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:
     # A process that is a member also has the classes of kept code, which its program cannot catch.
     own = str(namespace.get("__name__")).partition(".")[0]
     tops = {kind: kind.__module__.partition(".")[0] for kind in found}
-    ranks = {"quorate": 1, own: 0}  # other libraries have a UsageError too
+    tops |= {kind: "" for kind in found if kind.__module__.startswith(_LAST_CHOICE)}
+    ranks = {"quorate": 1, "": 3, own: 0}  # other libraries have a UsageError too
     yield from sorted(tops, key=lambda it: (ranks.get(tops[it], 2), tops[it].startswith("_kept")))

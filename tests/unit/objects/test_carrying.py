@@ -456,6 +456,13 @@ def test_replicas_run_and_replay_calls_in_either_form(make: Make) -> None:
         replicas.call("adopt", {"name": "a", "odd": 1})
 
 
+def test_an_exception_of_merging_values_hides_no_other(make: Make) -> None:
+    """A program may have had one of that name before."""
+    kind = type(quorate.merging.Sealed.__name__, (quorate.Refused,), {"__module__": "errors"})
+    with pytest.raises(kind):
+        make("None").method.read(raised(kind(), True))
+
+
 def test_an_exception_is_never_that_of_kept_code(make: Make) -> None:
     """An embedded member has both classes, and its program catches only one."""
     modules = ("_kept1_errors", "errors", "_kept2_errors")

@@ -82,10 +82,10 @@ class Replica(Generic[T]):
         """What this replica knows. Update it and ask it from any thread; neither costs I/O."""
         if self._state is not None:
             return self._state
-        if (core := self._begun()) is not None and core.was_awaited and not core.wants_out:
+        if (core := self._begun()) is not None and core.has_waited and not core.wants_out:
             return cast("T", core.ledger.state.value)
         advice = f"the replica of {self.path} has not begun; open it, or get its state from ready()"
-        return self._engine.without_await(self.ready, advice)
+        return self._engine.if_blocking(self.ready, advice)
 
     async def ready(self) -> T:
         """Return ``state``. Unless this handle is open, begin the client's replica if need be."""
@@ -106,7 +106,7 @@ class Replica(Generic[T]):
             for name, each in ended[:-ENDED_MAX]:
                 self._let_go(name, each)
             core = self._shared.setdefault(self._name, self._new_core())
-        if not core.was_awaited:
+        if not core.has_waited:
             await self._begin(core, due_ms)
         return core
 
@@ -126,7 +126,7 @@ class Replica(Generic[T]):
             await self._engine.until(core, partial(_has_caught_up, core), due_ms)
         if (error := core.error or core.refusal) is not None and not core.was_granted:
             raise copy(error)
-        core.was_awaited |= core.was_granted or now_ms() >= limit_ms or due_ms is None
+        core.has_waited |= core.was_granted or now_ms() >= limit_ms or due_ms is None
 
     def disown(self) -> None:
         """Let go of the parent's replica; a fork calls this in the child."""

@@ -185,7 +185,7 @@ class Engine:
         self._run(partial(_called, partial(self._keeper.share, replica)))
         flush_at_exit(replica, self.with_driver)
 
-    def without_await(self, call: Callable[[], T], _advice: str) -> T:
+    def if_blocking(self, call: Callable[[], T], _advice: str) -> T:
         return call()
 
     def finish(self, call: ParkedCall, due_ms: int | None) -> None:

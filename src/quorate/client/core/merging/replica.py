@@ -50,11 +50,11 @@ class ReplicaCore(Participant):
     Attributes:
         refusal: why its latest request was refused; it tries again.
         remarks: for the log.
-        was_awaited: a caller has waited for its beginning, so no later one need.
+        has_waited: a caller has waited for its beginning, so no later one need.
     """
 
     outlives_sessions = True
-    was_awaited = False
+    has_waited = False
 
     def __init__(
         self,
@@ -253,11 +253,10 @@ class ReplicaCore(Participant):
     def _send(self) -> Steps[None]:
         ledger, delta = self.ledger, self.ledger.pending[0]
         request = self.exchange(wire.ADD, ledger.encoded(delta))
-        if (
-            excess := len(request.body) + HEADS_BYTES_MAX - self.core.traffic.request_bytes_max
-        ) > 0:
+        excess_bytes = len(request.body) + HEADS_BYTES_MAX - self.core.traffic.request_bytes_max
+        if excess_bytes > 0:
             self._why_lost = "they exceed the node's request_max"
-            ledger.trim(delta, excess)  # or it would hold up all later ones, and a seal
+            ledger.trim(delta, excess_bytes)  # or it would hold up all later ones, and a seal
             self._tell()
             return
         delta.is_sent, delta.is_refused = True, False
