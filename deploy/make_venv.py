@@ -22,7 +22,7 @@ OLDEST = (3, 11)
 NAMES = ("python3", "python3.15", "python3.14", "python3.13", "python3.12", "python3.11")
 PLACES = ("/usr/local/bin", "/usr/bin")
 QUICKER = 1.2
-PAIRS = 6
+PAIRS = 12
 PAIRS_MIN = 3
 PROBES = 10
 OPTIONS = ("--quiet", "--disable-pip-version-check", "--no-compile")
@@ -79,11 +79,13 @@ def ask(python):
 
 def is_quicker(python, than):
     """Whether ``python`` is 20 % faster; runs alternate to cancel out background load."""
-    quick = slow = 1.0
+    slow, quick, wins = [], [], 0
     for pairs in range(1, PAIRS + 1):
-        slow = min(slow, ask(than)[2])
-        quick = min(quick, ask(python)[2])
-        if pairs >= PAIRS_MIN and slow > QUICKER * quick:
+        slow.append(ask(than)[2])
+        quick.append(ask(python)[2])
+        wins += slow[-1] > QUICKER * quick[-1]
+        # On a shared host, one lucky run of the slower one would decide between the best times.
+        if pairs >= PAIRS_MIN and (min(slow) > QUICKER * min(quick) or 2 * wins > pairs):
             return True
     return False
 

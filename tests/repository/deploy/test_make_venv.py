@@ -30,6 +30,13 @@ def test_the_usual_python_is_taken_unless_another_is_much_quicker() -> None:
     assert choose(OLD, BARE, SLOW, QUICK) == (QUICK, f", which was built to run faster than {SLOW}")
 
 
+def test_one_lucky_run_does_not_keep_the_slower_python() -> None:
+    """The speed of a shared host changes from run to run."""
+    script, lucky = runpy.run_path(str(SCRIPT))["is_quicker"], [ANSWERS[QUICK]]
+    script.__globals__.update(ask=lambda python: lucky.pop() if lucky else ANSWERS[python])
+    assert script(QUICK, SLOW)
+
+
 def test_a_python_that_is_named_is_taken() -> None:
     """Nothing is compared then."""
     assert choose(QUICK, wanted=SLOW) == (SLOW, "")
