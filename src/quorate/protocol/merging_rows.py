@@ -9,7 +9,7 @@ word says how two values merge, so a node needs no class:
     versions ["motto"]           9f..:3:"a"      replica:write:JSON, without JSON once replaced;
                                                  one for each writer, with tabs between
     field requests               Map[Count]
-    replica 9f..                 17 1798761600   its last delta, and that date in seconds
+    replica 9f..                 17 1798761600   its last delta, and its log time in seconds
     is closing                   1               also sealed, full
 
 A delta has such lines too. In a list of changes, an empty value removes the row.

@@ -32,6 +32,8 @@ SIZE_BYTES_MAX: Final = 1_000_000
 """Beyond this, only sums grow."""
 
 SILENCE_SECONDS_MAX: Final = 7 * 86_400
+"""By the time of the log, which no wrong clock moves."""
+
 ABSENT_MAX: Final = 1_000
 """So many replicas without a session keep their rows. Most have died; some may come back."""
 
@@ -73,7 +75,7 @@ def apply_exchange(
         znode = find(state, txn.session, path)
         require(znode.acl, WRITE, txn.session)
         step, document, before = reader.int32(), Document(znode.data or b""), znode.mzxid
-        _take_step(state, path, document, step, read_delta(reader), txn.time_ms // 1_000)
+        _take_step(state, path, document, step, read_delta(reader), state.time_ms // 1_000)
         data = document.data() if document.changes else b""
     except RemoteProtocolError:
         raise Refused(ErrorCode.NOT_MERGING) from None
@@ -101,7 +103,7 @@ def growth_bytes(state: State, reader: Reader) -> int:
 
 
 def _take_step(
-    state: State, path: bytes, document: Document, step: int, delta: Delta, date_seconds: int
+    state: State, path: bytes, document: Document, step: int, delta: Delta, now_seconds: int
 ) -> None:
     if document.get(rows.SEALED):
         return
@@ -111,11 +113,11 @@ def _take_step(
             document.put(rows.SEALED, b"1")
         return
     key, record = rows.split(
-        b"%b%b\t%d %d" % (rows.REPLICA, delta.replica, delta.number, date_seconds)
+        b"%b%b\t%d %d" % (rows.REPLICA, delta.replica, delta.number, now_seconds)
     )
     known = document.get(key)
     if step == JOIN and not known and _declare(document, rows.parse(delta.lines)):
-        _forget_absent(document, _with_session(state, path), date_seconds)
+        _forget_absent(document, _with_session(state, path), now_seconds)
         document.put(key, record)
         if document.size_bytes > SIZE_BYTES_MAX and any(map(_is_field, document.changes)):
             raise Refused(ErrorCode.QUOTA_EXCEEDED)
@@ -149,9 +151,9 @@ def _declare(document: Document, fields: Rows) -> bool:
     return True
 
 
-def _forget_absent(document: Document, present: dict[bytes, None], date_seconds: int) -> None:
+def _forget_absent(document: Document, present: dict[bytes, None], now_seconds: int) -> None:
     records = [each for each in document.replicas().items() if each[0] not in present]
-    absent = sorted([(date_seconds - int(record.split()[1]), key) for key, record in records])
+    absent = sorted([(now_seconds - int(record.split()[1]), key) for key, record in records])
     for position, (silence_seconds, key) in enumerate(absent):
         if position >= ABSENT_MAX or silence_seconds > SILENCE_SECONDS_MAX:
             document.put(key, b"")

@@ -1,11 +1,15 @@
 """Merging values in a node: what it keeps of replicas, what it answers, and bad input."""
 
 from contextlib import suppress
+from dataclasses import make_dataclass
 from random import Random
 
 import pytest
 
+from quorate.client.core.merging.ledger import Ledger
 from quorate.errors import RemoteProtocolError
+from quorate.merging import Count
+from quorate.merging.state import State
 from quorate.protocol import merging_rows as rows
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
@@ -15,7 +19,7 @@ from quorate.service import relay
 from quorate.tree import merging
 from quorate.tree.refused import Refused
 from quorate.tree.tree import Tree
-from support.group_trees import OWNER, Caller
+from support.group_trees import Caller
 
 PATH = encode_buffer(b"/v")
 ONE = b'sum ["n"]\t1\n'
@@ -49,7 +53,7 @@ def test_an_answer_has_what_changed_until_another_write_intervenes(caller):
     caller.do(exchange(ADD, 0, 1, b"".join(b'set ["s",%d]\t1\n' % n for n in range(500))))
     before = changes(caller)
     caller.do(exchange(ADD, 0, 2, ONE), exchange(ADD, 0, 3, ONE), exchange(ADD, 0, 3, ONE))
-    assert sorted(rows.parse(changes(caller, before.version).lines).values()) == [b"2", b"3 1"]
+    assert sorted(rows.parse(changes(caller, before.version).lines).values()) == [b"2", b"3 0"]
     caller.do(wire.set_data(b"/v", before.lines), exchange(ADD, 0, 4, ONE))
     assert changes(caller, before.version) == changes(caller)
 
@@ -61,9 +65,25 @@ def test_dead_replicas_are_forgotten_and_their_deltas_void(caller, monkeypatch):
     for replica in range(1, 30):
         caller.do(exchange(JOIN, replica), exchange(ADD, replica, 1, ONE))
     assert len(stored(caller)) == 1 + 1 + 6
-    caller.tree.apply_frames(caller.id, OWNER, exchange(JOIN, 99).frame(1), 8 * 86_400_000, None)
+    caller.tree.begin_batch(8 * 86_400_000, 2)
+    caller.do(exchange(JOIN, 99))
     caller.do(exchange(ADD, 29, 1, ONE), exchange(ADD, 0, 1, ONE))
     assert (len(stored(caller)), stored(caller)[b'sum ["n"]']) == (3, b"30")
+
+
+def test_a_forgotten_replica_shows_no_delta_twice(caller):
+    """Its delta was applied, and its row has gone before it could learn that."""
+    ledger = Ledger(State(make_dataclass("One", [("n", Count)]), "/v"))
+    ledger.rename(b"%016x" % 0)
+    ledger.learn(changes(caller))
+    ledger.state.value.n.add()
+    ledger.collect()
+    ledger.pending[0].is_sent = True
+    caller.do(exchange(ADD, 0, 1, ONE))
+    caller.tree.begin_batch(8 * 86_400_000, 2)
+    caller.do(exchange(JOIN, 1))
+    ledger.learn(changes(caller))
+    assert (ledger.state.value.n.so_far(), ledger.is_in_doubt) == (1, True)
 
 
 def test_siblings_count_towards_the_cap_on_data(caller):

@@ -167,6 +167,8 @@ class Ledger:
                 changes |= delta
                 if rows.FULL in committed:
                     self.give_up({k: v for k, v in delta.items() if self._is_left_out(k, v)})
+        elif self.joined:  # what has left may be in these rows, or count in other replicas
+            self.drop([each for each in self.pending if each.is_sent or each.relayed_revision])
         return changes, is_replaced
 
     def _is_left_out(self, key: bytes, value: bytes) -> bool:
@@ -186,8 +188,7 @@ class Ledger:
         return bool(self.joined) and rows.REPLICA + self.replica not in self.committed
 
     def rename(self, replica: bytes) -> None:
-        """Go on as a new replica. A delta that has left under the old id could count twice."""
-        self.drop([each for each in self.pending if each.is_sent or each.relayed_revision])
+        """Go on as a new replica."""
         with self.state.store.lock:
             self.state.store.writer, self.joined = replica, 0
 

@@ -169,6 +169,8 @@ class ReplicaCore(Participant):
         ledger = self.ledger
         if ledger.learn(answer, is_current=is_current):
             self.remarks.append(f"{self.parent} was deleted, set or restored; it has gone back")
+        if ledger.is_forgotten and not self._has_left:
+            self._why_lost = "it was deleted or restored, or has forgotten this silent replica"
         if rows.CLOSING in ledger.committed and ledger.state.store.refusal is None:
             self._stop(sealed_error(self.parent))
         self._tell()
@@ -212,7 +214,6 @@ class ReplicaCore(Participant):
         if ledger.unshown and not self.wants_out:
             yield from self._catch_up()
         elif ledger.is_forgotten and not self._has_left:
-            self._why_lost = "it was deleted or restored, or has forgotten this silent replica"
             ledger.rename(b"%016x" % self.core.rng.randrange((1 << 64) - 1))
             self._is_in_step = False
             self._tell()

@@ -93,13 +93,14 @@ class Replicas:
         if self._relays[core].state is not State.CONNECTED:
             return
         repeats, given = now_ms >= pace.repeat_ms, list[Delta]()
+        is_known = ledger.joined and not ledger.is_forgotten
         room_bytes = core.traffic.request_bytes_max // 4
         known = [delta for delta, _ in ledger.relayed.values()]
         # Those with the most news first, since not all may fit.
         for each in sorted(ledger.pending, key=lambda d: d.relayed_revision - d.revision):
             known.append(Delta(ledger.replica, 0, each.number, each.revision))
             is_due = repeats or each.relayed_revision < each.revision
-            if ledger.joined and is_due and sum(len(d.lines) for d in given) < room_bytes:
+            if is_known and is_due and sum(len(d.lines) for d in given) < room_bytes:
                 each.relayed_revision = each.revision
                 given.append(ledger.encoded(each))
         body = encode_deltas(given) + encode_deltas(known)
