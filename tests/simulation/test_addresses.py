@@ -111,6 +111,11 @@ def test_seeds_with_rare_coincidences(seed):
     assert run_seed(seed, ScenarioOptions(duration_us=20 * SECOND, faults=faults)).elections
 
 
+def test_a_rollback_removes_a_node_that_cannot_ask_again():
+    """An operator has added two nodes at once, and the other one is out of reach."""
+    assert run_seed(293, ScenarioOptions(workload="caches", duration_us=5 * SECOND)).elections
+
+
 def test_a_node_that_has_lost_its_log_dials_the_nodes_in_its_settings():
     """All machines have moved, and the only corrected list is on a node that knows no members."""
     assert run_seed(3041, ScenarioOptions(duration_us=20 * SECOND)).elections

@@ -29,12 +29,14 @@ class MembershipChecker:
         steps: configurations that were proposed, each counted once.
         changes: completed changes, each counted once.
         are_ids_unique: changes come through the nodes' requests, which refuse used ids.
+        dropped: the nodes whose addition was rolled back.
     """
 
     def __init__(self, durability: DurabilityChecker) -> None:
         self.steps = 0
         self.changes = 0
         self.are_ids_unique = False
+        self.dropped: set[int] = set()
         self._committed = Configuration(())
         self._removed: dict[int, int] = {}  # node -> index of its committed removal
         self._durability = durability
@@ -114,6 +116,7 @@ class MembershipChecker:
         self.changes += not configuration.is_changing
         gone = settled_members(self._committed) - set(configuration.members)
         self._removed |= dict.fromkeys(gone, index)
+        self.dropped |= set(self._committed.members) - set(configuration.members) - gone
         self._committed = configuration
         if self.are_ids_unique:
             self.removed_ids_never_return(configuration)

@@ -452,8 +452,10 @@ class Host:
             self.give_up(reason)
 
     def _check_end(self, reason: str) -> None:
+        # Without --join it cannot ask again, so a rollback is its removal.
+        is_dropped = self.joins_as is None and self.node_id in self.checkers.membership.dropped
         self.checkers.identity.healthy_nodes_stop_for_nobody(
-            self.node_id, reason, is_excused=self.is_harmed or self.is_leaving
+            self.node_id, reason, is_excused=self.is_harmed or self.is_leaving or is_dropped
         )
 
     def give_up(self, reason: str) -> None:
