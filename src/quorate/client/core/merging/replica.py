@@ -136,7 +136,7 @@ class ReplicaCore(Participant):
         """Whether it will send and learn nothing more."""
         return self.stage in (Stage.LEAVING, Stage.OUT)
 
-    def wind_down(self, _error: QuorateError) -> None:
+    def wind_down(self, error: QuorateError) -> None:  # noqa: ARG002
         """As ``leave``."""
         self.leave()
 
@@ -302,10 +302,10 @@ class ReplicaCore(Participant):
         if isinstance(answer, NoNode):
             self.wants_out |= self._has_left
             self._on_deleted()
-        value_of(answer)
+        changes: Answer = value_of(answer)
         if not (self._has_znode or self._has_left):  # a later session may be in another history
             return
-        self.learn(answer, is_current=is_first)
+        self.learn(changes, is_current=is_first)
         for outcome in outcomes:
             if isinstance(outcome, Refused) and ledger.pending and not ledger.is_forgotten:
                 ledger.pending[0].is_refused = True
