@@ -186,13 +186,14 @@ class MergingWorkload(LocksWorkload):
             or (use.state != state and not use.core.ledger.relayed)
         ]
 
+    def _is_held_back(self, server: Any) -> bool:
+        """Whether a member that is gone for good keeps the level at which replicas are refused."""
+        running = [host.node_id for host in self._cluster.living()]
+        is_whole = all(node in running for node in server.configuration().members)
+        return not is_whole and server.replica.log_state.level < LEVEL_WITH_MERGING
+
     def is_settled(self) -> bool:
         """Whether the replicas have converged, and a seal has ended them."""
-        is_held_back = all(
-            each.replica.log_state.level < LEVEL_WITH_MERGING for each in self._cores()
-        )
-        if is_held_back and not all(host.alive for host in self._cluster.hosts.values()):
-            return super().is_settled()  # a member is gone for good, so replicas are refused
         if not self._has_converged and not self._lagging():
             self._has_converged = True
             for use in self._living():
@@ -211,7 +212,8 @@ class MergingWorkload(LocksWorkload):
     @liveness("documentation: merging values")
     def merging_values_converge(self) -> str | None:
         """Once faults stop, every replica shows the committed state, and a seal ends them all."""
-        return None if self.is_settled() else self._describe_overdue()
+        is_refused = all(map(self._is_held_back, self._cores())) and super().is_settled()
+        return None if is_refused or self.is_settled() else self._describe_overdue()
 
     def describe(self) -> str:
         uses = [f"{use}: {use.core.stage.value}, {use.state}" for use in self._living()]
