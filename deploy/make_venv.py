@@ -4,7 +4,7 @@
 
 Build options matter more than the version: without profile-guided optimisation (pyenv's default), a
 node uses 50 % more CPU. The script uses PYTHON if given, else ``python3`` unless another
-interpreter is 20 % faster. An existing environment is kept, and the packages are reinstalled.
+interpreter is 10 % faster. An existing environment is kept, and the packages are reinstalled.
 
 Must run on any Python 3, so that it can report one that is too old.
 """
@@ -21,7 +21,7 @@ from pathlib import Path
 OLDEST = (3, 11)
 NAMES = ("python3", "python3.15", "python3.14", "python3.13", "python3.12", "python3.11")
 PLACES = ("/usr/local/bin", "/usr/bin")
-QUICKER = 1.2
+QUICKER = 1.1
 PAIRS = 12
 PAIRS_MIN = 3
 PROBES = 10
@@ -78,7 +78,7 @@ def ask(python):
 
 
 def is_quicker(python, than):
-    """Whether ``python`` is 20 % faster; runs alternate to cancel out background load."""
+    """Whether ``python`` is 10 % faster; runs alternate to cancel out background load."""
     slow, quick, wins = [], [], 0
     for pairs in range(1, PAIRS + 1):
         slow.append(ask(than)[2])

@@ -37,6 +37,13 @@ def test_one_lucky_run_does_not_keep_the_slower_python() -> None:
     assert script(QUICK, SLOW)
 
 
+def test_a_python_that_is_a_sixth_quicker_is_taken() -> None:
+    """On some processors an optimised build gains no more than that."""
+    script = runpy.run_path(str(SCRIPT))["is_quicker"]
+    script.__globals__.update(ask={**ANSWERS, SLOW: ((3, 11), True, 0.0117, "/a")}.get)
+    assert script(QUICK, SLOW)
+
+
 def test_a_python_that_is_named_is_taken() -> None:
     """Nothing is compared then."""
     assert choose(QUICK, wanted=SLOW) == (SLOW, "")
