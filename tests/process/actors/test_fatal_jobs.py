@@ -149,14 +149,14 @@ def test_a_fatal_query_is_not_sent_for_ever(stage):
 
 
 def test_a_command_whose_callee_is_fatal_is_set_aside(stage):
-    """The two may share a worker or not, and each counts its own losses."""
-    for _ in range(2):
+    """The two may share a worker or not, as the ports decide; each attempt counts anew."""
+    for _ in range(6):
         stage.workers.start()
     stage.workers.wait_settled(stage.client)
     with pytest.raises(quorate.OutcomeUnknown, match="set aside"):
         stage.actor("x").relay("y")
     assert [records.method_of(each.asked) for each in stage.failed()] == ["relay"]
-    assert stage.deaths <= 5
+    assert stage.deaths <= 3 * 3
 
 
 def test_slow_messages_beside_a_fatal_one_are_neither_blamed_nor_run_in_turn(stage):
