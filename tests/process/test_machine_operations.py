@@ -179,7 +179,9 @@ def test_a_machine_runs_under_systemd_with_tls_and_json_logs(tmp_path: Path) -> 
             if b"READY=1" in heard and len(heard) < 5:
                 machines.running["m1"].send_signal(signal.SIGHUP)
         machines.join("m2")
-        wait_logged(machines, "m2", "replica_started")
+        # A request that meets the move of the root's only replica has an unknown outcome.
+        wait_logged(machines, "m1", "was removed from its cluster")
+        wait_logged(machines, "m2", "serves clients in epoch")
         tls = ("--tls-ca", ca, "--tls-cert", str(client.cert), "--tls-key", str(client.key))
         assert "m2 holds no replica" in drain(machines, "m2", *tls)
         machines.running["m1"].send_signal(signal.SIGHUP)

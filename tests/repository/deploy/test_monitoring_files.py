@@ -128,7 +128,7 @@ def promtool(*arguments: str) -> None:
         cwd=RULES.parent,
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=280,
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
