@@ -47,9 +47,12 @@ $(VENV)/.run: pyproject.toml
 	@python3 deploy/make_venv.py $(VENV) $(PYTHON)
 	@touch $@
 
+# Tests start thousands of processes. Where PYTHONDONTWRITEBYTECODE is set, each would translate
+# again what has no bytecode. Some libraries contain files that are not for this Python.
 $(VENV)/.test: pyproject.toml | $(VENV)/.run
 	@echo "installing what the tests need"
 	@$(PIP) -e '.[test]'
+	@$(BIN)/python -m compileall -qq -j0 src tests/support bench $(VENV)/lib || true
 	@touch $@
 
 $(VENV)/.conformance: $(VENV)/.test

@@ -33,6 +33,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+def pytest_collectstart() -> None:
+    """Nearly all that is imported stays, so looking for garbage in it only takes time."""
+    gc.disable()
+
+
 def pytest_collection_finish() -> None:
     """Thousands of collected tests would be traversed by every full garbage collection."""
     gc.freeze()
+    gc.enable()

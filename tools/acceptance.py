@@ -84,7 +84,7 @@ def page(points: dict[str, str], tests: dict[str, list[str]]) -> str:
 def current_page() -> str:
     """What docs/acceptance.md should contain now."""
     points = read_points(POINTS.read_text(encoding="utf-8"))
-    return page(points, shown_by(python_sources()))
+    return page(points, shown_by(python_sources("tests/")))
 
 
 if __name__ == "__main__":

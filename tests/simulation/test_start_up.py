@@ -9,6 +9,8 @@ from quorate.simulation.scenario import FORMAT, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 
 SEEDS_MAX = 200
+RARE_SEEDS = [54]
+"""Tried first, which shortens the search for as long as they reach a rare outcome."""
 
 OUTCOMES = {
     "identity": (
@@ -47,7 +49,7 @@ def test_seeds_reach_every_outcome_of_start_up(faults):
     """A path that no seed takes is not tested, however many seeds pass."""
     options = ScenarioOptions(duration_us=20_000_000, faults=(faults,), workload="cells")
     missing = set(OUTCOMES[faults])
-    for seed in range(SEEDS_MAX):
+    for seed in [*RARE_SEEDS, *range(SEEDS_MAX)]:
         if missing:
             story = story_of(Run(draw_scenario(seed, options, workload_named)))
             missing = {outcome for outcome in missing if outcome not in story}

@@ -25,7 +25,7 @@ def test_the_page_is_what_the_tests_say() -> None:
 def test_tests_name_only_points_on_the_list() -> None:
     """An id that stands in no list proves nothing; a typing error is found here."""
     points = acceptance.read_points(acceptance.POINTS.read_text(encoding="utf-8"))
-    assert sorted(acceptance.shown_by(python_sources()).keys() - points.keys()) == []
+    assert sorted(acceptance.shown_by(python_sources("tests/")).keys() - points.keys()) == []
 
 
 def test_ids_are_found_in_names_and_docstrings_only() -> None:

@@ -85,10 +85,10 @@ def tracked_files() -> list[str]:
     return sorted(name for name in names if (ROOT / name).is_file())
 
 
-def python_sources() -> list[Source]:
-    """All Python files of the repository, parsed."""
+def python_sources(folder: str = "") -> list[Source]:
+    """All Python files of the repository, or of one of its folders, parsed."""
     return [
         Source.parse(name, (ROOT / name).read_text(encoding="utf-8"))
         for name in tracked_files()
-        if name.endswith(".py")
+        if name.startswith(folder) and name.endswith(".py")
     ]
