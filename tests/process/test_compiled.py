@@ -17,7 +17,7 @@ from support import ROOT
 from support.harness import SOURCE, Cluster, wait_until
 
 WHERE = "from quorate.consensus import entry; print(entry.__file__)"
-SEEDS = 6
+SEEDS, GROUP = 6, 2
 
 
 def run(*command: str, pure: str, source: Path = SOURCE) -> str:
@@ -62,9 +62,11 @@ def test_an_edited_source_is_what_runs(tmp_path: Path) -> None:
 
 @pytest.mark.process
 @pytest.mark.parametrize("workload", ["cells", "tree", "locks"])
-def test_the_same_seeds_have_the_same_runs(workload: str) -> None:
+@pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
+def test_the_same_seeds_have_the_same_runs(workload: str, first: int) -> None:
     """The digest covers every event of every run: elections, crashes, snapshots, answers."""
-    command = ("-m", "quorate", "simulate", "run", "--seeds", str(SEEDS), "--workload", workload)
+    command = ("-m", "quorate", "simulate", "run", "--workload", workload)
+    command += ("--first-seed", str(first), "--seeds", str(GROUP))
     digests = {re.findall(r"digest (\w+)", run(*command, pure=pure))[-1] for pure in ("", "1")}
     assert len(digests) == 1
 

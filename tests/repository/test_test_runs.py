@@ -54,7 +54,8 @@ import pathlib, time, pytest
 def note(line):
     with pathlib.Path("order").open("a") as order:
         order.write(line + "\\n")
-@pytest.mark.parametrize("name", ["a", pytest.param("alone", marks=pytest.mark.alone), *"bcdefg"])
+ALONE = pytest.param("alone", marks=pytest.mark.alone)
+@pytest.mark.parametrize("name", ["a", ALONE, *"bcdef", ALONE])
 def test_it(name):
     note(f"begin {name}")
     time.sleep(0.3 if name == "alone" else 0.1)
@@ -84,13 +85,20 @@ def test_the_two_tiers_run_every_test(tmp_path):
     assert long == {"slow", "real", "both[ours]", "both[theirs]", *late}
 
 
+def test_few_seeds_leaves_out_only_the_rest_of_sweeps(tmp_path):
+    """Chosen seeds and slow tests stay."""
+    listed = run_pytest(tmp_path, TIERED, "--co", "--few-seeds")
+    assert re.findall(r"test_sweep\[(\d)\]", listed) == ["0", "1"]
+    assert "(4 deselected)" in listed
+
+
 @pytest.mark.long
 def test_no_test_runs_beside_one_marked_alone(tmp_path):
-    """Those that have begun end first, and the others wait."""
+    """Those that have begun end first, and the others wait until the last such test ends."""
     assert "8 passed" in run_pytest(tmp_path, CROWDED, "-p", "support.alone", "-n", "2")
-    before, after = (tmp_path / "order").read_text().split("begin alone\n")
+    before, after = (tmp_path / "order").read_text().split("begin alone\n", 1)
     assert before.count("begin") == before.count("end")
-    assert after.startswith("end alone\n")
+    assert after.startswith("end alone\nbegin alone\nend alone\n")
 
 
 def test_a_failure_leaves_its_logs_and_is_named_last(tmp_path):

@@ -32,10 +32,10 @@ def test_promises_are_kept():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("first", range(0, 2_000, 200))
+@pytest.mark.parametrize("first", range(0, 2_000, 50))
 def test_promises_are_kept_in_2000_seeds(first):
     """The same, for every engine and every kind of weakness."""
-    keep_promises(range(first, first + 200))
+    keep_promises(range(first, first + 50))
 
 
 @pytest.mark.long

@@ -3,6 +3,7 @@
 The short tier has the tests in virtual time, with the first fifth of each sweep of seeds, and the
 tests of real nodes that are marked ``short``. A test marked ``long`` is never in it. The long tier
 has every other test, and repeats the short tier's real nodes, because its nodes are compiled.
+``--few-seeds`` leaves out the other four fifths of each sweep; every test function still runs.
 """
 
 from __future__ import annotations
@@ -25,6 +26,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         choices=("short", "long"),
         help="run only the tests of `make test`, or of `make test-long` (default: all)",
     )
+    parser.addoption(
+        "--few-seeds", action="store_true", help="run only the first fifth of each sweep of seeds"
+    )
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -35,9 +39,15 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if tier := config.getoption("--tier"):
-        config.hook.pytest_deselected(items=[item for item in items if tier not in tiers_of(item)])
-        items[:] = [item for item in items if tier in tiers_of(item)]
+    tier, few_seeds = config.getoption("--tier"), config.getoption("--few-seeds")
+
+    def is_wanted(item: pytest.Item) -> bool:
+        if few_seeds and _is_late_in_a_sweep(item):
+            return False
+        return not tier or tier in tiers_of(item)
+
+    config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
+    items[:] = filter(is_wanted, items)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatus: int) -> None:
