@@ -220,11 +220,15 @@ class Nodes:
         address = parse_address(self._directory.machine.peer_address(key.group))
         while True:
             await asyncio.sleep(_POLL_SECONDS)
+            request, lead = node.request, node.lead
             try:
-                if node.request is not None:
-                    await self._ask(address, node.request)
+                if request is not None:
+                    await self._ask(address, request)
                 status = (await self._ask(address, _LOCAL_STATUS)).get("status")
                 node.lead, node.has_answered = _lead(key.node, status or {}), True
             except QuorateError:
                 node.lead = None
-            node.request = None
+            # A request that came meanwhile stays unless it is outdated: the agent's rounds have
+            # the period of this loop, so the next ones may come at the same moment.
+            if request is not None or node.lead != lead:
+                node.request = None
