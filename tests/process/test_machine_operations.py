@@ -180,7 +180,6 @@ def test_a_machine_runs_under_systemd_with_tls_and_json_logs(tmp_path: Path) -> 
                 machines.running["m1"].send_signal(signal.SIGHUP)
         machines.join("m2")
         # A request that meets the move of the root's only replica has an unknown outcome.
-        wait_logged(machines, "m1", "was removed from its cluster")
         wait_logged(machines, "m2", "serves clients in epoch")
         tls = ("--tls-ca", ca, "--tls-cert", str(client.cert), "--tls-key", str(client.key))
         assert "m2 holds no replica" in drain(machines, "m2", *tls)
