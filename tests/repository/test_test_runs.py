@@ -101,6 +101,13 @@ def test_no_test_runs_beside_one_marked_alone(tmp_path):
     assert after.startswith("end alone\nbegin alone\nend alone\n")
 
 
+@pytest.mark.long
+def test_a_run_can_stop_between_two_tests_marked_alone(tmp_path):
+    """The other workers do not wait for the second one."""
+    failing = CROWDED + '    assert name != "alone"\n'
+    assert "1 failed" in run_pytest(tmp_path, failing, "-p", "support.alone", "-n", "2", "-x")
+
+
 def test_a_failure_leaves_its_logs_and_is_named_last(tmp_path):
     """The logs of its own and of shared nodes are kept, also from a worker, and no others."""
     lines = run_pytest(tmp_path, FAILING, "-n", "1").splitlines()

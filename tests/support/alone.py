@@ -39,6 +39,13 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
         return result
 
 
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """With ``-x``, the test that was handed the cores may never run."""
+    for item in session.items:
+        if _HELD in item.stash:
+            item.stash[_HELD].close()
+
+
 @contextmanager
 def _cores_for(item: pytest.Item) -> Iterator[None]:
     shared = Path(item.config.option.basetemp).parent
