@@ -237,12 +237,12 @@ def test_state_too_large(tmp_path):
         (ring,), node = start(cluster), cluster.nodes[1]
         with quorate.connect_sync(cluster.servers) as client:
             wait_for_checkpoint(ring)
-            client.create("/large", bytes(300 << 10))
+            # A checkpoint may succeed with up to 256 KiB of this request; the rest begins another.
+            client.create("/large", bytes(400 << 10))
             wait_until(lambda: "raise --record-size" in node.log, PATIENCE, "a warning")
+            earlier = set(ring.glob("*.checkpoint"))
             client.delete("/large")
-            wait_until(
-                lambda: len(list(ring.glob("*.checkpoint"))) > 1, PATIENCE, "a new checkpoint"
-            )
+            wait_until(lambda: set(ring.glob("*.checkpoint")) - earlier, PATIENCE, "a checkpoint")
         node.terminate(60)
     before, after = spans_of(ring)
     assert before["ended_us"] < after["began_us"]
