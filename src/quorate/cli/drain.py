@@ -14,12 +14,13 @@ from quorate.cli.columns import Cell, Painted, format_table
 from quorate.cli.options import FILE, exit_if_unknown, json_option, naming, print_json
 from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import Client
+from quorate.client.core.participant import TRANSIENT
 from quorate.client.hosts import read_hosts
 from quorate.errors import DidNotHappen, OutcomeUnknown, QuorateError, UsageError
 from quorate.machines.description import describe
 from quorate.machines.records import COORDINATOR, LIVE, PLAN, Plan, Report, Verb, Wish, decode
 from quorate.machines.rounds import Overview, overview, submit
-from quorate.node.machine.root import root_client
+from quorate.node.machine.root import RootClient, root_client
 from quorate.node.settings.group_settings import GroupsSecret
 from quorate.printable import printable
 
@@ -59,6 +60,17 @@ def machine_lines(seen: dict[str, Any]) -> list[str]:
     return [*format_table(headings, map(row, seen["machines"])), *map(printable, lines)]
 
 
+async def leave_request(client: RootClient, wish: Wish) -> None:
+    """Wait until the plan has it. The root may be moving, so ask again if that does no harm."""
+    while True:
+        try:
+            return await client.perform(submit(client.context, wish))
+        except TRANSIENT:
+            if wish.verb not in (Verb.DRAIN, Verb.UNDRAIN):
+                raise
+        await asyncio.sleep(_POLL_SECONDS)
+
+
 def request(
     wish: Wish,
     is_done: Callable[[dict[str, Any]], bool],
@@ -76,8 +88,7 @@ def request(
         context = tls.context() or read_hosts(servers).tls()
         async with root_client(servers, secret, context) as client:
             try:
-                submitting = client.perform(submit(client.context, wish))
-                await asyncio.wait_for(submitting, _ACCEPT_SECONDS)
+                await asyncio.wait_for(leave_request(client, wish), _ACCEPT_SECONDS)
             except UsageError as error:
                 raise DidNotHappen(str(error)) from None
             except TimeoutError:
