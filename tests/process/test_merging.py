@@ -289,6 +289,36 @@ def test_a_forked_child_has_its_own_replica_and_both_flush_at_exit(server, clien
     assert total_at(client, path) == 11
 
 
+IMPORTING = (
+    FORKING.partition("usage = ")[0]
+    + """
+import signal, threading, time
+client, is_importing = quorate.connect_sync(sys.argv[1], lazy=True), threading.Event()
+def linger(event, arguments):
+    if event == "exec" and getattr(arguments[0], "co_filename", "").endswith(sys.argv[3]):
+        is_importing.set()
+        time.sleep(0.3)
+def add():
+    client.merging(sys.argv[2], Usage).state.total.add()
+sys.addaudithook(linger)
+threading.Thread(target=add).start()
+is_importing.wait()
+if os.fork():
+    sys.exit(os.wait()[1] != 0)
+signal.alarm(30)
+add()
+"""
+)
+
+
+@pytest.mark.parametrize("module", ["recipes/merging.py", "sync/exits.py", "merging/replicas.py"])
+def test_a_fork_during_the_first_use_in_another_thread(server, client, path, module):
+    """The child does not wait for an import that a thread of its parent has begun."""
+    command = [sys.executable, "-c", IMPORTING, server.hosts, path, module]
+    subprocess.run(command, env=environment(), timeout=PATIENCE, check=True)
+    assert total_at(client, path) == 2
+
+
 POOLED = (
     FORKING.partition("inherited")[0]
     + """

@@ -15,11 +15,13 @@ from __future__ import annotations
 
 import os
 import ssl
+import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
+from importlib import import_module
 from itertools import count
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -320,3 +322,14 @@ class Engine:
 
 async def _called(call: Callable[[], T]) -> T:
     return call()
+
+
+def _before_fork() -> None:
+    """Load what a first replica needs: a child never ends an import of another thread."""
+    if "quorate.merging" in sys.modules:
+        for name in ("sync.recipes.merging", "sync.exits", "core.merging.replicas"):
+            import_module(f"quorate.client.{name}")
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_before_fork)
