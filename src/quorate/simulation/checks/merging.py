@@ -91,7 +91,7 @@ class MergingChecker:
         now |= {"size": len(state.seen), "own": state.shares.so_far().get(use.number, 0)}
         # The state hides a forgotten delta, but would then lag by as much.
         if not use.core.is_over and not use.process.core.is_closing:
-            now["sum of deltas"] = int(ledger.known({_TOTAL: b""})[_TOTAL] or 0)
+            now["sum of deltas"] = int(ledger.known([_TOTAL])[_TOTAL] or 0)
         before, use.shown = {**use.shown, "own": len(use.made)}, now
         fallen = [name for name in now if now[name] < before.get(name, 0)]
         return f"{use}: {fallen[0]} fell from {before} to {now}" if fallen else None

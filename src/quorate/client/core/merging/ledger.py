@@ -8,6 +8,7 @@ Invariants:
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any, Final
@@ -97,8 +98,8 @@ class Ledger:
         lines = rows.encode(delta.rows)
         return Delta(self.replica, self.joined, delta.number, delta.revision, lines)
 
-    def known(self, keys: Rows) -> Rows:
-        """These rows, with all deltas."""
+    def known(self, keys: Iterable[bytes]) -> Rows:
+        """The rows of these keys, with all deltas."""
         found = {key: self.committed.get(key, b"") for key in keys}
         for more in [*(d.rows for d in self.pending), *(r for _, r in self.relayed.values())]:
             for key in min(more, found, key=len):
@@ -137,7 +138,7 @@ class Ledger:
     def show(self) -> None:
         """Bring the state up to date, or a part of it."""
         keys = {key: self.unshown.pop(key) for key in list(islice(self.unshown, TURN_ROWS))}
-        for key, row in self.known(dict.fromkeys(keys, b"")).items():
+        for key, row in self.known(keys).items():
             self.state.show({key: row}, may_shrink=keys[key])
         self.revision += bool(keys)
 
