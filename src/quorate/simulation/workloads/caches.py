@@ -103,6 +103,7 @@ class CachesWorkload(LocksWorkload):
         self._writers: dict[Writer, ClientProcess] = {}
         self._states = [0]  # each mzxid that the znode has had; 0 while it was missing
         self._zxid = 0
+        self._due_us = 0  # counts from the first look, which a joining node can put off
 
     def on_turn(self, host: Host, turn: Any) -> None:
         """Note a change of the znode, then send the node's replies."""
@@ -226,14 +227,14 @@ class CachesWorkload(LocksWorkload):
 
     def is_settled(self) -> bool:
         """Whether all calls have ended, every cache has a copy and the replicas are equal."""
+        self._due_us = self._due_us or self._world.now_us + self._scenario.calm_us
         for process, cache in self._open_caches():
             if not (self._reads[cache] or self._serves(process, cache)):
                 process.after(0, partial(self._get, process))
         return not self._unfinished() and super().is_settled()
 
     def check(self) -> None:
-        end_us = self._world.now_us + self._scenario.calm_us  # a joining node may have used it up
-        while not self.is_settled() and self._world.now_us < end_us:
+        while not self.is_settled() and self._world.now_us < self._due_us:
             self._world.run(100 * MS)
         self.caches_fill_again()
 
