@@ -71,11 +71,37 @@ def test_dead_replicas_are_forgotten_and_their_deltas_void(caller, monkeypatch):
     assert (len(stored(caller)), stored(caller)[b'sum ["n"]']) == (3, b"30")
 
 
-def test_a_forgotten_replica_shows_no_delta_twice(caller):
-    """Its delta was applied, and its row has gone before it could learn that."""
+def ledger_of(caller):
     ledger = Ledger(State(make_dataclass("One", [("n", Count)]), "/v"))
     ledger.rename(b"%016x" % 0)
     ledger.learn(changes(caller))
+    return ledger
+
+
+@pytest.mark.parametrize("lost", [0, 1, 5, 9])
+@pytest.mark.parametrize("replica", [0, 1], ids=["own", "relayed"])
+def test_a_later_delta_hides_no_restore(caller, replica, lost):
+    """The stored count may have grown beyond the last one seen, and still lack what was shown."""
+    caller.do(exchange(JOIN, 1), exchange(ADD, 0, 1, ONE))
+    backup, five = changes(caller).lines, b'sum ["n"]\t5\n'
+    for number in range(lost):
+        caller.do(exchange(ADD, 1, 1 + number, ONE))
+    ledger = ledger_of(caller)
+    if replica:
+        ledger.learn(changes(caller)._replace(deltas=[Delta(b"%016x" % 1, 1, 20, 1, five)]))
+    else:
+        ledger.number = 19
+        ledger.state.value.n.add(5)
+        ledger.collect()
+    assert ledger.state.value.n.so_far() == 6 + lost
+    caller.do(wire.set_data(b"/v", backup), exchange(ADD, replica, 20, five))
+    assert ledger.learn(changes(caller)) == bool(lost)
+    assert ledger.state.value.n.so_far() == 6
+
+
+def test_a_forgotten_replica_shows_no_delta_twice(caller):
+    """Its delta was applied, and its row has gone before it could learn that."""
+    ledger = ledger_of(caller)
     ledger.state.value.n.add()
     ledger.collect()
     ledger.pending[0].is_sent = True

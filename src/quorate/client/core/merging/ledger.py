@@ -149,11 +149,7 @@ class Ledger:
         else:
             whole = dict.fromkeys(committed, b"") | rows.parse_whole(answer.lines)
             changes = {key: value for key, value in whole.items() if value != committed.get(key)}
-            is_replaced = not all(
-                key.startswith(rows.BOOKKEEPING) or rows.covers(key, value, committed[key])
-                for key, value in changes.items()
-                if key in committed
-            )
+            is_replaced = self._has_gone_back(whole)
         for key, value in changes.items():
             if value:
                 committed[key] = value
@@ -171,6 +167,22 @@ class Ledger:
         elif self.joined:  # what has left may be in these rows, or count in other replicas
             self.drop([each for each in self.pending if each.is_sent or each.relayed_revision])
         return changes, is_replaced
+
+    def _has_gone_back(self, whole: Rows) -> bool:
+        """Whether a version lacks what was shown. A delta that it has may make up for a loss."""
+        deltas = [(self.replica, each.number, each.rows) for each in self.pending]
+        deltas += [(*name, more) for name, (_, more) in self.relayed.items()]
+        least = dict(self.committed)
+        for replica, number, more in deltas:
+            record = whole.get(rows.REPLICA + replica)
+            for key in more if record and number <= rows.number_of(record) else ():
+                if key.startswith(rows.SUM) and key in least:  # a full value takes no other row
+                    least[key] = rows.join(key, least[key], more[key])
+        return not all(
+            key.startswith(rows.BOOKKEEPING) or rows.covers(key, whole[key], value)
+            for key, value in least.items()
+            if whole[key] != value
+        )
 
     def _is_left_out(self, key: bytes, value: bytes) -> bool:
         found = self.committed.get(key, b"")
