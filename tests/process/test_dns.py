@@ -17,6 +17,7 @@ import pytest
 from dns.rcode import Rcode
 
 import quorate
+from quorate.cli.dev_authority import DevAuthority
 from quorate.node.listeners.dns import CONNECTIONS_PER_ADDRESS_MAX
 from support.harness import PATIENCE, Cluster, SteadyCluster, run_quorate, wait_until
 from support.local_cluster import local_cluster
@@ -218,6 +219,38 @@ def test_a_reply_comes_from_the_address_asked(tmp_path):
     with SteadyCluster(tmp_path, 1) as cluster:
         (port,) = start_with_dns(cluster, "[::]")
         assert dns.query.udp(QUERY, "127.0.0.2", PATIENCE, port, source=HOST).answer
+
+
+def test_tls_by_one_name(tmp_path):
+    """Both clients connect if the record names the TLS port, and say what has failed if not."""
+    authority = DevAuthority(tmp_path / "certs")
+    own, client, ca = authority.node(1), authority.client(), authority.own.cert
+    port, tls_port = free_ports(2)
+    files = f"&tls_ca={ca}&tls_cert={client.cert}&tls_key={client.key}"
+    hosts = f"quorate+srv+tls://{NODES}.?dns={HOST}:{port}{files}"
+    flags = [f"--tls-ca={ca}", f"--tls-cert={own.cert}", f"--tls-key={own.key}"]
+    flags += [f"--client-tls-listen={HOST}:{tls_port}", f"--dns-listen={HOST}:{port}"]
+
+    async def with_asyncio(**options):
+        async with quorate.connect(hosts, **options) as client:
+            return client.server
+
+    def blocking(**options):
+        with quorate.connect_sync(hosts, **options) as client:
+            return client.server
+
+    ways = (blocking, lambda **options: asyncio.run(with_asyncio(**options)))
+    with SteadyCluster(tmp_path, 1, flags) as cluster:
+        cluster.start()
+        wait_for_ports(port, NODES, cluster.nodes[1].client_port)
+        for connect in ways:
+            with pytest.raises(quorate.Unreachable, match=r"srv\+tls://\S+: \S"):
+                connect(request_timeout_ms=2_000)
+        cluster.nodes[1].terminate(60)
+        cluster.nodes[1].options += [f"--client-address={HOST}:{tls_port}"]
+        cluster.start()
+        wait_for_ports(port, NODES, tls_port)
+        assert [connect() for connect in ways] == [hosts.removesuffix(files)] * 2
 
 
 def test_a_taken_udp_port_is_named(tmp_path):

@@ -35,6 +35,7 @@ except ImportError:
 
 _SERVER, _CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 _LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
+_NODES_IN_DNS = "zookeeper.quorate"
 _CA_DAYS = 3650
 _RENEW_BEFORE = dt.timedelta(days=1)
 _BACKDATE = dt.timedelta(hours=1)  # allows for clock skew
@@ -74,7 +75,7 @@ class DevAuthority:
 
     def node(self, node_id: int, host: str = "", days: float = 365) -> Pair:
         """Issue a node certificate, valid for server and client authentication."""
-        hosts = dict.fromkeys((*((host,) if host else ()), *_LOCAL_HOSTS))
+        hosts = dict.fromkeys((*((host,) if host else ()), *_LOCAL_HOSTS, _NODES_IN_DNS))
         return self.issue(
             f"node-{node_id}", [node_name(node_id)], list(hosts), (_SERVER, _CLIENT), days
         )

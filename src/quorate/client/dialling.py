@@ -14,6 +14,7 @@ from quorate.client.core.host_selector import Endpoint
 
 NO_ADDRESS: Final = "its name has no address"
 CLOSED_BY_NODE: Final = "it closed the connection"
+CLOSED_IN_HANDSHAKE: Final = f"{CLOSED_BY_NODE} during the TLS handshake"
 
 READ_BYTES: Final = 1 << 16
 """From 128 KiB on, the C library maps and unmaps memory for the buffer of every read."""
@@ -48,6 +49,8 @@ def error_text(error: Exception) -> str:
     """The operating system's message for an error, which asyncio replaces with its own."""
     if isinstance(error, ConnectionError) and error.errno:
         return os.strerror(error.errno)
+    if isinstance(error, ConnectionResetError) and not error.args:  # how asyncio says this
+        return CLOSED_IN_HANDSHAKE
     return (error.strerror if isinstance(error, OSError) else "") or str(error)
 
 

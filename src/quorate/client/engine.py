@@ -136,7 +136,7 @@ class _Link(asyncio.Protocol):
         except (OSError, UnicodeError, QuorateError) as error:
             engine.on_failed(self, error)
             return
-        reason, name = NO_ADDRESS, host if engine.tls else None
+        reason, name = NO_ADDRESS, host.removesuffix(".") if engine.tls else None
         for address, port in addresses:
             try:
                 await loop.create_connection(

@@ -84,7 +84,8 @@ def _read_url(text: str) -> Hosts:
     scheme = scheme.lower()
     if scheme.removesuffix("+tls").removesuffix("+srv") not in _SCHEMES:
         raise UsageError(
-            "the URL must begin with quorate://, zk:// or zookeeper://; for TLS, quorate+tls://"
+            "the URL must begin with quorate://, zk:// or zookeeper://; for TLS, quorate+tls://; "
+            "for SRV records, quorate+srv:// or quorate+srv+tls://"
         )
     user, at, rest = rest.rpartition("@")
     if "#" in rest or any(mark in user for mark in "/?#"):
@@ -102,7 +103,7 @@ def _read_url(text: str) -> Hosts:
     encode_path(root or "/")
     options = _read_options(query)
     if "+srv" in scheme:
-        endpoints = (_read_srv_name(_decode(nodes), options.get("dns")),)
+        endpoints = (_read_srv_name(scheme, _decode(nodes), options.get("dns")),)
     elif "dns" in options:
         raise UsageError("the URL's option dns needs quorate+srv://")
     auth = None
@@ -118,7 +119,7 @@ def _read_url(text: str) -> Hosts:
     return Hosts(endpoints, root, auth, scheme.endswith("+tls"), options)
 
 
-def _read_srv_name(name: str, servers: str | None) -> SrvName:
+def _read_srv_name(scheme: str, name: str, servers: str | None) -> SrvName:
     try:
         from quorate.client.srv import SrvLookup  # noqa: PLC0415 - an extra
     except ImportError:
@@ -129,7 +130,7 @@ def _read_srv_name(name: str, servers: str | None) -> SrvName:
     if not all(literal_address(*each) for each in name_servers):
         raise UsageError("the URL's option dns takes IP addresses: dns=10.0.0.1:53,10.0.0.2:53")
     found = SrvName(name, 0)
-    found.url = f"quorate+srv://{name}" + (f"?dns={servers}" if servers else "")
+    found.url = f"{scheme}://{name}" + (f"?dns={servers}" if servers else "")
     found.look_up = SrvLookup(name_servers)
     return found
 

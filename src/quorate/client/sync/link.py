@@ -19,6 +19,7 @@ from typing import Final
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.dialling import (
     CLOSED_BY_NODE,
+    CLOSED_IN_HANDSHAKE,
     NO_ADDRESS,
     READ_BYTES,
     SrvName,
@@ -116,7 +117,7 @@ class SocketLink:
             try:
                 await self._connect(address, port)
                 if driver.tls is not None:
-                    await self._shake_hands(driver.tls, host)
+                    await self._shake_hands(driver.tls, host.removesuffix("."))
             except (OSError, ValueError) as error:  # TLS errors are OSErrors, too
                 reason = error_text(error)
                 self._close()
@@ -171,7 +172,7 @@ class SocketLink:
             await self._ready(self._loop.readers)
             with suppress(BlockingIOError):
                 if not self._incoming.write(self._socket.recv(READ_BYTES)):
-                    raise ConnectionResetError(f"{CLOSED_BY_NODE} during the TLS handshake")
+                    raise ConnectionResetError(CLOSED_IN_HANDSHAKE)
 
     async def _ready(self, table: dict[int, Call]) -> None:
         ready, descriptor = Future(), self.descriptor
