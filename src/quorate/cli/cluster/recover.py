@@ -40,6 +40,7 @@ WHAT IT MAY BRING BACK
   Writes that this node had stored and that were never acknowledged.
 WHAT YOU MUST NOT DO
   Start any node of the old cluster again. Its clients would write to an abandoned history.
+  Start the new one within a session timeout of the old one's end. A lock could have two holders.
 
 New transaction ids, and so the fences of locks, are above all of the old cluster. They are derived
 from the clock: check it on every member before you start them.

@@ -27,7 +27,8 @@ from quorate.tree.tree import Tree
 _HELP = """Make the data directory of a member of a NEW cluster from a backup.
 
 Run it once for each member, with the same FILE and --cluster; then start them all. The directory
-must be empty.
+must be empty. Start them no sooner than the longest session timeout after the old cluster has
+stopped: its locks and caches stay valid until then, and the backup may not know them.
 
 Znodes are restored as of the backup, with their versions and transaction ids. So are sessions:
 clients may resume them; otherwise they time out and their ephemeral znodes are deleted. Watches are
