@@ -9,12 +9,12 @@ from quorate.machines.agent import Key
 from quorate.node.machine import nodes
 
 
-@pytest.mark.parametrize(("lead", "count"), [("as before", 1), ("changed", 0)])
-def test_a_request_during_a_read_is_sent_unless_it_is_outdated(monkeypatch, lead, count):
+@pytest.mark.parametrize(("before", "lead", "count"), [(1, 1, 1), (1, 2, 0), (None, None, 0)])
+def test_a_request_during_a_read_is_sent_unless_it_is_outdated(monkeypatch, before, lead, count):
     """The agent's rounds have the period of the reads, so every request may come during one."""
     monkeypatch.setattr(nodes, "_POLL_SECONDS", 0)
     monkeypatch.setattr(nodes, "_lead", lambda *_: lead)
-    node, sent = nodes.Node(lead="as before"), []
+    node, sent = nodes.Node(lead=before), []
 
     async def ask(_address, request):
         if not sent:

@@ -230,5 +230,5 @@ class Nodes:
                 node.lead = None
             # A request that came meanwhile stays unless it is outdated: the agent's rounds have
             # the period of this loop, so the next ones may come at the same moment.
-            if request is not None or node.lead != lead:
+            if request is not None or lead is None or node.lead != lead:
                 node.request = None
