@@ -23,7 +23,9 @@ from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED
 
 _RAISE: Final = opmap["RAISE_VARARGS"]
 _EXACT_PARTS: Final = "__quorate_exact__"
-_LAST_CHOICE: Final = ("quorate.merging.", "quorate.service.")
+_OF_MERGING: Final = "__quorate_merging__"
+_MERGING: Final = "quorate.merging."
+_LAST_CHOICE: Final = (_MERGING, "quorate.service.")
 """Their exceptions have names, such as ``Full``, by which a method most likely means another."""
 
 
@@ -42,7 +44,8 @@ def answer_for(error: BaseException, with_arguments: bool, carrier: Carrier | No
     """The answer for an exception. Python's own messages are left out: they vary by version."""
     name = type(error).__name__
     if with_arguments or type(error) is KeyError:
-        parts = [list(error.args), vars(error)]
+        mark = {_OF_MERGING: True} if type(error).__module__.startswith(_MERGING) else {}
+        parts = [list(error.args), vars(error) | mark]
         plain, is_exact = _plain_parts(parts)
         options = [plain] if plain else []
         if carrier is not None and not is_exact:
@@ -78,7 +81,10 @@ def error_in(
         args, attributes = carrier.read(attributes[_EXACT_PARTS])
     if args is None:
         args = [f"in {title}; nothing changed, and the log of the {runner} has the traceback"]
-    for kind in _candidates(name, namespace):
+    kinds = list(_candidates(name, namespace))
+    if attributes.pop(_OF_MERGING, False):
+        kinds = [kind for kind in kinds if getattr(kind, "__module__", "").startswith(_MERGING)]
+    for kind in kinds:
         if isinstance(kind, type) and issubclass(kind, Exception):
             try:
                 error = kind.__new__(kind, *args)  # its __init__ may take other arguments

@@ -457,10 +457,12 @@ def test_replicas_run_and_replay_calls_in_either_form(make: Make) -> None:
 
 
 def test_an_exception_of_merging_values_hides_no_other(make: Make) -> None:
-    """A program may have had one of that name before."""
+    """A program may have had one of that name before. Nor does that one hide ours."""
     kind = type(quorate.merging.Sealed.__name__, (quorate.Refused,), {"__module__": "errors"})
-    with pytest.raises(kind):
-        make("None").method.read(raised(kind(), True))
+    for error in (kind("sealed"), quorate.merging.Sealed("sealed", "/a")):
+        with pytest.raises(type(error)) as caught:
+            make("None").method.read(raised(error, True))
+        assert vars(caught.value) == vars(error)
 
 
 def test_an_exception_is_never_that_of_kept_code(make: Make) -> None:
