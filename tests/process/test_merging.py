@@ -5,8 +5,9 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 from itertools import count
 
 import pytest
@@ -261,6 +262,62 @@ def test_refused_updates_wait_for_the_permission(client, path):
         assert total_at(client, path) == 0
         client.set_acl(path, quorate.OPEN_ACL)
     assert total_at(client, path) == 1
+
+
+def test_a_seal_in_an_outage_has_its_callers_updates(server, other, path):
+    """Its session has expired, so nothing else would hold the seal back."""
+    with other.merging(path, Usage) as usage, ThreadPoolExecutor(1) as pool:
+        with server.cut(other):
+            server.expire(other)
+            for number in range(3_000):  # more than one delta
+                usage.state.visitors.add(f"{number:030}")
+            sealing = pool.submit(usage.seal, **WAIT)
+            time.sleep(0.3)
+        assert len(sealing.result().visitors) == 3_000
+
+
+def test_the_clients_replica_begins_again_after_a_close_in_an_outage(server, other, path):
+    """The closed one has yet to leave."""
+    usage = other.merging(path, Usage)
+    usage.state.total.add()
+    usage.flush()
+    with server.cut(other):
+        wait_until(lambda: other.state is not quorate.State.CONNECTED, PATIENCE, "the outage")
+        usage.close()
+        usage.state.total.add()
+    assert usage.settled(**WAIT).total.so_far() == 2
+
+
+def test_a_signal_handler_within_an_update_is_refused_and_does_not_hang(server, path):
+    """The client's thread would wait for the update, which waits for the handler."""
+
+    class Signalling(int):
+        def __ge__(self, _other):
+            for call in (usage.flush, client.close, lambda: client.exists("/")):
+                with pytest.raises(quorate.UsageError, match="signal handler"):
+                    call()
+            refused.append(self)
+            return True
+
+        __le__ = __ge__
+
+    refused, highest = [], make_dataclass("Highest", [("n", merging.Max[int])])
+    with (
+        quorate.connect_sync(server.hosts) as client,
+        client.merging(path, highest, every_ms=60_000) as usage,
+    ):
+        usage.state.n.offer(2)
+        usage.state.n.offer(Signalling(1))
+        assert refused
+        assert usage.settled().n.so_far() == 2
+
+
+def test_a_count_is_read_without_a_lock(client, path):
+    """A signal handler that flushes, or a fork, may come in the middle of a threshold."""
+    with client.merging(path, Usage) as usage, ThreadPoolExecutor(1) as pool:
+        usage.state.total.add()
+        with usage.state.total._lock:
+            assert pool.submit(usage.state.total.at_least, 1).result(PATIENCE)
 
 
 FORKING = """

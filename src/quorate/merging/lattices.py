@@ -297,8 +297,8 @@ class Count(Leaf):
 
     One that stands alone remembers where each share was added, so that no merge counts it twice.
 
-    The sum is ``_value`` and ``_fresh`` together. Most additions take no lock, which would double
-    their time: under the GIL, no other thread runs within a line that has no call and no loop.
+    The sum is ``_value`` and ``_fresh`` together. Reads and most additions take no lock, which
+    would double their time: under the GIL, no other thread runs in a line without a call or a loop.
     """
 
     _WORD, _BOTTOM = b"sum", 0
@@ -332,6 +332,9 @@ class Count(Leaf):
 
     def so_far(self) -> int:
         """A lower bound of the sum."""
+        if _QUICK_AMOUNTS:
+            total: int = self._value + (self._fresh or 0)
+            return total
         with self._lock:
             return int(self._value + (self._fresh or 0))
 

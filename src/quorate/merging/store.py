@@ -42,6 +42,11 @@ class Store:
         self.writer, self.writes, self.size_bytes = b"", 0, _BOOKKEEPING_BYTES
         self.is_full = self.is_final = False
 
+    @property
+    def is_mid_update(self) -> bool:
+        """Whether this thread holds the lock: it is in a signal handler, or in a key's method."""
+        return bool(self.lock._is_owned())  # type: ignore[attr-defined]  # noqa: SLF001
+
     def admit(self, growth_bytes: int) -> None:
         """Raise unless an update may be made that adds this much."""
         self.guard()

@@ -113,9 +113,12 @@ class Replica(Generic[T]):
     def _let_go(self, name: Name, core: ReplicaCore) -> None:
         """Forget a replica of the client, once a flush has nothing more to say of it."""
         if core.is_over and core.loss() is None and name[0] == os.getpid():
-            with core.ledger.state.store.lock:  # another thread may replace it
-                if self._shared.get(name) is core:
-                    del self._shared[name]
+            self._forget(name, core)
+
+    def _forget(self, name: Name, core: ReplicaCore) -> None:
+        with core.ledger.state.store.lock:  # another thread may replace it
+            if self._shared.get(name) is core:
+                del self._shared[name]
 
     async def _begin(self, core: ReplicaCore, due_ms: int | None = None) -> None:
         """Wait for the committed state: it may be sealed, or beyond a limit."""
@@ -160,6 +163,7 @@ class Replica(Generic[T]):
         if (core := self._begun()) is not None:
             self._engine.abandon(core)
             await self._flush(core, timeout_ms)
+            self._forget(self._name, core)  # in an outage, it cannot leave yet
             if core.core.state is Connection.CONNECTED:
                 await self._engine.until(core, lambda: core.stage is Stage.OUT, due(ANSWER_MS))
 
@@ -242,6 +246,7 @@ class Replica(Generic[T]):
         try:
             await self._engine.until(core, partial(_has_begun, core), due_ms)
             while True:
+                await self._send(core, left(due_ms))  # first: its session may have ended
                 request = core.exchange(SEAL, Delta())
                 request.due_ms = due_ms
                 if await self._engine.call(request):
@@ -249,7 +254,6 @@ class Replica(Generic[T]):
                     if rows.SEALED not in stored:
                         raise NoNode(f"{self.path} was sealed, and deleted since", self.path)
                     return await self._copy_of(stored)
-                await self._send(core, left(due_ms))
                 await self._engine.sleep(SEAL_POLL_MS)
         except (TimedOut, Unreachable, ClientClosed) as error:
             reason = f"the seal may wait for replicas, which are the children of {self.path}"

@@ -59,7 +59,7 @@ class Engine:
         self.warn_if_open = self._keeper.warn_if_open
         self._thread: LoopThread | None = None
         self._pid = 0  # of the process that has opened it
-        self._is_over = False
+        self._is_over = self._has_replicas = False
         self._closers = count()
         self._waiting: set[Outcome[Any]] = set()
 
@@ -184,6 +184,7 @@ class Engine:
     def share(self, replica: ReplicaCore) -> None:
         from quorate.client.sync.exits import flush_at_exit  # noqa: PLC0415 - loads msgspec
 
+        self._has_replicas = True
         self._run(partial(_called, partial(self._keeper.share, replica)))
         flush_at_exit(replica, self.with_driver)
 
@@ -242,6 +243,8 @@ class Engine:
         thread = self._thread
         if thread is None or thread.posts or thread.ident == threading.get_ident():
             return None
+        if self._has_replicas and self._keeper.interrupted_update():
+            return None
         return None if self.is_forked else self._keeper.lane
 
     def _wait_for_core(self, outcome: Outcome[T]) -> T:
@@ -270,6 +273,11 @@ class Engine:
     ) -> T:
         if self.is_forked:
             raise UsageError(FORKED)
+        if self._has_replicas and (path := self._keeper.interrupted_update()):
+            raise UsageError(  # the client's thread would wait for that update
+                f"a signal handler that has interrupted an update of {path} cannot wait for the "
+                "client; let it tell the program or call sys.exit(), which flushes too"
+            )
         self._waiting.add(outcome)
         try:
             if self._is_over:

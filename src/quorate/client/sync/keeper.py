@@ -81,6 +81,11 @@ class Keeper(Driver):
         self.front.end()
         self._turn()
 
+    def interrupted_update(self) -> str:
+        """The path of a merging value whose update the calling thread has not finished, if any."""
+        stores = (replica.ledger.state.store for replica in self._replicas or ())
+        return next((store.path for store in stores if store.is_mid_update), "")
+
     @property
     def survives_fork(self) -> bool:
         """A thread does not."""

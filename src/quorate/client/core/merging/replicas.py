@@ -6,6 +6,7 @@ looking for a quorum, and the client's other calls never meet a node that has no
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -46,6 +47,9 @@ class Replicas:
         self._paces: dict[ReplicaCore, _Pace] = {}
         self._relays: dict[SessionCore, SessionCore] = {}  # by the session that is cut off
         self._due_ms: int | None = None
+
+    def __iter__(self) -> Iterator[ReplicaCore]:
+        return iter(list(self._paces))  # a copy, for any thread
 
     def add(self, replica: ReplicaCore, front: SessionCore | Router, now_ms: int) -> None:
         """Start a replica, unless that was done."""
