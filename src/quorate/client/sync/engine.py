@@ -275,8 +275,8 @@ class Engine:
             raise UsageError(FORKED)
         if self._has_replicas and (path := self._keeper.interrupted_update()):
             raise UsageError(  # the client's thread would wait for that update
-                f"a signal handler that has interrupted an update of {path} cannot wait for the "
-                "client; let it tell the program or call sys.exit(), which flushes too"
+                f"a signal handler that has interrupted a call on {path} cannot wait for the "
+                "client; let it only set a flag, and use the client after the handler"
             )
         self._waiting.add(outcome)
         try:
