@@ -24,7 +24,7 @@ from quorate.client.actor_host import DriverHost, host_of
 from quorate.client.address import positive
 from quorate.client.core.actors.host import Stop
 from quorate.errors import QuorateError, UsageError
-from quorate.protocol.actor_layout import Actor, owners_of
+from quorate.protocol.actor_layout import Actor, folder_of, owners_of
 from quorate.protocol.actor_records import State
 
 TRIES: Final = 5
@@ -175,8 +175,9 @@ class Actors:
         """Go from one due date to the next; past ``until_ms`` only to try a failed job again."""
         __tracebackhide__ = True
         first_ends: dict[tuple[Actor, str], int] = {}
+        inboxes = await self._an_inbox_per_group()
         while True:
-            await self._until_quiet()
+            await self._until_quiet(inboxes)
             dates = [it.agenda.next_ms for it in self._held()]
             if self._calendar.held_ms < until_ms:
                 dates.append(until_ms)
@@ -198,7 +199,17 @@ class Actors:
             for key, job, pause_ms, end_ms in it.agenda.pauses():
                 yield Actor(it.code.name, it.number, key), job, pause_ms, end_ms
 
-    async def _until_quiet(self) -> None:
+    async def _an_inbox_per_group(self) -> list[str]:
+        """A ``sync`` waits only for the events of its path's group."""
+        client, core = self._clients[0], self.workers[0].core
+        inboxes = [
+            folder_of(code.name, number, "inbox")
+            for code in core.codes
+            for number in range(core.store.partitions[code.name])
+        ]
+        return list({await client.group_of(path): path for path in inboxes}.values())
+
+    async def _until_quiet(self, inboxes: list[str]) -> None:
         """A worker hears of a message before the reply to its next ``sync``, and may then list."""
         rounds = 0
         while rounds < 2:
@@ -207,7 +218,7 @@ class Actors:
                 await asyncio.sleep(_POLL_SECONDS)
                 continue
             before = self._events()
-            await asyncio.gather(*(client.sync() for client in self._clients))
+            await asyncio.gather(*(client.sync(at) for client in self._clients for at in inboxes))
             rounds = rounds + 1 if before == self._events() and not any(self._busy()) else 0
 
     def _events(self) -> int:

@@ -120,6 +120,23 @@ async def test_settle_follows_messages_from_worker_to_worker(quorate_actors, gro
 
 
 @pytest.mark.anyio
+@pytest.mark.quorate_server(groups=2)
+async def test_settle_waits_for_each_group_with_an_inbox(quorate_actors, monkeypatch):
+    """The root group's reply to a ``sync`` can overtake another group's event."""
+    groups, sync = set(), quorate.Client.sync
+
+    async def noting(client, path="/", **options):
+        groups.add(await client.group_of(path))
+        await sync(client, path, **options)
+
+    async with quorate_actors([Diary]) as actors:
+        monkeypatch.setattr(quorate.Client, "sync", noting)
+        await actors.settle()
+        paths = [f"/actors/Diary/{number}/inbox" for number in range(64)]
+        assert groups == {await actors.client.group_of(path) for path in paths} != {1}
+
+
+@pytest.mark.anyio
 async def test_a_job_that_keeps_raising_fails_the_test_with_its_reason(quorate_actors):
     """A few failures pass; after a lasting one the test can go on."""
     async with quorate_actors([Diary]) as actors:
