@@ -81,9 +81,9 @@ def error_in(
         args, attributes = carrier.read(attributes[_EXACT_PARTS])
     if args is None:
         args = [f"in {title}; nothing changed, and the log of the {runner} has the traceback"]
-    kinds = list(_candidates(name, namespace))
+    kinds = _candidates(name, namespace)
     if attributes.pop(_OF_MERGING, False):
-        kinds = [kind for kind in kinds if getattr(kind, "__module__", "").startswith(_MERGING)]
+        kinds = (kind for kind in kinds if getattr(kind, "__module__", "").startswith(_MERGING))
     for kind in kinds:
         if isinstance(kind, type) and issubclass(kind, Exception):
             try:
