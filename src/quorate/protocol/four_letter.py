@@ -81,7 +81,7 @@ class ServerInfo:
 
     mode: str = ""
     node_id: int = 0
-    version: str = "0.1.0"
+    version: str = ""
     uptime_ms: int = 0
     peers: int = 0
     peers_synced: int = 0
