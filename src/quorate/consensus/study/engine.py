@@ -593,6 +593,20 @@ class StudyEngine(ABC):
         )
         return status.statistics(state, self.name, members)
 
+    def unlike_raft(self) -> list[str]:
+        """How this leader's recovery differed from an election in Raft; never used for a decision.
+
+        Raft elects the node whose log ends in the latest epoch and index, and keeps that log whole.
+        """
+        assert self.adoption is not None
+        ends = {node: report.history.ends[-1][::-1] for node, report in self.reports.items()}
+        source, history, last_index = self.adoption
+        differences = {
+            "fetched": source != self.state.node_id and ends[source] != ends[self.state.node_id],
+            "older log": (history.epoch_at(last_index) or 0) < max(ends.values())[0],
+        }
+        return [name for name, is_so in differences.items() if is_so]
+
     def describe(self) -> str:
         """A stable multi-line dump of the state, for traces and failure messages."""
         state = self.state

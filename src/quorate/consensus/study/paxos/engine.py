@@ -234,6 +234,11 @@ class PaxosEngine(StudyEngine):
         """Turn bytes from the wire into a message, or raise RemoteProtocolError."""
         return CODEC.decode(data)
 
+    def unlike_raft(self) -> list[str]:
+        """Also whether it filled slots with no-ops."""
+        has_gaps = self.adoption is not None and self.last_used > self.adoption.last_index
+        return [*super().unlike_raft(), *(["orphan"] if has_gaps else [])]
+
     def describe_promises(self) -> str:
         """The promised ballot, and the last slot accepted in each ballot."""
         accepted = ",".join(f"b{ballot}:{slot}" for ballot, slot in self.report().acceptances)
