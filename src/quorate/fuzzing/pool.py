@@ -1,4 +1,4 @@
-"""Calls functions in other processes, several at a time; the results come back as JSON, in order.
+"""Calls functions in other processes, several at a time; the results come back as JSON.
 
 A process is one of two kinds:
 
@@ -45,9 +45,12 @@ _Process = TypeVar("_Process", "_Fork", "_Interpreter")
 
 AHEAD = 16
 """Maximum number of calls per job, including those whose results wait for an earlier one."""
+TRIES = 3
+"""How many processes may die of one call of ``as_they_end``."""
 _POLL_SECONDS = 0.5
 """On Windows, Ctrl-C does not end a wait."""
 _NO_ANSWER = "the process ended without an answer: it exited, crashed or was killed"
+_KILLER = f"its worker died {TRIES} times: the process exited, crashed or ran out of memory"
 
 
 class ProcessFailed(QuorateError):
@@ -97,13 +100,43 @@ def in_interpreters(
         calls: each has a name for error messages, and arguments that fit into JSON.
         jobs: how many processes.
     """
+    return _results(calls, jobs, partial(_call_interpreter, function))
 
-    def start(arguments: Sequence[Any], idle: _Interpreter | None) -> _Interpreter:
-        interpreter = idle or _Interpreter(function)
-        interpreter.call(arguments)
-        return interpreter
 
-    return _results(calls, jobs, start)
+def as_they_end(
+    function: Callable[..., Any], calls: Iterable[Sequence[Any]], jobs: int
+) -> Generator[tuple[Sequence[Any], Any] | None, None, None]:
+    """Like ``in_interpreters``, but no result waits for another, and a dead process is replaced.
+
+    Yields:
+        The arguments of a call and its result, or a ``ProcessFailed`` in place of the result.
+        Also None about twice a second while no call ends, so that the caller can give up.
+    """
+    fresh = ((arguments, 1) for arguments in calls)
+    with closing(_Processes(jobs, partial(_call_interpreter, function))) as processes:
+        while True:
+            while processes.busy < jobs and (found := next(fresh, None)):
+                processes.start(found, found[0])
+            if not processes.busy:
+                return
+            ended = processes.wait()
+            if not ended:
+                yield None
+            for (arguments, tries), line in ended:
+                if line.endswith(b"\n"):
+                    yield arguments, _result_or_error(line)
+                elif tries < TRIES:
+                    processes.start((arguments, tries + 1), arguments)
+                else:
+                    yield arguments, ProcessFailed(_KILLER)
+
+
+def _call_interpreter(
+    function: Callable[..., Any], arguments: Sequence[Any], idle: _Interpreter | None
+) -> _Interpreter:
+    interpreter = idle or _Interpreter(function)
+    interpreter.call(arguments)
+    return interpreter
 
 
 def _results(
@@ -111,45 +144,65 @@ def _results(
     jobs: int,
     start: Callable[[_Call, _Process | None], _Process],
 ) -> Results:
-    """``start`` makes a call, in the idle process that it is given or else in a new one."""
     rest = enumerate(calls)
     started: deque[tuple[int, str]] = deque()
     answers: dict[int, bytes] = {}
-    idle: list[_Process] = []
-    running: selectors.BaseSelector = selectors.DefaultSelector()
-    try:
+    with closing(_Processes(jobs, start)) as processes:
         while True:
-            while len(running.get_map()) < jobs and len(started) < AHEAD * jobs:
+            while processes.busy < jobs and len(started) < AHEAD * jobs:
                 if (found := next(rest, None)) is None:
                     break
                 number, (name, call) = found
                 started.append((number, name))
-                try:
-                    process = start(call, idle.pop() if idle else None)
-                except OSError as error:
-                    raise UsageError(
-                        f"cannot run {jobs} jobs at once: {error}; use fewer"
-                    ) from None
-                running.register(process.channel, selectors.EVENT_READ, (number, process))
+                processes.start(number, call)
             if not started:
                 return
             if started[0][0] in answers:
                 number, name = started.popleft()
                 yield _result_in(answers.pop(number), name)
-                continue
-            for key, _ in running.select(_POLL_SECONDS):
-                number, process = key.data
-                answers[number] = _read_line(process.channel)
-                running.unregister(process.channel)
-                if process.is_reusable:
-                    idle.append(process)
-                else:
-                    process.close()
-    finally:
-        busy = [key.data[1] for key in running.get_map().values()]
-        for each in idle + busy:
+            else:
+                answers.update(processes.wait())
+
+
+class _Processes:
+    """``start`` makes a call, in the idle process that it is given or else in a new one."""
+
+    def __init__(self, jobs: int, start: Callable[[Any, Any], _Fork | _Interpreter]) -> None:
+        self._jobs = jobs
+        self._start = start
+        self._idle: list[_Fork | _Interpreter] = []
+        self._running = selectors.DefaultSelector()
+
+    @property
+    def busy(self) -> int:
+        return len(self._running.get_map())
+
+    def start(self, label: Any, call: Any) -> None:
+        try:
+            process = self._start(call, self._idle.pop() if self._idle else None)
+        except OSError as error:
+            raise UsageError(f"cannot run {self._jobs} jobs at once: {error}; use fewer") from None
+        self._running.register(process.channel, selectors.EVENT_READ, (label, process))
+
+    def wait(self) -> list[tuple[Any, bytes]]:
+        """Label and answer of the calls that have ended; a dead process leaves no whole line."""
+        ended = []
+        for key, _ in self._running.select(_POLL_SECONDS):
+            label, process = key.data
+            line = _read_line(process.channel)
+            ended.append((label, line))
+            self._running.unregister(process.channel)
+            if process.is_reusable and line.endswith(b"\n"):
+                self._idle.append(process)
+            else:
+                process.close()
+        return ended
+
+    def close(self) -> None:
+        busy = [key.data[1] for key in self._running.get_map().values()]
+        for each in self._idle + busy:
             each.close()
-        running.close()
+        self._running.close()
 
 
 # ---- answers -------------------------------------------------------------------------------------
@@ -190,6 +243,13 @@ def _result_in(line: bytes, name: str = "") -> Any:
     if "error" in answer:
         raise ProcessFailed(f"{name}: {answer['error']}" if name else answer["error"])
     return answer["result"]
+
+
+def _result_or_error(line: bytes) -> Any:
+    try:
+        return _result_in(line)
+    except ProcessFailed as error:
+        return error
 
 
 # ---- forks ---------------------------------------------------------------------------------------

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import shlex
+import signal
 import time
-from collections.abc import Generator
-from contextlib import closing
+import traceback
+from collections.abc import Generator, Iterable
+from contextlib import ExitStack, closing, suppress
 from functools import cache
 from pathlib import Path
 from typing import Any
 
 import click
 
-from quorate.cli.live import Live
 from quorate.cli.options import DIRECTORY, json_option, print_json
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
+from quorate.cli.simulate.progress import Progress
 from quorate.cli.simulate.report import (
     Identity,
     Tally,
@@ -25,15 +27,24 @@ from quorate.cli.simulate.report import (
     show_totals,
     write_scenario,
 )
-from quorate.errors import UsageError
+from quorate.cli.simulate.stopping import Stopped, StopSignals
+from quorate.errors import QuorateError, UsageError
+from quorate.fuzzing.campaign import Answers, NoVerdict, on_cores
+from quorate.fuzzing.journal import Journal, open_journal
 from quorate.fuzzing.pages import record
-from quorate.fuzzing.pool import cores, in_interpreters
-from quorate.fuzzing.trial import Failure, Verdict, attempt, attempt_seed, verdict_of
+from quorate.fuzzing.pool import cores
+from quorate.fuzzing.sources import user_code
+from quorate.fuzzing.trial import Failure, Verdict, attempt, attempt_seed
+from quorate.printable import printable_lines
 from quorate.simulation.faults.plan import draw_scenario
+from quorate.simulation.units import format_duration
 
 PAGES_MAX = 10
 """Maximum number of violations that get a page; each page costs another run."""
-
+NO_VERDICTS_MAX = 10
+"""After so many seeds without a verdict, the cause is not in the seeds, and --keep-going ends."""
+UNFINISHED = 3
+"""The exit code after an error that is neither a violation nor the user's."""
 
 _workload_in_worker = cache(given.workload_of)
 
@@ -44,18 +55,25 @@ def _run_seed(options: dict[str, Any], seed: int) -> dict[str, Any]:
 
 
 class _Runs:
-    """A range of seeds and their results so far."""
+    """A range of seeds and their results so far.
+
+    Attributes:
+        tally: of all verdicts.
+        fresh: of those that are not from the journal; it gives the speed.
+    """
 
     def __init__(self, options: dict[str, Any], first_seed: int, seeds: int) -> None:
-        self._options = options
+        self.options = options
         self._scenario_options = given.scenario_options(options)
-        self._machine: str | None = options["machine"]
+        self.machine: str | None = options["machine"]
         self.first_seed = first_seed
         self.seeds = seeds
         self.tally = Tally()
+        self.fresh = Tally()
+        self.no_verdicts: list[NoVerdict] = []
         self.facts = [f"seeds {first_seed} to {first_seed + seeds - 1}"]
         self._fixed = given.arguments_of(options)
-        self.identity = self._identity(first_seed, seeds)
+        self.identity = self.identity_of(first_seed, seeds)
         self._start = time.monotonic()
 
     @property
@@ -68,7 +86,13 @@ class _Runs:
         """Whether every seed finished; only then is there a digest."""
         return len(self.tally.digests) == self.seeds
 
-    def _identity(self, first_seed: int, seeds: int) -> Identity:
+    @property
+    def all_seeds(self) -> range:
+        """The seeds that the user asked for."""
+        return range(self.first_seed, self.first_seed + self.seeds)
+
+    def identity_of(self, first_seed: int, seeds: int) -> Identity:
+        """The command that runs these seeds."""
         arguments = ["run", "--first-seed", str(first_seed), "--seeds", str(seeds)]
         return Identity([*arguments, *self._fixed])
 
@@ -78,7 +102,7 @@ class _Runs:
 
     def alone(self, outputs: pages.Outputs) -> Generator[Verdict, None, None]:
         """Run the single seed in this process."""
-        workload_of = given.workload_of(self._machine)
+        workload_of = given.workload_of(self.machine)
         scenario = draw_scenario(self.first_seed, self._scenario_options, workload_of)
         self.facts = [f"seed {scenario.seed}", scenario.summary()]
         if any(outputs):
@@ -88,29 +112,10 @@ class _Runs:
         else:
             yield attempt(scenario, workload_of=workload_of)
 
-    def many(self, jobs: int, *, keep_going: bool) -> Generator[Verdict, None, None]:
-        """Run all seeds in worker processes."""
-        seeds = range(self.first_seed, self.first_seed + self.seeds)
-        calls = ((f"seed {seed}", (self._options, seed)) for seed in seeds)
-        with closing(in_interpreters(_run_seed, calls, jobs)) as answers:
-            for verdict in map(verdict_of, answers):
-                yield verdict
-                if isinstance(verdict, Failure) and not keep_going:
-                    return
-
-    def broken(self, failure: Failure, out: Path, *, with_page: bool) -> str:
-        """Save the scenario of a violation; return its report."""
-        path = out / f"quorate-{failure.seed}.scenario"
-        again = self._identity(failure.seed, 1)
-        file = shlex.quote(write_scenario(path, failure, again))
-        if self._machine:
-            file += f" --machine {shlex.quote(self._machine)}"
-        lines = [format_violation(failure, again.command, file)]
-        if with_page:
-            lines.append(
-                pages.page_beside(path, failure, given.workload_of(self._machine), again.command)
-            )
-        return "\n".join(lines)
+    def progress(self) -> str:
+        """The bar; the seeds of the journal count as if they had run at the present speed."""
+        share = len(self.fresh.digests) / max(len(self.tally.digests), 1)
+        return format_progress(self.tally, self.seeds, self.seconds / (share or 1))
 
     def as_dict(self) -> dict[str, Any]:
         """The ``--json`` output."""
@@ -119,10 +124,92 @@ class _Runs:
             "first_seed": self.first_seed,
             "seeds": self.seeds,
             "about": ", ".join(self.facts),
-            **self.tally.speed(self.seconds),
+            **self.fresh.speed(self.seconds),
             **self.tally.as_dict(),
             "digest": self.tally.digest if self.is_whole else None,
+            "resumed": len(self.tally.digests) - len(self.fresh.digests),
+            "no_verdict": [each._asdict() for each in self.no_verdicts],
         }
+
+
+class _Recorder:
+    """Counts each answer, writes it to the journal, and reports a violation at once."""
+
+    def __init__(
+        self, runs: _Runs, signals: StopSignals, out: Path, *, with_pages: bool, as_json: bool
+    ) -> None:
+        self._runs = runs
+        self._signals = signals
+        self._out = out
+        self._with_pages = with_pages
+        self._as_json = as_json
+        self._journal: Journal | None = None
+        self.progress = Progress(quiet=as_json or runs.seeds == 1)
+
+    def resume(self, journal: Journal) -> None:
+        """Count the verdicts in a journal, and write those that follow to it."""
+        self._journal = journal
+        runs = self._runs
+        known = [each for seed, each in sorted(journal.verdicts.items()) if seed in runs.all_seeds]
+        if known:
+            self.progress.say(f"resuming: the journal has {len(known):,} of {runs.seeds:,} seeds")
+        for verdict in known:
+            runs.tally.add(verdict)
+            if isinstance(verdict, Failure):
+                self._page(verdict, self._violation(verdict))
+
+    def take(self, answers: Iterable[Verdict | NoVerdict], *, keep_going: bool) -> None:
+        """Record answers until there are no more, or one of them ends the campaign."""
+        runs = self._runs
+        for answer in answers:
+            if isinstance(answer, NoVerdict):
+                runs.no_verdicts.append(answer)
+                again = runs.identity_of(answer.seed, 1).command
+                self.progress.say(f"no verdict for seed {answer.seed}: {answer.cause}")
+                self.progress.say(f"  again    {again}")
+            else:
+                self._add(answer)
+            is_good = not runs.tally.failures and not runs.no_verdicts
+            if not (is_good or keep_going) or len(runs.no_verdicts) >= NO_VERDICTS_MAX:
+                return
+            self.progress.update(runs.progress)
+
+    def _add(self, verdict: Verdict) -> None:
+        with self._signals.held():
+            self._runs.tally.add(verdict)
+            self._runs.fresh.add(verdict)
+            try:
+                if self._journal is not None:
+                    self._journal.add(verdict)
+            finally:
+                file = self._violation(verdict) if isinstance(verdict, Failure) else None
+        if isinstance(verdict, Failure):
+            self._page(verdict, file)
+
+    def _say(self, text: str) -> None:
+        self.progress.say(text, err=self._as_json)
+
+    def _violation(self, failure: Failure) -> Path | None:
+        """Save the scenario and print the violation; return the file, if it could be written."""
+        path, machine = self._out / f"quorate-{failure.seed}.scenario", self._runs.machine
+        again = self._runs.identity_of(failure.seed, 1)
+        if self._runs.seeds == 1 and not self._as_json:
+            self._say(self._runs.line(failure.digest))
+        try:
+            file = shlex.quote(write_scenario(path, failure, again))
+        except OSError as error:
+            self._say(f"\n{format_violation(failure, again.command)}")
+            self._say(f"  replay   none: cannot write {path}: {error.strerror}; use --out")
+            return None
+        file += f" --machine {shlex.quote(machine)}" if machine else ""
+        self._say(f"\n{format_violation(failure, again.command, file)}")
+        return path
+
+    def _page(self, failure: Failure, file: Path | None) -> None:
+        runs = self._runs
+        if file and self._with_pages and len(runs.tally.failures) <= PAGES_MAX:
+            again = runs.identity_of(failure.seed, 1).command
+            self._say(pages.page_beside(file, failure, given.workload_of(runs.machine), again))
 
 
 @click.command("run", short_help="Try seeds on all cores.")
@@ -134,6 +221,11 @@ class _Runs:
 )
 @given.run_options
 @click.option("--jobs", type=click.IntRange(1), help="Processes [default: one for each core].")
+@click.option(
+    "--journal",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Append each seed's verdict to this file, and skip the seeds that it has.",
+)
 @click.option("--keep-going", is_flag=True, help="Continue after a violation.")
 @click.option(
     "--out",
@@ -148,6 +240,7 @@ def command(
     first_seed: int,
     seeds: int,
     jobs: int | None,
+    journal: Path | None,
     keep_going: bool,
     out: Path,
     html: Path | None,
@@ -159,48 +252,86 @@ def command(
 
     The first and the last line are a command that reproduces the runs, followed by a comment with
     version, commit, scenario and digest. Equal digests mean equal runs, bit for bit.
+
+    Exit codes: 0 no violation; 1 a violation; 2 invalid usage; 3 a worker or the journal failed,
+    so that seeds have no verdict; 130, 143, 129 stopped by Ctrl-C, SIGTERM, SIGHUP.
     """
     outputs = pages.Outputs(html, shiviz)
     if any(outputs) and seeds > 1:
         raise UsageError("--html and --shiviz show one run: use --first-seed N without --seeds")
+    if any(outputs) and journal:
+        raise UsageError("--html and --shiviz run their seed here and now: leave --journal out")
     runs = _Runs(options, first_seed, seeds)
-    verdicts = (
-        runs.alone(outputs) if seeds == 1 else runs.many(jobs or cores(), keep_going=keep_going)
-    )
-    notes: list[str] = []
-    try:
-        if seeds > 1 and not as_json:
-            click.echo(runs.line())
-        with closing(verdicts), Live(quiet=as_json or seeds == 1) as line:
-            for verdict in verdicts:
-                runs.tally.add(verdict)
-                line.show(format_progress(runs.tally, seeds, runs.seconds))
-                if isinstance(verdict, Failure):
-                    with_page = html is None and len(notes) < PAGES_MAX
-                    notes.append(runs.broken(verdict, out, with_page=with_page))
-    except KeyboardInterrupt:
-        click.echo(f"interrupted after {len(runs.tally.digests)} of {seeds} seeds", err=True)
-        _report(runs, notes, as_json=as_json)
-        raise click.Abort from None
-    _report(runs, notes, as_json=as_json)
-    raise SystemExit(1 if runs.tally.failures else 0)
+    with StopSignals() as signals:
+        recorder = _Recorder(runs, signals, out, with_pages=html is None, as_json=as_json)
+        try:
+            with ExitStack() as stack, recorder.progress:
+                if journal:
+                    given.workload_of(runs.machine)
+                    code = user_code(runs.machine)
+                    opened = stack.enter_context(open_journal(journal, _head(options), code.hash))
+                if seeds > 1 and not as_json:
+                    click.echo(runs.line())
+                if journal:
+                    recorder.resume(opened)
+                rest = (seed for seed in runs.all_seeds if seed not in runs.tally.digests)
+                if runs.tally.failures and not keep_going and not runs.is_whole:
+                    recorder.progress.say("the journal has a violation; --keep-going continues")
+                elif not runs.is_whole:
+                    answers: Answers = (
+                        runs.alone(outputs)
+                        if seeds == 1 and not journal
+                        else on_cores(_run_seed, options, rest, jobs or cores())
+                    )
+                    recorder.take(stack.enter_context(closing(answers)), keep_going=keep_going)
+            exit_code = UNFINISHED if runs.no_verdicts else 1 if runs.tally.failures else 0
+        except (KeyboardInterrupt, Exception) as error:
+            if isinstance(error, UsageError) and not runs.tally.digests:
+                raise
+            exit_code = _explain(error, runs)
+        try:
+            with suppress(Stopped), signals.held():
+                _report(runs, as_json=as_json)
+        except OSError:  # the terminal or the pipe has closed
+            exit_code = exit_code or UNFINISHED
+    raise SystemExit(exit_code)
 
 
-def _report(runs: _Runs, notes: list[str], *, as_json: bool) -> None:
+def _head(options: dict[str, Any]) -> dict[str, Any]:
+    """The options as the user writes them."""
+    return options | {"duration": options["duration"] and format_duration(options["duration"])}
+
+
+def _explain(error: BaseException, runs: _Runs) -> int:
+    """Say why the campaign ends early; return the exit code."""
+    done = f"after {len(runs.tally.digests):,} of {runs.seeds:,} seeds"
+    if isinstance(error, KeyboardInterrupt):
+        number = error.number if isinstance(error, Stopped) else signal.SIGINT
+        text, exit_code = f"interrupted {done} by {signal.Signals(number).name}", 128 + number
+    else:
+        is_known = isinstance(error, (QuorateError, OSError))
+        cause = str(error) if is_known else "".join(traceback.format_exception(error))
+        text = f"quorate: stopped {done}: {cause}"
+        exit_code = 2 if isinstance(error, UsageError) else UNFINISHED
+    with suppress(OSError):
+        click.echo(printable_lines(text), err=True)
+    return exit_code
+
+
+def _report(runs: _Runs, *, as_json: bool) -> None:
     if as_json:
         print_json(runs.as_dict())
         return
     tally = runs.tally
     last = runs.line(tally.digest if runs.is_whole else "")
-    if runs.seeds == 1:
+    if runs.seeds == 1 and not tally.failures:  # a violation has printed it
         click.echo(last)
     click.echo()
     if tally.outcomes:
         show_totals(tally)
         click.echo()
-    for note in notes:
-        click.echo(f"{note}\n")
-    click.echo(f"{_verdict(runs)} in {runs.seconds:.1f} s: {format_speed(tally, runs.seconds)}")
+    speed = f": {format_speed(runs.fresh, runs.seconds)}" if runs.fresh.digests else ""
+    click.echo(f"{_verdict(runs)} in {runs.seconds:.1f} s{speed}")
     click.echo(last)
 
 
