@@ -14,25 +14,10 @@ from quorate.learn.experiments import (
     state_machines,
     true_time,
 )
-from quorate.learn.stories import calm, elections, engines, logs, partitions, transactions
+from quorate.learn.stories.catalogue import STORY_MODULES, story_named
 from quorate.learn.story import Story
 
-STORIES = (
-    elections.ELECTION,
-    elections.SPLIT_VOTE,
-    logs.LOG_REPAIR,
-    logs.FIGURE_8,
-    logs.MEMBERSHIP,
-    partitions.PARTITION,
-    partitions.STALE_READ,
-    elections.FLP,
-    partitions.CAP,
-    engines.PAXOS,
-    engines.DUEL,
-    engines.ZAB,
-    transactions.TWO_PHASE_COMMIT,
-    calm.CALM,
-)
+STORIES = tuple(map(story_named, STORY_MODULES))
 EXPERIMENTS = (
     liveness.TIMEOUTS,
     liveness.BIVALENCE,

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from quorate.runpage.writer import RunWriter
+from quorate.runpage.writer import GROUP_STRIDE, RunWriter
 
 _ROLES = {"F": "follower", "P": "pre-candidate", "C": "candidate", "L": "leader"}
 _FIELDS = {"t": "epoch", "v": "vote", "l": "leader", "c": "commit"}
@@ -31,6 +31,12 @@ class Node:
     log: list[int] = field(default_factory=list)
 
 
+def node_name(node: int) -> str:
+    """As people write it: "3", or "2.3" for node 3 of group 2."""
+    group, number = divmod(node, GROUP_STRIDE)
+    return f"{group}.{number}" if group else str(number)
+
+
 @dataclass(slots=True)
 class Request:
     """A client's request; ``answer`` stays None if its outcome is unknown."""
@@ -40,6 +46,13 @@ class Request:
     is_waiting: bool = True
     answer: str | None = None
 
+    @property
+    def outcome(self) -> str:
+        """The answer, or why there is none."""
+        if self.is_waiting:
+            return "waiting"
+        return "no value" if self.answer == "None" else self.answer or "outcome unknown"
+
 
 class RunState:
     """Follows a recording.
@@ -48,6 +61,7 @@ class RunState:
         nodes: by id; the objects change in place.
         labels: of the entries, by index, epoch and, if there are several, group.
         requests: in the order of the recording; the caller adds them.
+        messages: in the order of the recording; ``fate`` is empty while one is in flight.
     """
 
     def __init__(self, writer: RunWriter, nodes: Iterable[int]) -> None:
@@ -55,7 +69,7 @@ class RunState:
         self.nodes = {node: Node(node) for node in nodes}
         self.labels: dict[tuple[int, ...], str] = {}
         self.requests: list[Request] = []
-        self._messages: list[dict[str, Any]] = []
+        self.messages: list[dict[str, Any]] = []
         self._read = 0
 
     def update(self) -> bool:
@@ -66,16 +80,17 @@ class RunState:
                 case (at_us, "n", node, changes):
                     _change(self.nodes[node], changes, at_us)
                 case (_, "down", node, *_):
-                    self.nodes[node].role = "down"
+                    self.nodes[node].role, self.nodes[node].is_paused = "down", False
                 case (_, "halt" | "go" as kind, node):
                     self.nodes[node].is_paused = kind == "halt"
                 case (_, "e", index, epoch, label, *group):
                     self.labels[index, epoch, *group] = label
                 case (_, "m", sender, to, kind, epoch, *values):
                     route = {"kind": kind, "sender": sender, "to": to, "epoch": epoch}
-                    self._messages.append({**route, "granted": any(values[:1]), "fate": ""})
+                    rest = {"values": values, "granted": any(values[:1]), "fate": ""}
+                    self.messages.append(route | rest)
                 case (_, "a" | "x" as fate, ago, *_):
-                    self._messages[-1 - ago]["fate"] = fate
+                    self.messages[-1 - ago]["fate"] = fate
                 case (_, "w", number, answer):
                     request = self.requests[number - 1]
                     request.is_waiting = False
@@ -101,7 +116,7 @@ class RunState:
     def sent(self, kind: str, **wanted: object) -> int:
         """Count messages of a kind; filter by ``sender``, ``to``, ``epoch`` and ``granted``."""
         wanted["kind"] = kind
-        return sum(wanted.items() <= message.items() for message in self._messages)
+        return sum(wanted.items() <= message.items() for message in self.messages)
 
     def arrived(self, kind: str, **wanted: object) -> int:
         """Like ``sent``, for the messages that have arrived."""
@@ -109,7 +124,7 @@ class RunState:
 
     def lost(self) -> int:
         """Count the messages that were dropped."""
-        return sum(message["fate"] == "x" for message in self._messages)
+        return sum(message["fate"] == "x" for message in self.messages)
 
 
 def _change(node: Node, changes: dict[str, Any], at_us: int) -> None:

@@ -50,6 +50,9 @@ class _Workload(GroupsWorkload):
     def has_accounts(self) -> bool:
         return self._early is None
 
+    def expect_faults(self) -> None:
+        self._first_fault_us = 0
+
     def on_turn(self, host: Host, turn: Any) -> None:
         for client in self._clients[1:]:
             if client.program is not None and client.program.process.router is not None:
@@ -64,17 +67,21 @@ class ScriptedGroups(ScriptedRun):
         return _Workload(self._draw)
 
     def _node_ids(self) -> list[int]:
-        clusters = self._run.clusters
+        clusters = self.simulation.clusters
         return [each.group * GROUP_STRIDE + node for each in clusters for node in each.hosts]
 
     def set_up(self, timeouts_ms: dict[int, int]) -> None:
         """Start all nodes, and wait for the accounts."""
         self.timeouts_ms = timeouts_ms
-        for cluster in self._run.clusters:
+        for cluster in self.simulation.clusters:
             cluster.start()
         self.wait(_ELECTION_MS)
         self.until(self._workload.has_accounts, "the accounts")
         self.recorder.follow_transactions()
+
+    def hand_over(self, seed: int) -> None:
+        super().hand_over(seed)
+        self._workload.expect_faults()  # or a check takes a supervisor's help for a bug
 
     def tell(self, client: int, text: str) -> None:
         """Give a client a step that the reader does not see, such as a fault of its next commit."""
@@ -84,17 +91,16 @@ class ScriptedGroups(ScriptedRun):
         """Let a client begin a step, as soon as the run continues."""
         step = Step(self.world.now_us, client, tuple(text.split()))
         self.requests.append(Request(f"client {client}", text))
-        self.world.after(0, partial(self._run.request, step, lambda: None))
+        self.world.after(0, partial(self.simulation.request, step, lambda: None))
         return self.requests[-1]
 
     def strike(self, name: str, *nodes: int) -> None:
         """Crash or restart nodes, now."""
         for group, node in (divmod(each, GROUP_STRIDE) for each in nodes):
-            if name == "restart":  # as in ``act``
-                self.writer.fault(f"restart {node}", group)
-                self._run.clusters[group - 1].hosts[node].start()
+            if name == "restart":
+                self.restart(group * GROUP_STRIDE + node)
             else:
-                self._run.inject(Action(0, name, (node,), group))
+                self.simulation.inject(Action(0, name, (node,), group))
         self.update()
 
     # ---- conditions ----------------------------------------------------------------------------
@@ -116,7 +122,7 @@ class ScriptedGroups(ScriptedRun):
 
     def account(self, name: str) -> str:
         """Its balance and any lock, on its group's newest running node; "?" without one."""
-        hosts = self._run.clusters[_ACCOUNTS[name] - 1].living()
+        hosts = self.simulation.clusters[_ACCOUNTS[name] - 1].living()
         if not hosts:
             return "?"
         tree = max(hosts, key=lambda host: host.replica.applied_index).core.service.tree
@@ -126,7 +132,7 @@ class ScriptedGroups(ScriptedRun):
 
     def parked_writes(self, group: int) -> int:
         """How many clients have a write that waits for a lock there."""
-        hosts = self._run.clusters[group - 1].living()
+        hosts = self.simulation.clusters[group - 1].living()
         return max(len(host.core.service.tree.state.group.parking.sessions) for host in hosts)
 
     def holdings(self) -> dict[int, str]:

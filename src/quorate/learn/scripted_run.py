@@ -18,13 +18,17 @@ from quorate.consensus.entry import Recovered
 from quorate.errors import InvariantBroken
 from quorate.fuzzing.pages import Recorder
 from quorate.learn.run_state import Node, Request, RunState
+from quorate.learn.words import Standing, standing
 from quorate.replication.replica import Replica
+from quorate.runpage.writer import GROUP_STRIDE
 from quorate.simulation.faults.actions import Action
+from quorate.simulation.model.cluster import VirtualCluster
 from quorate.simulation.model.host import Host, MakeEngine
 from quorate.simulation.model.links import LinkQuality
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import CLIENTS_MAX, RunSettings, Scenario, Step
 from quorate.simulation.workloads.cells import CellsWorkload
+from quorate.simulation.world import Rng
 from quorate.storage.store import Store
 
 TIMEOUT_MS = 300
@@ -89,15 +93,17 @@ class ScriptedRun(RunState):
 
     Attributes:
         timeouts_ms: the election timeout that each node will draw from now on.
+        simulation: the run itself.
     """
 
     def __init__(self, scenario: Scenario, latency_us: int = LATENCY_US) -> None:
         self.timeouts_ms: dict[int, int] = {}
+        self._rng: Rng | None = None
         self._workload = self._make_workload()
-        self._run = Run(scenario, workload=self._workload)
-        self.world, self._cluster = self._run.world, self._run.cluster
-        self.recorder = Recorder(self._run, has_transactions=False)
-        for cluster in self._run.clusters:
+        self.simulation = Run(scenario, workload=self._workload)
+        self.world, self._cluster = self.simulation.world, self.simulation.cluster
+        self.recorder = Recorder(self.simulation, has_transactions=False)
+        for cluster in self.simulation.clusters:
             cluster.link_quality(LinkQuality((latency_us, latency_us), ordered=True))
         self._busy_clients: set[int] = set()
         super().__init__(self.recorder.writer, self._node_ids())
@@ -113,7 +119,31 @@ class ScriptedRun(RunState):
         return {}
 
     def _draw(self, node: int, n: int) -> int:
+        if self._rng is not None:
+            return self._rng.draw(TIMEOUT_MS if n == LAST_MS else n)
         return n * (self.timeouts_ms.get(node, LAST_MS) - TIMEOUT_MS) // LAST_MS
+
+    def hand_over(self, seed: int) -> None:
+        """End the script: from now on, election timeouts are random, of one to two TIMEOUT_MS."""
+        self._rng = Rng(seed, "election timeouts")
+        for host in map(self.host, self.nodes):
+            state = host.replica.engine.state if host.alive else None
+            if state and state.timer.deadline_ms > state.now_ms + 2 * TIMEOUT_MS:
+                state.reset_election_timer()
+
+    def cluster(self, node: int) -> VirtualCluster:
+        """The cluster of a node."""
+        return self.simulation.clusters[max(0, node // GROUP_STRIDE - 1)]
+
+    def host(self, node: int) -> Host:
+        """The machine of a node."""
+        return self.cluster(node).hosts[node % GROUP_STRIDE]
+
+    def standings(self) -> dict[int, Standing]:
+        """The state of each node in the words of its engine."""
+        name = self.simulation.scenario.engine
+        engines = {n: self.host(n).replica.engine for n in self.nodes if self.host(n).alive}
+        return {n: standing(name, node, engines.get(n)) for n, node in self.nodes.items()}
 
     def start(self, timeouts_ms: dict[int, int], first: int = 0) -> list[Node]:
         """Start the voters, node ``first`` ahead of the others; return all nodes."""
@@ -121,7 +151,7 @@ class ScriptedRun(RunState):
         if first:
             self._cluster.hosts[first].start()
             self.wait(100)
-        for node in range(1, self._run.scenario.nodes + 1):
+        for node in range(1, self.simulation.scenario.nodes + 1):
             if node != first:
                 self._cluster.hosts[node].start()
         return list(self.nodes.values())
@@ -142,10 +172,12 @@ class ScriptedRun(RunState):
         end_us = self.world.now_us + _WAIT_MAX_US
         self.update()
         while not condition():
-            while not self.update():
+            lines = len(self.writer.events)
+            while len(self.writer.events) == lines:
                 if self.world.now_us >= end_us:
                     raise InvariantBroken(f"the run never reached {text}")
                 self.world.run(_POLL_US)
+            self.update()
 
     def check_liveness(self) -> None:
         """Require a leader and equal replicas, as soon as the run continues."""
@@ -153,16 +185,21 @@ class ScriptedRun(RunState):
 
     # ---- clients -------------------------------------------------------------------------------
 
+    def free_client(self, node: int) -> int:
+        """A client of this node that waits for nothing, or 0."""
+        # The page shows the client's number: 3, 13, 23 ... for node 3.
+        return next((n for n in range(node, CLIENTS_MAX, 10) if n not in self._busy_clients), 0)
+
     def ask(self, node: int, text: str) -> Request:
         """Send a request of the ``cells`` workload to a node, as soon as the run continues."""
-        # The page shows the client's number: 3, 13, 23 ... for node 3.
-        client = next(n for n in range(node, CLIENTS_MAX, 10) if n not in self._busy_clients)
+        client = self.free_client(node)
+        assert client, "all clients of this node wait"
         step = Step(self.world.now_us, client, tuple(text.split()))
         done = partial(self._busy_clients.discard, client)
         self._busy_clients.add(client)
         self._workload.connect(client, node)
         self.requests.append(Request(f"client at node {node}", text))
-        self.world.after(0, partial(self._run.request, step, done))
+        self.world.after(0, partial(self.simulation.request, step, done))
         return self.requests[-1]
 
     def write(self, node: int, text: str) -> None:
@@ -176,18 +213,22 @@ class ScriptedRun(RunState):
     def act(self, name: str, *arguments: Any) -> None:
         """Carry out an action of scenario files (``actions.py``)."""
         self.wait(2)  # the previous step is shown without it, and disks finish their writes
-        if name == "restart":  # without the news of open connections, which starts an election
-            self.writer.fault(f"restart {arguments[0]}")
-            self._cluster.hosts[arguments[0]].start()
+        if name == "restart":
+            self.restart(*arguments)
         else:
-            self._run.inject(Action(0, name, arguments))
+            self.simulation.inject(Action(0, name, arguments))
         self.update()
+
+    def restart(self, node: int) -> None:
+        """Start a node, without the news of open connections, which starts an election."""
+        self.writer.fault(f"restart {node % GROUP_STRIDE}", node // GROUP_STRIDE)
+        self.host(node).start()
 
     def resume(self, node: int) -> None:
         """Let a paused node handle what has queued up, a whole tick before its timers run."""
         self.world.after(
             _TICK_US - self.world.now_us % _TICK_US + 1,
-            partial(self._run.inject, Action(0, "resume", (node,))),
+            partial(self.simulation.inject, Action(0, "resume", (node,))),
         )
 
     def partition(self, left: Sequence[int], right: Sequence[int]) -> None:

@@ -17,7 +17,8 @@ from typing import Any, NamedTuple, TypeAlias
 from quorate.errors import InvariantBroken
 from quorate.learn.run_state import Node, Request
 from quorate.learn.scripted_run import LATENCY_US, ScriptedRun, scenario_for
-from quorate.mutants.mutant import Mutant
+from quorate.learn.words import Standing
+from quorate.mutants.mutant import Group, Mutant
 from quorate.runpage.writer import RunWriter
 from quorate.simulation.properties import Violation
 from quorate.simulation.scenario import Scenario
@@ -65,6 +66,7 @@ class Moment(NamedTuple):
     nodes: list[Node]
     requests: list[Request]
     holdings: dict[int, str]
+    standings: dict[int, Standing]
 
 
 class Narration(NamedTuple):
@@ -74,6 +76,11 @@ class Narration(NamedTuple):
     labels: dict[tuple[int, ...], str]
     writer: RunWriter
     violation: Violation | None
+
+
+def mutant_of(group: Group, name: str) -> Mutant:
+    """A mutant by name. The catalogue of mutants would import more than a browser has."""
+    return next(mutant for mutant in group.mutants if mutant.name == name)
 
 
 def tell(story: Story, seed: int = 1, latency_us: int = LATENCY_US) -> tuple[Narration, Narration]:
@@ -99,21 +106,27 @@ def tell(story: Story, seed: int = 1, latency_us: int = LATENCY_US) -> tuple[Nar
 
 def narrate(run: ScriptedRun, script: Callable[[ScriptedRun], Script]) -> Narration:
     """Run one script to its end."""
-    moments: list[Moment] = []
-    ended: set[int] = set()
-    violation = None
-    for step in script(run):
-        violation = _reach(run, step)
-        requests = [each for number, each in enumerate(run.requests) if number not in ended]
-        ended = {number for number, each in enumerate(run.requests) if not each.is_waiting}
-        state = deepcopy((list(run.nodes.values()), requests, run.holdings()))
-        moments.append(Moment(run.world.now_us, step.what, step.why, *state))
-        held = " ".join(f"Group {group} holds {text}." for group, text in state[2].items())
-        run.writer.note(step.what, f"{step.why}\n{held}".strip())
+    moments, violation = tell_steps(run, script(run))
     if violation is None:
         run.wait(50)  # let the last messages arrive
     run.recorder.finish(violation)
     return Narration(moments, run.labels, run.writer, violation)
+
+
+def tell_steps(run: ScriptedRun, script: Script) -> tuple[list[Moment], Violation | None]:
+    """Run steps and note them in the recording; return them, and what the last one violates."""
+    moments: list[Moment] = []
+    ended: set[int] = set()
+    violation = None
+    for step in script:
+        violation = _reach(run, step)
+        requests = [each for number, each in enumerate(run.requests) if number not in ended]
+        ended = {number for number, each in enumerate(run.requests) if not each.is_waiting}
+        state = deepcopy((list(run.nodes.values()), requests, run.holdings()))
+        moments.append(Moment(run.world.now_us, step.what, step.why, *state, run.standings()))
+        held = " ".join(f"Group {group} holds {text}." for group, text in state[2].items())
+        run.writer.note(step.what, f"{step.why}\n{held}".strip())
+    return moments, violation
 
 
 def skip(run: ScriptedRun, script: Script, steps: int) -> None:

@@ -9,8 +9,8 @@ from quorate.learn.scripted_run import (
     ScriptedRun,
     scenario_for,
 )
-from quorate.learn.story import Breach, Script, Step, Story, skip
-from quorate.mutants.catalogue import mutant_named
+from quorate.learn.story import Breach, Script, Step, Story, mutant_of, skip
+from quorate.mutants import elections
 from quorate.mutants.timing import FIXED_TIMEOUTS
 
 
@@ -287,7 +287,7 @@ ELECTION = Story(
     "election",
     "Terms, votes and heartbeats: how a leader is elected",
     _election,
-    mutant_named("votes-for-everybody"),
+    mutant_of(elections.GROUP, "votes-for-everybody"),
     _votes_twice,
 )
 SPLIT_VOTE = Story(
@@ -302,7 +302,7 @@ FLP = Story(
     "flp",
     "FLP: delays alone can prevent every decision",
     _flp,
-    mutant_named("wins-with-less-than-a-majority"),
+    mutant_of(elections.GROUP, "wins-with-less-than-a-majority"),
     _decides_alone,
     point="TH-2",
 )

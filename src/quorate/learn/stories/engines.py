@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from quorate.learn.scripted_run import FIRST_MS, SECOND_MS, ScriptedRun, scenario_for
-from quorate.learn.story import Breach, Script, Step, Story, skip
-from quorate.mutants.catalogue import mutant_named
+from quorate.learn.story import Breach, Script, Step, Story, mutant_of, skip
+from quorate.mutants import paxos, zab
 
 
 def _commit_without_node_2(run: ScriptedRun) -> None:
@@ -263,7 +263,7 @@ PAXOS = Story(
     "paxos",
     "Multi-Paxos: prepare, accept, and a value that outlives its leader",
     _paxos,
-    mutant_named("paxos-ignores-accepted-values"),
+    mutant_of(paxos.GROUP, "paxos-ignores-accepted-values"),
     _ignores_promises,
     scenario_for(3, engine="paxos"),
 )
@@ -271,7 +271,7 @@ DUEL = Story(
     "duel",
     "Two Paxos proposers keep each other from deciding",
     _duel,
-    mutant_named("paxos-accepts-below-its-promise"),
+    mutant_of(paxos.GROUP, "paxos-accepts-below-its-promise"),
     _breaks_its_promise,
     scenario_for(3, engine="paxos"),
 )
@@ -279,7 +279,7 @@ ZAB = Story(
     "zab",
     "ZAB: discovery, synchronisation and broadcast",
     _zab,
-    mutant_named("zab-keeps-its-own-history"),
+    mutant_of(zab.GROUP, "zab-keeps-its-own-history"),
     _keeps_its_history,
     scenario_for(3, engine="zab"),
 )

@@ -9,8 +9,8 @@ from quorate.learn.scripted_run import (
     ScriptedRun,
     scenario_for,
 )
-from quorate.learn.story import Breach, Script, Step, Story, skip
-from quorate.mutants.catalogue import mutant_named
+from quorate.learn.story import Breach, Script, Step, Story, mutant_of, skip
+from quorate.mutants import commits, logs, membership
 
 
 def _log_repair(run: ScriptedRun) -> Script:
@@ -277,14 +277,14 @@ LOG_REPAIR = Story(
     "log-repair",
     "A leader finds and replaces a follower's conflicting entries",
     _log_repair,
-    mutant_named("accepts-entries-without-the-consistency-check"),
+    mutant_of(logs.GROUP, "accepts-entries-without-the-consistency-check"),
     _appends_anywhere,
 )
 FIGURE_8 = Story(
     "figure-8",
     "An entry on a majority can still be overwritten",
     _figure_8,
-    mutant_named("commits-old-terms-by-counting"),
+    mutant_of(commits.GROUP, "commits-old-terms-by-counting"),
     _counts_old_entries,
     scenario_for(5, append_bytes_max=1),
 )
@@ -292,7 +292,7 @@ MEMBERSHIP = Story(
     "membership",
     "Joint consensus replaces two of three voters, despite a crash",
     _membership,
-    mutant_named("decides-with-the-new-majority-alone"),
+    mutant_of(membership.GROUP, "decides-with-the-new-majority-alone"),
     _ignores_old_voters,
     scenario_for(3, spares=2),
 )

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from quorate.learn.scripted_run import FIRST_MS, SECOND_MS, ScriptedRun, scenario_for
-from quorate.learn.story import Breach, Script, Step, Story, skip
-from quorate.mutants.catalogue import mutant_named
+from quorate.learn.story import Breach, Script, Step, Story, mutant_of, skip
+from quorate.mutants import commits, reads
 
 
 def _partition(run: ScriptedRun) -> Script:
@@ -268,7 +268,7 @@ PARTITION = Story(
     "partition",
     "The leader is cut off with a minority, and the majority continues",
     _partition,
-    mutant_named("commits-with-less-than-a-majority"),
+    mutant_of(commits.GROUP, "commits-with-less-than-a-majority"),
     _minority_commits,
     scenario_for(5),
 )
@@ -276,14 +276,14 @@ STALE_READ = Story(
     "stale-read",
     "Why a leader asks a majority before it answers a read",
     _stale_read,
-    mutant_named("reads-without-a-quorum"),
+    mutant_of(reads.GROUP, "reads-without-a-quorum"),
     _trusts_itself,
 )
 CAP = Story(
     "cap",
     "CAP: in a partition, an operation is consistent or available",
     _cap,
-    mutant_named("reads-whatever-is-here"),
+    mutant_of(reads.GROUP, "reads-whatever-is-here"),
     _always_answers,
     point="TH-6",
 )

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from quorate.learn.scripted_groups import SCENARIO, ScriptedGroups
 from quorate.learn.scripted_run import FIRST_MS, SECOND_MS
-from quorate.learn.story import Breach, Script, Step, Story, skip
-from quorate.mutants.catalogue import mutant_named
+from quorate.learn.story import Breach, Script, Step, Story, mutant_of, skip
+from quorate.mutants import groups
 
 _HOME = (101, 102, 103)
 _DECIDED = ["2 prepared for client", "1 committed for client"]
@@ -158,7 +158,7 @@ TWO_PHASE_COMMIT = Story(
     "two-phase-commit",
     "Two-phase commit: one outcome in two logs",
     _commit,
-    mutant_named("participant-aborts-alone"),
+    mutant_of(groups.GROUP, "participant-aborts-alone"),
     _aborts_alone,
     SCENARIO,
     run=ScriptedGroups,

@@ -82,6 +82,7 @@ class VirtualNetwork:
         self._inbound_cut: set[int] = set()
         self._outbound_cut: set[int] = set()
         self._flaps: dict[tuple[int, int], object] = {}
+        self._dropped: set[int] = set()
 
     # ---- messages ------------------------------------------------------------------------------
 
@@ -141,7 +142,16 @@ class VirtualNetwork:
         link.last_us = max(link.last_us, now_us + delay_us)
         return link.last_us - now_us
 
+    def drop(self, number: int, receiver: int) -> None:
+        """Lose a message in flight or held, by the number that observers were told."""
+        self._dropped.add(number)
+        self._faults["lost"] += 1
+        for observer in self._observers:
+            observer.on_fate(number, receiver, "lost")
+
     def _arrive(self, link: Link, channel: int, payload: bytes) -> None:
+        if self._dropped and getattr(payload, "number", 0) in self._dropped:
+            return
         if link.is_blocked:
             self._stop(link, channel, payload)
             return
