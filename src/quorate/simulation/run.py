@@ -30,6 +30,7 @@ from quorate.simulation.model.host import INITIALISING, Build, Host, WrapEngine
 from quorate.simulation.observer import Observer
 from quorate.simulation.properties import Finding, Violation
 from quorate.simulation.scenario import Scenario, Step
+from quorate.simulation.situations import reached
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.simulation.workloads.workload import Stage, Workload
 from quorate.simulation.world import GroupWorld, World
@@ -61,6 +62,7 @@ class Outcome:
         delivered: entries, each counted once.
         retired: nodes that could not be started again.
         figures: the workload's counters.
+        situations: the rare ones that it reached; see ``situations.py``.
     """
 
     seed: int
@@ -77,6 +79,9 @@ class Outcome:
     delivered: int = 0
     retired: int = 0
     figures: dict[str, int] = field(default_factory=dict)
+    workload: str = ""
+    engine: str = ""
+    situations: list[str] = field(default_factory=list)
 
     def as_dict(self) -> dict[str, Any]:
         """The outcome as a JSON object."""
@@ -288,9 +293,12 @@ class Run:
     def _outcome(self) -> Outcome:
         world, clusters = self.world, self.clusters
         digest = self.workload.digest() & 0xFFFFFFFFFFFFFFFF
+        scenario, figures = self.scenario, self.workload.counters()
+        signs = {name for name, count in figures.items() if count}
+        signs.update(*(each.checkers.engine.all_signs() for each in clusters))
         return Outcome(
-            seed=self.scenario.seed,
-            scenario=self.scenario.summary(),
+            seed=scenario.seed,
+            scenario=scenario.summary(),
             digest=f"{world.trace:08x}-{digest:016x}",
             events=world.events,
             virtual_us=world.now_us,
@@ -302,7 +310,10 @@ class Run:
             changes=sum(each.checkers.membership.changes for each in clusters),
             delivered=sum(each.checkers.engine.delivered_last for each in clusters),
             retired=sum(len(each.hosts) - len(each.usable()) for each in clusters),
-            figures=self.workload.counters(),
+            figures=figures,
+            workload=scenario.workload,
+            engine=scenario.engine,
+            situations=reached(signs, scenario.workload, scenario.engine),
         )
 
 

@@ -72,6 +72,7 @@ class RunSettings:
         founding: 1: nodes begin with empty data directories, found their cluster and dial each
             other at addresses; 0: they know each other from the beginning.
         auto_ids: 1: with ``founding``, nodes run with ``--id auto``; new ids need spares.
+        log_memory_bytes: see EngineSettings; 0: its default, which no run exceeds.
     """
 
     election_timeout_ms: int = 150
@@ -90,6 +91,7 @@ class RunSettings:
     message_us: int = 0
     founding: int = 0
     auto_ids: int = 0
+    log_memory_bytes: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ from __future__ import annotations
 import click
 
 from quorate.cli.options import InOrder
-from quorate.cli.simulate import compare, lists, machines, mutants, run, scenarios
+from quorate.cli.simulate import compare, lists, machines, mutants, run, scenarios, situations
 
 _HELP = """Run quorate's own code on simulated clusters under faults, from seeds.
 
@@ -44,3 +44,4 @@ command.add_command(mutants.command)
 command.add_command(compare.command)
 command.add_command(lists.properties)
 command.add_command(lists.faults)
+command.add_command(situations.command)

@@ -13,7 +13,8 @@ from quorate.cli.options import naming
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import UsageError
 from quorate.fuzzing.trial import WorkloadOf
-from quorate.simulation.faults.plan import MEMBERSHIP, ScenarioOptions, parse_kinds
+from quorate.simulation.faults.plan import AMBUSH, MEMBERSHIP, ScenarioOptions, parse_kinds
+from quorate.simulation.faults.plots import LEFT_ALONE
 from quorate.simulation.scenario import (
     CLIENTS_MAX,
     GROUPS_MAX,
@@ -93,7 +94,7 @@ _run_options = [
         "--duration",
         type=Duration(),
         help="Virtual time with faults; afterwards the cluster must recover "
-        "[default: 60s; in groups 3s].",
+        "[default: 2s to 60s, by workload].",
     ),
     click.option(
         "--faults",
@@ -106,12 +107,13 @@ _run_options = [
     click.option(
         "--workload",
         type=click.Choice(list(workload_names())),
-        help="State machine and client requests to run [default: chosen by the seed].",
+        help="State machine and client requests to run [default: all, in turn].",
     ),
     click.option(
         "--engine",
         type=click.Choice(list(ENGINES)),
-        help="Consensus engine; paxos and zab run without membership changes [default: raft].",
+        help="Consensus engine; paxos and zab run without membership changes "
+        "[default: chosen by the seed; with --workload or --machine raft].",
     ),
     machine,
 ]
@@ -141,14 +143,17 @@ def scenario_options(options: dict[str, Any]) -> ScenarioOptions:
         raise UsageError(f"--faults: the {engine} engine has fixed membership; leave that kind out")
     if options["groups"] and not _workload(options).has_groups:
         raise UsageError("--groups needs --workload groups")
+    workload = where or options["workload"] or ""
+    needs_raft = bool({MEMBERSHIP, f"{AMBUSH}:{LEFT_ALONE}"} & set(named))
     return ScenarioOptions(
-        workload=where or options["workload"] or "",
+        workload=workload,
         nodes=options["nodes"] or 0,
         clients=options["clients"],
         duration_us=_duration_us(options),
         faults=faults,
-        engine=engine,
+        engine=engine if options["engine"] or workload or needs_raft else "",
         groups=options["groups"] or 0,
+        is_aimed=not where,  # a seed of a user's machine is the same run as in pytest
     )
 
 
@@ -157,14 +162,18 @@ def _workload(options: dict[str, Any]) -> Workload:
 
 
 def _duration_us(options: dict[str, Any]) -> int:
-    return options.get("duration") or _workload(options).usual_duration_us
+    """0 if each seed draws its workload, and a duration that suits it."""
+    is_drawn = not (options.get("workload") or options.get("machine"))
+    return options.get("duration") or (0 if is_drawn else _workload(options).usual_duration_us)
 
 
 def arguments_of(options: dict[str, Any]) -> list[str]:
     """The options as command-line arguments."""
     arguments: list[str] = []
     for name in _RUN_OPTION_NAMES:
-        value = format_duration(_duration_us(options)) if name == "duration" else options.get(name)
+        value = options.get(name)
+        if name == "duration" and (duration_us := _duration_us(options)):
+            value = format_duration(duration_us)
         if value is not None:
             arguments += [f"--{name}", str(value)]
     return arguments

@@ -17,6 +17,7 @@ from zlib import crc32
 import quorate
 from quorate.cli.columns import print_table
 from quorate.cli.live import bar
+from quorate.cli.simulate import situations
 from quorate.fuzzing.trial import Failure, Verdict
 from quorate.simulation.run import Outcome
 from quorate.simulation.scenario import Scenario
@@ -87,6 +88,8 @@ WORKLOAD_COUNTERS = {
     "cuts_used": "cuts that those came from",
     "strict_seconds": "virtual seconds without an allowance for faults of the cluster",
 }
+_COMMON_COUNTERS = ("requests", "acknowledged", "reads", "unknown", "client_faults", "undecided")
+"""Those that mean the same in all workloads."""
 
 
 def commit() -> str:
@@ -184,6 +187,7 @@ class Tally:
             "digest": self.digest,
             "totals": self.totals(),
             "figures": self.figures(),
+            **situations.as_dict(self.outcomes),
             "violations": [failure.as_dict() for failure in by_seed(self.failures)],
             "runs": [asdict(outcome) for outcome in sorted(self.outcomes, key=lambda o: o.seed)],
         }
@@ -215,10 +219,12 @@ def format_progress(tally: Tally, seeds: int, seconds: float) -> str:
 def show_totals(tally: Tally) -> None:
     """Print the counters summed over all runs."""
     counts = [(f"{count:,}", CLUSTER_COUNTERS[name]) for name, count in tally.totals().items()]
-    counts += [
-        (f"{count:,}", WORKLOAD_COUNTERS.get(name, name)) for name, count in tally.figures().items()
-    ]
+    figures = tally.figures()
+    if len({outcome.workload for outcome in tally.outcomes}) > 1:
+        figures = {name: figures[name] for name in _COMMON_COUNTERS if name in figures}
+    counts += [(f"{count:,}", WORKLOAD_COUNTERS.get(name, name)) for name, count in figures.items()]
     print_table(("total", "of"), counts, right=("total",))
+    situations.show(tally.outcomes)
 
 
 def format_violation(failure: Failure, again: str, file: str = "") -> str:

@@ -72,6 +72,7 @@ class Checkers:
         self.conduct = ConductChecker()
         self.identity = IdentityChecker()
         self.requests = RequestChecker()
+        self.signs = self.engine.signs
 
 
 class _UncheckedEngines(EngineChecker):

@@ -65,10 +65,12 @@ class EngineChecker:
     Attributes:
         on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
         news: how often any node learned who leads, or that a link is new.
+        signs: of rare situations; see ``situations.py``.
     """
 
     def __init__(self, membership: MembershipChecker | None = None) -> None:
         self.membership = membership
+        self.signs: set[str] = set() if membership is None else membership.signs
         self.on_moment: Callable[[str, int], None] = lambda _moment, _node: None
         self.leaders: dict[int, int] = {}  # epoch -> node
         self.delivered: dict[int, Fingerprint] = {}  # index -> entry
@@ -117,6 +119,7 @@ class EngineChecker:
         if index is not None and index <= log.last:
             self.leader_append_only(node_id, index, leads)
             self.delivered_entries_stay(node_id, index, log, epoch)
+            self._note_truncation(node_id, index)
             log.truncate(index)
         for entry in step.entries:
             mark = fingerprint(entry)
@@ -130,7 +133,19 @@ class EngineChecker:
         chunk = step.chunk
         if chunk is not None and chunk.last:
             self.on_moment(INSTALLS, node_id)
+            self.signs.add("snapshot-installed")
+            if chunk.discard_log and log.last >= chunk.meta.index:
+                self.signs.add("snapshot-over-conflict")
             log.reset(chunk.meta, discard=chunk.discard_log)
+
+    def _note_truncation(self, node_id: int, index: int) -> None:
+        self.signs.add("log-truncated")
+        mark = self.logs[node_id].at(index)
+        if mark is not None and self.membership is not None:
+            voters = self.membership.in_force(node_id).voters
+            copies = sum(node in self.logs and self.logs[node].at(index) == mark for node in voters)
+            if 2 * copies > len(voters):
+                self.signs.add("majority-overwritten")
 
     def on_propose(self, node_id: int, epoch: int, payload: bytes, delivered: int) -> None:
         """An established primary is asked to broadcast."""
@@ -158,6 +173,8 @@ class EngineChecker:
 
     def _on_first_delivery(self, node_id: int, entry: Entry, epoch: int) -> None:
         self.later_leaders_have_it(node_id, entry, epoch)
+        if epoch < next(reversed(self._began_with), 0):
+            self.signs.add("late-commit")
         self.global_primary_order(entry)
         self._epoch_delivered = entry.epoch
         self.deliveries_precede_later_primaries(entry)
@@ -166,7 +183,13 @@ class EngineChecker:
 
     def on_down(self, node_id: int) -> None:
         """A node is down, and answers no reads."""
-        self._clocks.pop(node_id, None)
+        if (living := self._clocks.pop(node_id, None)) is not None:
+            self.signs.update(living[0].statistics().ignored)
+
+    def all_signs(self) -> set[str]:
+        """The signs so far, with the reasons for which engines have ignored events."""
+        ignored = [engine.statistics().ignored for engine, _ in self._clocks.values()]
+        return self.signs.union(*ignored)
 
     def on_leadership(self, node_id: int, news: Leadership) -> None:
         """A node reports a change of leadership."""
@@ -183,6 +206,8 @@ class EngineChecker:
             self._note_election(node_id, news.epoch)
 
     def _note_election(self, node_id: int, epoch: int) -> None:
+        if epoch < next(reversed(self._began_with), 0):
+            self.signs.add("late-election")
         log = self.logs[node_id]
         last = log.last
         while (mark := log.at(last)) is not None and mark[0] == epoch:
@@ -448,6 +473,8 @@ class ObservedEngine:
             self._delivered_epoch = effects.committed[-1].epoch
         if news is not None:
             checker.on_leadership(node_id, news)
+            if self._leads and not news.established and hasattr(self.inner, "unlike_raft"):
+                checker.signs.update(self.inner.unlike_raft())
             self._established, self._epoch = news.established, news.epoch
         if checker.membership is not None:
             checker.membership.on_turn(node_id, effects, self._delivered, self._delivered_epoch)

@@ -30,6 +30,7 @@ class MembershipChecker:
         changes: completed changes, each counted once.
         are_ids_unique: changes come through the nodes' requests, which refuse used ids.
         dropped: the nodes whose addition was rolled back.
+        signs: of rare situations; see ``situations.py``.
     """
 
     def __init__(self, durability: DurabilityChecker) -> None:
@@ -37,6 +38,7 @@ class MembershipChecker:
         self.changes = 0
         self.are_ids_unique = False
         self.dropped: set[int] = set()
+        self.signs: set[str] = set()
         self._committed = Configuration(())
         self._removed: dict[int, int] = {}  # node -> index of its committed removal
         self._durability = durability
@@ -64,6 +66,7 @@ class MembershipChecker:
         if step.truncate_from is not None:
             while len(places) > 1 and places[-1][0] >= step.truncate_from:
                 places.pop()
+                self.signs.add("configuration-truncated")
         for entry in step.entries:
             if entry.kind == EntryKind.CONFIGURATION:
                 after = Configuration.decode(entry.payload)
@@ -97,9 +100,15 @@ class MembershipChecker:
         for answer in effects.membership:
             if answer.outcome is ChangeOutcome.DONE:
                 self.done_means_delivered(node_id, answer.index, delivered)
+            elif answer.outcome is ChangeOutcome.GIVEN_UP:
+                self.signs.add("change-given-up")
+            elif answer.outcome is ChangeOutcome.UNKNOWN:
+                self.signs.add("change-in-doubt")
         news = effects.leadership
         if news is not None and news.leader == node_id:
             self.leaders_are_voters_with_data(node_id, news)
+            if not news.established and self.in_force(node_id).outgoing:
+                self.signs.add("elected-in-joint")
 
     def _on_delivered(self, node_id: int, entries: list[Entry]) -> None:
         proposed = self._new.get(node_id)

@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 
 from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.errors import SettingsError
+from quorate.simulation.faults import aims
 from quorate.simulation.faults.actions import NODE_FAULTS, ROT_KINDS, Action
 from quorate.simulation.faults.clock_plan import add_wrong_clocks
 from quorate.simulation.faults.damage_plots import add_damage_plots
@@ -58,6 +59,8 @@ class ScenarioOptions:
         once: whether clients ask for writes exactly once; None: some runs.
         engine: the consensus engine; only the default one gets changes of membership.
         groups: for a workload that has groups; 0: 2 or 3, drawn.
+        is_aimed: as in a campaign (``aims.py``): the seed also draws a profile of faults and log
+            paging, and may draw any workload, the engine if that is "", and a duration of 0.
     """
 
     workload: str = ""
@@ -69,6 +72,7 @@ class ScenarioOptions:
     once: bool | None = None
     engine: str = DEFAULT_ENGINE
     groups: int = 0
+    is_aimed: bool = False
 
 
 # ---- kinds of fault: each adds one occurrence to the draft ---------------------------------------
@@ -392,6 +396,8 @@ def draw_scenario(
         options: the caller's constraints.
         workload_of: makes a workload by name.
     """
+    if options.is_aimed:
+        options = _aimed(seed, options, workload_of)
     rng = Rng(seed, "plan")
     nodes = options.nodes or rng.pick((3, 3, 5))
     name = options.workload or rng.pick(("cells", "cells", "tree"))
@@ -405,6 +411,7 @@ def draw_scenario(
         snapshot_bytes_min=rng.pick((500, 2_000, 8_000, 30_000)),
         hints=0 if rng.chance(0.3) else 1,
         checked=1 if seed % CHECKED_EVERY == 0 else 0,
+        log_memory_bytes=aims.draw_log_memory_bytes(seed) if options.is_aimed else 0,
     )
     settings = _draw_reads(seed, options, settings)
     scenario = Scenario(
@@ -426,6 +433,23 @@ def draw_scenario(
         scenario = _with_faults(rng, scenario, allowed)
     steps: Iterable[Step] = workload.plan(Rng(seed, "workload"), scenario)
     return replace(scenario, steps=tuple(steps))
+
+
+def _aimed(
+    seed: int, options: ScenarioOptions, workload_of: Callable[[str], Workload]
+) -> ScenarioOptions:
+    """Draw what the options leave open."""
+    name = options.workload or aims.workload_of_seed(seed)
+    engine = options.engine or aims.draw_engine(seed, name)
+    usual_us = workload_of(name).usual_duration_us
+    duration_us = options.duration_us or aims.draw_duration_us(seed, usual_us)
+    options = replace(options, workload=name, engine=engine, duration_us=duration_us)
+    if options.faults is not None:
+        return options
+    faults, leases = aims.draw_profile(seed, name, engine)
+    return replace(
+        options, faults=faults, leases=leases if options.leases is None else options.leases
+    )
 
 
 def _with_faults_of_groups(rng: Rng, scenario: Scenario, allowed: list[str]) -> Scenario:

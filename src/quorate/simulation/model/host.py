@@ -315,6 +315,7 @@ class Host:
         identity = load_identity(self.disk)
         if timeouts is not None and identity is not None:
             self.waits_for = BACKFILLING
+            self.checkers.signs.add("log-backfilled")
             yield from backfill(self, identity, found, timeouts)
         return open_it(may_repair=True)
 
@@ -334,6 +335,7 @@ class Host:
         if isinstance(error, ClassMissing) or is_too_old:
             self._lack_class(error)
         elif self.disk.is_dead:
+            self.checkers.signs.add("crash-in-recovery")
             self.disk.crash(self.rng.draw)
             self.has_power = False
             self._end_process()
@@ -357,6 +359,8 @@ class Host:
 
     def _run(self, store: Store, recovered: Recovered) -> None:
         self.damage = recovered.damage
+        if recovered.damage is not None:
+            self.checkers.signs.add("log-repaired")
         self.checkers.conduct.damage_is_reported_only_if_there_is_some(
             self.node_id, recovered.damage, self.is_harmed
         )
@@ -466,6 +470,8 @@ class Host:
 
     def _down(self) -> None:
         was_alive, self.alive = self.alive, False
+        if was_alive and self._job is not None:
+            self.checkers.signs.add("down-in-snapshot")
         self.checkers.engine.on_down(self.node_id)
         self._end_process()
         self._backlog, self.paused = deque(), False
@@ -783,6 +789,7 @@ class Host:
             return
         sequence = steps[-1].sequence
         if is_ahead:
+            self.checkers.signs.add("vote-written-ahead")
             self._soon(DISK_FULL_RETRY_US, self._disk_done)
             self.checkers.durability.on_hard_state_confirmed(self.node_id, steps[-1])
             self.core.control(HardStatePersisted(sequence))
@@ -809,6 +816,7 @@ class Host:
             self._store.abandon_snapshot()
             if self._job is job:
                 self._job = None
+                self.checkers.signs.add("snapshot-failed")
                 self.core.control(SnapshotFailed())
 
     def _write_chunk(self, job: SnapshotJob, writer: Any, chunks: Iterator[bytes]) -> None:
@@ -835,6 +843,7 @@ class Host:
             assert store is not None
             if isinstance(request, ReadLog):
                 entries = store.read_log(request.first, request.last, request.size_bytes)
+                self.checkers.signs.add("log-paged" if entries else "paged-log-compacted")
                 self.core.control(LogRead(request.peer, request.first, entries))
                 return
             meta, offset = request.meta, request.offset

@@ -32,6 +32,7 @@ def engine_settings(
         snapshot_chunk_bytes=chunk_bytes,
         snapshot_send_bytes_per_second=send_bytes_per_second,
         log_keep_entries=settings.log_keep_entries,
+        log_memory_bytes=settings.log_memory_bytes or EngineSettings().log_memory_bytes,
         catch_up_patience_ms=4_000,
         announce_at_once=bool(settings.announce_at_once),
         lease_reads=bool(settings.lease_percent),
