@@ -1,4 +1,4 @@
-"""The tables of docs/simulation.md, from the code: ``python tools/simulation_page.py``."""
+"""The tables of docs/faults.md and docs/workloads.md: ``python tools/simulation_page.py``."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "src"))
 
 from click.testing import CliRunner
 
-PAGE = Path(__file__).resolve().parents[1] / "docs" / "simulation.md"
+PAGES = [Path(__file__).resolve().parents[1] / "docs" / f"{n}.md" for n in ("faults", "workloads")]
 _PLACE = re.compile(r"(<!-- (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
 
 
@@ -30,6 +30,13 @@ def _table(headings: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
 
 def tables() -> dict[str, str]:
     """Each table by its name on the page."""
+    from quorate.simulation.workloads.catalogue import workload_names
+
+    workloads = [(f"`{name}`", description) for name, description in workload_names().items()]
+    situations = [
+        (f"`{s['name']}`", s["description"], s["needs"] and f"`{s['needs']}`")
+        for s in _ask("situations")
+    ]
     faults, properties = _ask("faults"), _ask("properties")
     kinds = [(f"`{name}`", description) for name, description in faults["kinds"].items()]
     plots = [(f"`{name}`", description) for name, description in faults["plots"].items()]
@@ -40,6 +47,8 @@ def tables() -> dict[str, str]:
         "plots": _table(("plot", "what happens"), plots),
         "actions": _table(("action", "what it does"), actions),
         "properties": _table(("kind", "property", "what must hold", "source"), known),
+        "situations": _table(("situation", "what happens", "needs"), situations),
+        "workloads": _table(("`--workload`", "what runs"), workloads),
     }
 
 
@@ -50,4 +59,5 @@ def renewed(text: str) -> str:
 
 
 if __name__ == "__main__":
-    PAGE.write_text(renewed(PAGE.read_text(encoding="utf-8")), encoding="utf-8")
+    for page in PAGES:
+        page.write_text(renewed(page.read_text(encoding="utf-8")), encoding="utf-8")

@@ -31,7 +31,7 @@ def test_tables_are_those_of_the_code() -> None:
     """
     script = (
         "import sys; sys.path.insert(0, sys.argv[1]); import simulation_page as p;"
-        "sys.exit(p.renewed(p.PAGE.read_text()) != p.PAGE.read_text())"
+        "sys.exit(any(p.renewed(page.read_text()) != page.read_text() for page in p.PAGES))"
     )
     done = subprocess.run([sys.executable, "-c", script, str(ROOT / "tools")], check=False)
     assert done.returncode == 0, "write the tables again: python tools/simulation_page.py"

@@ -1,6 +1,6 @@
 """Syntax of the ``locks`` workload's steps: a verb, perhaps a path, and options.
 
-docs/simulation.md describes the verbs.
+docs/workloads.md describes the verbs.
 """
 
 from __future__ import annotations

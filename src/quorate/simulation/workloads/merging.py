@@ -1,7 +1,7 @@
 """The ``merging`` workload: processes with quorate's own client update one merging value.
 
 Processes and their faults are those of the ``locks`` workload. Some reach only one node, so that
-they depend on its relay while it is cut off. docs/simulation.md describes the steps.
+they depend on its relay while it is cut off. docs/workloads.md describes the steps.
 
 Invariant: when the faults end, the replicas must converge; then the value is sealed.
 """

@@ -1,6 +1,6 @@
 """Syntax of the ``actors`` workload's steps: a verb, accounts and options.
 
-docs/simulation.md describes the verbs.
+docs/workloads.md describes the verbs.
 """
 
 from __future__ import annotations

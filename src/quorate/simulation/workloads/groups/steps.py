@@ -1,6 +1,6 @@
 """Syntax of the ``groups`` workload's steps, and the znodes that they name.
 
-A short name is a letter and the number of the group that owns the znode. docs/simulation.md
+A short name is a letter and the number of the group that owns the znode. docs/workloads.md
 describes the verbs.
 """
 
