@@ -20,13 +20,7 @@ import report
 from results import DIRECTORY, Results, median
 from systems import ROOT, SYSTEMS
 
-PAGES = (
-    ROOT / "README.md",
-    *(
-        ROOT / "docs" / f"{name}.md"
-        for name in ("performance", "cores", "groups", "groups-protocol", "machines")
-    ),
-)
+PAGES = (ROOT / "README.md", ROOT / "docs/performance.md", ROOT / "docs/groups-protocol.md")
 IMAGES = ROOT / "docs" / "images"
 NO_RESULTS = "No results are saved."
 COLUMNS = 3
