@@ -64,6 +64,12 @@ def test_what_a_wheel_says_counts(package: Path, tmp_path: Path) -> None:
     assert build_info.find_commit(package) == ""
 
 
+def test_a_node_without_uvloop_is_told_the_extra() -> None:
+    """The extra also brings ISA-L, which ``pip install uvloop`` would leave out."""
+    assert "quorate-raft[fast]" in build_info.speed_advice("asyncio")[-1]
+    assert "[fast]" not in "".join(build_info.speed_advice("uvloop"))
+
+
 def test_the_version_command_keeps_its_first_line(monkeypatch: pytest.MonkeyPatch) -> None:
     """Programs read the first line; commit and compiled or not follow it."""
     monkeypatch.setattr(build_info, "commit", lambda: NEW)

@@ -29,8 +29,7 @@ try:
     from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 except ImportError:
     raise UsageError(
-        "making certificates needs the package cryptography; install it with: "
-        "pip install cryptography"
+        "making certificates needs an extra, for cryptography: pip install 'quorate-raft[tls]'"
     ) from None
 
 _SERVER, _CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH

@@ -203,8 +203,7 @@ class Watcher:
     "--tls",
     "with_tls",
     is_flag=True,
-    help="TLS on all ports, with certificates made for it in DIR/certs (needs the package "
-    "cryptography).",
+    help="TLS on all ports, with certificates made for it in DIR/certs (needs the extra tls).",
 )
 @click.option(
     "--objects",

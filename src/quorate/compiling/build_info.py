@@ -91,5 +91,5 @@ def speed_advice(loop: str) -> list[str]:
         remedy = "`quorate compile` and a restart save a third of the CPU"
         advice.append(f"it runs the sources{because} ({remedy})")
     if loop != "uvloop":
-        advice.append("it runs without uvloop (pip install uvloop)")
+        advice.append("it runs without uvloop (pip install 'quorate-raft[fast]')")
     return advice
