@@ -1,13 +1,12 @@
-"""Runs the examples of README.md and docs/tutorial.md, and checks the links of all pages.
+"""Runs the examples of README.md, and checks the links of all pages.
 
-``make up`` is replaced by the same cluster on free ports. ``make test`` is only dry-run, because it
-includes this test. Every other block runs as written.
+``make up`` is replaced by the same cluster on free ports. ``make test`` and ``make docs`` are only
+dry-run. Every other block runs as written.
 """
 
 from __future__ import annotations
 
 import re
-import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -16,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from support import ROOT
-from support.harness import environment, quorate_command
+from support.harness import environment
 from support.local_cluster import local_cluster, on_ports
 
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -24,7 +23,7 @@ LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")
 SOURCE_PATH = re.compile(
     r"(?<=`)(?:\w+/)+(?:\w+\.\w+)?(?=`|::)|(?<= )(?:tests|tools|bench|deploy)/[\w/-]*(?:\.[\w*]+)?"
 )
-NOT_SOURCES = {"code/", "tests/released/COMMIT/programs/"}
+NOT_SOURCES = {"build/site/index.html", "code/", "tests/released/COMMIT/programs/"}
 FOLDERS = {f"{path.name}/" for top in ("src", "tests") for path in (ROOT / top).glob("**/")}
 """A folder's name alone is relative to one that its sentence or row names."""
 PAGES = sorted(
@@ -74,11 +73,6 @@ def readme() -> str:
 
 
 @pytest.fixture(scope="module")
-def tutorial() -> str:
-    return (ROOT / "docs" / "tutorial.md").read_text(encoding="utf-8")
-
-
-@pytest.fixture(scope="module")
 def base_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
     with local_cluster(tmp_path_factory.mktemp("readme")) as port:
         yield port
@@ -86,36 +80,21 @@ def base_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
 
 @pytest.mark.short
 @pytest.mark.process
-def test_python_blocks_run_in_order_and_print_what_they_promise(
-    readme: str, tutorial: str, base_port: int
-) -> None:
+@pytest.mark.parametrize("page", ["README.md", "docs/works-with.md"])
+def test_python_blocks_run_in_order_and_print_what_they_promise(page: str, base_port: int) -> None:
     """The first lock and the kazoo lock work as shown (ZK-12, RF-1)."""
-    program = "\n".join(blocks(readme, "python"))
+    program = "\n".join(blocks((ROOT / page).read_text(encoding="utf-8"), "python"))
     out = run([sys.executable, "-"], input=on_ports(program, base_port))
     assert out.splitlines() == promised_output(program) != []
-    program = "\n".join(blocks(tutorial, "python"))
-    assert "lock held" in run([sys.executable, "-"], input=on_ports(program, base_port))
 
 
-@pytest.mark.short
-@pytest.mark.process
-def test_shell_blocks_run(tutorial: str, base_port: int, tmp_path: Path) -> None:
-    """Every shell block of the tutorial runs as written and exits 0."""
-    commands = blocks(tutorial, "sh")
-    assert len(commands) >= 2
-    admin = ",".join(f"127.0.0.1:{base_port + 200 + k}" for k in range(3))
-    for command in commands:
-        text = command.replace(".venv/bin/quorate", shlex.join(quorate_command()))
-        text = text.replace("quorate-data", shlex.quote(str(tmp_path)))
-        text = f"export QUORATE_ADMIN={admin}\n{text}"
-        assert run(["/bin/sh", "-euc", on_ports(text, base_port)]).strip()
-
-
-def test_the_two_commands_of_the_page_are_what_make_does(readme: str) -> None:
+def test_the_commands_of_the_page_are_what_make_does(readme: str) -> None:
     """``make up`` is ``quorate up``, and ``make test`` runs every check that the page names."""
     lines = "".join(blocks(readme, "sh")).splitlines()
     commands = [line.partition("#")[0].strip() for line in lines]
-    assert commands == ["git clone ADDRESS quorate && cd quorate", "make up", "make test"]
+    assert commands[0] == "git clone ADDRESS quorate && cd quorate"
+    assert commands[1:] == ["make up", "make test", "make docs"]
+    assert "tools/docs_site.py" in run(["make", "--dry-run", "docs"])
     assert "quorate up" in run(["make", "--dry-run", "up"])
     recipe = run(["make", "--dry-run", "test"])
     steps = ("ruff check", "ruff format --check", "mypy", "lint-imports", "pytest")
