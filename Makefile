@@ -6,7 +6,9 @@
 #   ARGS='--nodes 5'     further arguments for `quorate up`
 #   TESTS='-k lock'      further arguments for pytest
 #   ARGS='--quick'       further arguments for `make bench`
+#   DOCS_PORT=8080       the port of `make docs-serve` (default: 8000)
 
+DOCS_PORT := 8000
 VENV := .venv
 BIN  := $(VENV)/bin
 PIP  := $(BIN)/python -m pip install --quiet --disable-pip-version-check
@@ -15,12 +17,14 @@ PURE := not process and not conformance
 QUICK := -o testpaths='tests/unit tests/consensus' \
 	--ignore tests/unit/property --ignore tests/unit/simulation
 
-.PHONY: help up compiled wheel quick test test-long lint types unit process conformance \
+.PHONY: help up docs docs-serve compiled wheel quick test test-long lint types unit process conformance \
 	newest-python applications browser kubernetes generated acceptance bench bench-peers promtool clean
 .DELETE_ON_ERROR:
 
 help:
 	@echo "make up            a three-node cluster on this machine, until Ctrl-C"
+	@echo "make docs          the manual and the playground as a site, in build/site"
+	@echo "make docs-serve    the same, served on this machine at port $(DOCS_PORT), until Ctrl-C"
 	@echo "make compiled      compile the request path: a third less CPU from the next start on"
 	@echo "make wheel         a wheel with compiled modules, in dist"
 	@echo "make quick         while editing: ruff, unit tests and the papers' rules, in a minute"
@@ -59,6 +63,11 @@ $(VENV)/.conformance: $(VENV)/.test
 	@$(PIP) -e '.[test,conformance]' && touch $@ || \
 	  echo "the extra 'conformance' cannot be installed here: kazoo's suite will be skipped" >&2
 
+$(VENV)/.docs: pyproject.toml | $(VENV)/.run
+	@echo "installing what builds the site"
+	@$(PIP) -e '.[docs]'
+	@touch $@
+
 $(VENV)/.bench: pyproject.toml | $(VENV)/.run
 	@$(PIP) -e '.[bench]' && touch $@ || \
 	  echo "the extra 'bench' cannot be installed here: some Python clients will be left out" >&2
@@ -77,6 +86,14 @@ up: $(VENV)/.run
 	@$(if $(filter no,$(COMPILE)),,$(BIN)/python deploy/compile_modules.py --beside $$$$;) \
 	exec $(BIN)/quorate up $(ARGS)
 
+# ---- the manual ---------------------------------------------------------------------------------
+
+docs: $(VENV)/.docs
+	@$(BIN)/python tools/docs_site.py build/site
+
+docs-serve: docs
+	@$(BIN)/python -m http.server --bind 127.0.0.1 --directory build/site $(DOCS_PORT)
+
 # ---- testing ------------------------------------------------------------------------------------
 
 # Which test is in which tier: tests/support/tiers.py.
@@ -89,7 +106,7 @@ quick: $(VENV)/.test
 test: lint types
 	$(BIN)/pytest -q -n auto --tier short $(TESTS)
 
-test-long: $(VENV)/.conformance
+test-long: $(VENV)/.conformance $(VENV)/.docs
 	@if command -v cc > /dev/null; then $(MAKE) --no-print-directory -j2 wheel newest-python; \
 	else echo "no C compiler here: nodes run the sources, and the wheel is not tested" >&2; fi
 	$(BIN)/pytest -q -n auto --tier long $(TESTS)
@@ -134,8 +151,8 @@ kubernetes: | $(VENV)/.run
 	@deploy/helm/install_tools $(VENV)
 
 generated: acceptance
-	for tool in sync_twin known_bugs_page metrics_page simulation_page imports_table \
-	  kubernetes_manifest; do \
+	for tool in sync_twin known_bugs_page simulation_page imports_table kubernetes_manifest \
+	  api_page commands_page settings_page metrics_page events_page; do \
 	  $(BIN)/python tools/$$tool.py || exit; done
 
 acceptance: $(VENV)/.test

@@ -83,7 +83,7 @@ groups:
         annotations:
           summary: Leadership in {{ $labels.cluster }} moved {{ $value | humanize }} times in 10 minutes
           action: >-
-            quorate_role_changes_total names the causes; see docs/monitoring.md. Timeouts mean a
+            quorate_role_changes_total names the causes; see docs/events.md. Timeouts mean a
             starved process or a bad network; consider a longer election_timeout.
 
       - alert: QuorateDiskStalls

@@ -1,6 +1,6 @@
 """The catalogue of log events, each with its level, message and fields.
 
-Text lines, JSON lines and the table in docs/monitoring.md are generated from it; ``event_log.py``
+Text lines, JSON lines and the table in docs/events.md are generated from it; ``event_log.py``
 writes the lines. Rate limiting applies per event and value of its ``key`` field.
 
 Invariant: every ``log`` passes all fields that the message uses; a missing one raises.
@@ -27,7 +27,7 @@ class Event:
         name: the stable identifier in JSON lines.
         level: of ``logging``.
         message: the message, with fields in braces.
-        meaning: for the table in docs/monitoring.md.
+        meaning: for the table in docs/events.md.
         key: the field whose values are rate-limited separately; empty for none.
         has_lines: the message may have several lines. They are indented, so that none passes for
             an event; in other messages a line break is escaped, like all control characters.

@@ -6,7 +6,7 @@
     variables   environment variables that are neither settings nor options
     pytest      fixtures, markers and options of the plugin
     metrics     the tables of docs/metrics.md, which another test compares with the code
-    events      the table of docs/monitoring.md, likewise
+    events      the tables of docs/events.md, likewise
     models      what ``quorate check --models`` lists
     faults      what ``quorate simulate faults`` lists: kinds, plots, actions of scenario files
 
@@ -89,7 +89,7 @@ def offered() -> dict[str, dict[str, Facts]]:
         },
         "events": {
             name: {"fields": re.findall(r"{(\w+)", line)}
-            for name, _, line, _ in _table("monitoring.md", "event")
+            for name, _, line, _ in _table("events.md", "event")
         },
         "models": dict(_models()),
         "faults": dict(_faults()),

@@ -11,17 +11,11 @@ DOCS = ROOT / "docs"
 ROW = re.compile(r"^\| (`.*?) \| (.*?) \| (.*?) \|$", re.MULTILINE)
 
 
-def test_every_limit_is_in_the_table_with_its_default() -> None:
-    """In the order of ``--help``; defaults that follow from the tick are said so."""
+def test_every_limit_is_in_the_table() -> None:
+    """In the order of ``--help``, and with reasons that the log gives."""
     text = (DOCS / "limits.md").read_text(encoding="utf-8")
-    told = [(name.strip("`"), default) for name, default, _ in ROW.findall(text)]
-    computed = {"session_timeout_min": "2 ticks", "session_timeout_max": "60s"}
-    computed["data_max"] = "[follows the memory](#total-data)"
-    assert told == [
-        (setting.key, setting.default or computed[setting.key])
-        for setting in LIMIT_SETTINGS
-        if setting.key != "four_letter_words"
-    ]
+    told = re.findall(r"^\| \[`(\w+)`\]\(settings\.md#\1\) \|", text, re.MULTILINE)
+    assert told == [setting.key for setting in LIMIT_SETTINGS if setting.key != "four_letter_words"]
     reasons = re.findall(r"\*((?:too|no|its)\s[^*]+)\*", text)
     assert {" ".join(reason.split()) for reason in reasons} <= set(REASONS)
 
