@@ -12,16 +12,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from quorate.client.core.effects import Effects, SessionSettings
-from quorate.client.core.merging.replicas import Replicas
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.routing.router import Router
 from quorate.client.core.session import SessionCore
 from quorate.simulation.model.sockets import Route, Socket, Sockets
 from quorate.simulation.world import Rng
+
+if TYPE_CHECKING:  # it loads msgspec, which the playground lacks in a browser
+    from quorate.client.core.merging.replicas import Replicas
 
 
 class _WideRng:
