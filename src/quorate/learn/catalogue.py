@@ -13,12 +13,14 @@ from quorate.learn.experiments import (
     liveness,
     state_machines,
     true_time,
+    why,
 )
 from quorate.learn.stories.catalogue import STORY_MODULES, story_named
 from quorate.learn.story import Story
 
 STORIES = tuple(map(story_named, STORY_MODULES))
 EXPERIMENTS = (
+    why.WHY,
     liveness.TIMEOUTS,
     liveness.BIVALENCE,
     liveness.STABILISATION,
@@ -34,7 +36,7 @@ EXPERIMENTS = (
     engine_comparison.ENGINES,
     true_time.TRUE_TIME,
 )
-LESSONS: tuple[Story | Experiment, ...] = (*STORIES, *EXPERIMENTS)
+LESSONS: tuple[Story | Experiment, ...] = (EXPERIMENTS[0], *STORIES, *EXPERIMENTS[1:])
 
 
 def lesson_named(name: str) -> Story | Experiment:

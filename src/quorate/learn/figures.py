@@ -1,6 +1,7 @@
 """The pictures of experiments: bars, a table, histories and a cycle, each as text and as SVG.
 
-They need no plotting library. Colour is never the only signal: every mark also has a text.
+They need no plotting library. Colour is never the only signal: every mark also has a text. Where
+there is little room, a figure wraps its labels or takes another shape; it cuts nothing off.
 """
 
 from __future__ import annotations
@@ -10,14 +11,19 @@ import textwrap
 from collections.abc import Sequence
 from dataclasses import dataclass
 from html import escape
+from itertools import zip_longest
 from typing import Literal, NamedTuple, TypeAlias
 
 Tone: TypeAlias = Literal["plain", "good", "bad", "warning"]
 
 WIDTH_PX = 1000
-_MARGIN_PX = 24
-_CHARACTER_PX = 7.4
+NARROW_PX = 340
+_ROOMY_PX = 400
+_CHARACTER_PX = 7.8
+_TITLE_CHARACTER_PX = 9.4
+_LINE_PX = 17
 _ROW_PX = 28
+_PADDING_PX = 14
 _BAR_COLUMNS = 30
 _STYLE = """
 svg { --paper: #fff; --text: #1c1e24; --plain: #7d8796; --good: #0072b2; --bad: #d55e00;
@@ -42,6 +48,59 @@ class Cell(NamedTuple):
 
 Rows: TypeAlias = list[list[Cell]]
 """A figure for the terminal; the caller aligns the columns."""
+
+
+def narrowed(rows: Rows, room: int) -> list[int]:
+    """Widths of columns, in characters, that add up to at most ``room``; words break last."""
+    widths, words = _longest(rows, "\n"), _longest(rows, " ")
+    while sum(widths) > max(room, len(widths)):
+        widest = max(range(len(widths)), key=lambda at: (widths[at] > words[at], widths[at]))
+        widths[widest] -= 1
+    return widths
+
+
+def _longest(rows: Rows, separator: str) -> list[int]:
+    columns = zip_longest(*rows, fillvalue=Cell(""))
+    return [max(len(it) for cell in each for it in cell.text.split(separator)) for each in columns]
+
+
+def wrap(text: str, characters: float) -> list[str]:
+    """The lines of a label."""
+    if len(text) <= characters:
+        return [text]
+    return textwrap.wrap(text, max(1, int(characters)), break_on_hyphens=False)
+
+
+def _lines(
+    x: float, y: float, lines: list[str], style: str = "", anchor: str = "start"
+) -> list[str]:
+    return [_text(x, y + _LINE_PX * row, line, style, anchor) for row, line in enumerate(lines)]
+
+
+def _grid(rows: Rows, width: float, *, has_headings: bool) -> tuple[list[str], float]:
+    """Cells that wrap, and their height. A row of one cell is a heading over the whole width."""
+    full = [row for row in rows if len(row) > 1] or rows
+    counts = narrowed(full, _characters(width, len(full[0])))
+    needs = [count * _CHARACTER_PX + _PADDING_PX for count in counts]
+    widths = [width * need / sum(needs) for need in needs]
+    parts, y = [], 0
+    for number, row in enumerate(rows):
+        is_heading = len(row) < len(counts) or (has_headings and not number)
+        rooms = counts if len(row) == len(counts) else [_characters(width, 1) * 7 // 8]
+        texts = [wrap(cell.text, room) for cell, room in zip(row, rooms, strict=True)]
+        height = _ROW_PX + _LINE_PX * (max(map(len, texts)) - 1)
+        for column, (cell, lines) in enumerate(zip(row, texts, strict=True)):
+            x = sum(widths[:column])
+            if not is_heading:
+                length = (widths[column] - 3) * cell.share
+                parts.append(_box(x, y, length, height - 3, f"pale {cell.tone}"))
+            parts += _lines(x + 6, y + 12, lines, "strong" if is_heading else "")
+        y += height
+    return parts, y
+
+
+def _characters(width: float, columns: int) -> int:
+    return int((width - columns * _PADDING_PX) / _CHARACTER_PX)
 
 
 def _text(x: float, y: float, text: str, style: str = "", anchor: str = "start") -> str:
@@ -73,13 +132,13 @@ class Bars:
     def _length(self, bar: Bar, longest: float) -> int:
         return math.ceil(longest * bar.value / (max(each.value for each in self.bars) or 1))
 
-    def text(self) -> Rows:
-        """The figure for a terminal."""
+    def text(self, columns: int) -> Rows:
+        """The figure for a terminal of this width."""
+        room = columns - 5 - max(len(bar.label) for bar in self.bars)
+        room -= max(len(bar.text) for bar in self.bars)
+        longest = min(_BAR_COLUMNS, max(_BAR_COLUMNS // 3, room))
         return [
-            [
-                Cell(bar.label),
-                Cell(f"{'#' * self._length(bar, _BAR_COLUMNS)} {bar.text}", bar.tone),
-            ]
+            [Cell(bar.label), Cell(f"{'#' * self._length(bar, longest)} {bar.text}", bar.tone)]
             for bar in self.bars
         ]
 
@@ -87,13 +146,21 @@ class Bars:
         """Its elements and its height."""
         left = max(len(bar.label) for bar in self.bars) * _CHARACTER_PX + 16
         longest = width - left - max(len(bar.text) for bar in self.bars) * _CHARACTER_PX - 16
-        parts = []
-        for row, bar in enumerate(self.bars):
-            y, length = row * _ROW_PX, self._length(bar, longest)
-            parts.append(_text(0, y + 10, bar.label))
-            parts.append(_box(left, y, length, 20, bar.tone))
-            parts.append(_text(left + length + 8, y + 10, bar.text))
-        return parts, len(self.bars) * _ROW_PX
+        parts, y = [], 0
+        for bar in self.bars:
+            if longest < width / 4:  # the texts go above the bar
+                lines = wrap(f"{bar.label}: {bar.text}", width / _CHARACTER_PX)
+                parts += _lines(0, y + 8, lines)
+                y += _LINE_PX * len(lines)
+                parts.append(_box(0, y + 1, self._length(bar, width), 10, bar.tone))
+                y += 20
+            else:
+                length = self._length(bar, longest)
+                parts.append(_text(0, y + 10, bar.label))
+                parts.append(_box(left, y, length, 20, bar.tone))
+                parts.append(_text(left + length + 8, y + 10, bar.text))
+                y += _ROW_PX
+        return parts, y
 
 
 @dataclass(frozen=True)
@@ -104,24 +171,26 @@ class Table:
     headings: Sequence[str]
     rows: Rows
 
-    def text(self) -> Rows:
-        """The figure for a terminal."""
-        return [[Cell(heading) for heading in self.headings], *self.rows]
+    def _rows(self, room: int) -> tuple[Rows, bool]:
+        """The table, or if that is too wide a list for each row; and whether it is the table."""
+        rows = [[Cell(heading) for heading in self.headings], *self.rows]
+        first, *others = _longest(rows, " ")
+        if max(first, min(_longest(rows, "\n")[0], room // 3)) + sum(others) <= room:
+            return rows, True
+        lists = []
+        for label, *cells in self.rows:
+            lists += [[label], *map(list, zip(rows[0][1:], cells, strict=True))]
+        return lists, False
+
+    def text(self, columns: int) -> Rows:
+        """The figure for a terminal of this width."""
+        rows, is_table = self._rows(columns - 2 * len(self.headings))
+        return rows if is_table else [row if len(row) == 1 else [Cell(""), *row] for row in rows]
 
     def svg(self, width: float) -> tuple[list[str], float]:
         """Its elements and its height."""
-        rows = self.text()
-        needs = [max(len(cell.text) for cell in column) + 4 for column in zip(*rows, strict=True)]
-        widths = [width * need / sum(needs) for need in needs]
-        parts = []
-        for number, row in enumerate(rows):
-            for column, cell in enumerate(row):
-                x, y = sum(widths[:column]), number * _ROW_PX
-                if number:
-                    length = (widths[column] - 3) * cell.share
-                    parts.append(_box(x, y, length, _ROW_PX - 3, f"pale {cell.tone}"))
-                parts.append(_text(x + 8, y + 12, cell.text, "" if number else "strong"))
-        return parts, len(rows) * _ROW_PX
+        rows, is_table = self._rows(_characters(width, len(self.headings)))
+        return _grid(rows, width, has_headings=is_table)
 
 
 class Span(NamedTuple):
@@ -150,28 +219,66 @@ class Timeline:
             rows.setdefault(span.client, []).append((int(span.start * unit), length, span))
         return rows
 
-    def text(self) -> Rows:
-        """The figure for a terminal."""
-        rows = []
-        for client, spans in self._rows(66).items():
+    def text(self, columns: int) -> Rows:
+        """The figure for a terminal of this width."""
+        rows, room = [], columns - 5 - max(len(span.client) for span in self.spans)
+        for client, spans in self._rows(min(66, room)).items():
             line = ""
             for start, length, span in spans:
                 text = f" {span.text} WRONG " if span.tone == "bad" else f" {span.text} "
                 line = f"{line.ljust(start)}[{text.center(length - 2, '-')}]"
+            if len(line) > room:
+                return self._listed()
             rows.append([Cell(client), Cell(line)])
         return rows
+
+    def _listed(self) -> Rows:
+        """An operation on each row, with its text beside its bar."""
+        return [
+            [
+                Cell(it.client),
+                Cell(f"{'.' * 2 * it.start}[{'-' * (2 * (it.end - it.start) - 1)}]"),
+                Cell(f"{it.text} WRONG" if it.tone == "bad" else it.text, it.tone),
+            ]
+            for it in sorted(self.spans, key=lambda span: span.start)
+        ]
 
     def svg(self, width: float) -> tuple[list[str], float]:
         """Its elements and its height."""
         parts, rows, left = [], self._rows(width - 60), 60
+        boxes = [(length, span) for spans in rows.values() for _, length, span in spans]
+        if any(length < len(_marked(span)) * _CHARACTER_PX * 0.9 for length, span in boxes):
+            return self._upright(width)
         for row, (client, spans) in enumerate(rows.items()):
             y = row * _ROW_PX
             parts.append(_text(0, y + 12, client))
             for start, length, span in spans:
-                text = f"✗ {span.text}" if span.tone == "bad" else span.text
                 parts.append(_box(left + start, y, length, 24, f"pale {span.tone}"))
-                parts.append(_text(left + start + length / 2, y + 12, text, anchor="middle"))
+                parts.append(
+                    _text(left + start + length / 2, y + 12, _marked(span), anchor="middle")
+                )
         return parts, len(rows) * _ROW_PX
+
+    def _upright(self, width: float) -> tuple[list[str], float]:
+        """A column for each client, and time from top to bottom."""
+        clients = sorted({span.client for span in self.spans})
+        pitch = width / len(clients)
+        texts = {span: wrap(_marked(span), _characters(pitch, 1)) for span in self.spans}
+        unit = max((len(texts[it]) * _LINE_PX + 8) / (it.end - it.start + 0.8) for it in texts)
+        parts = [
+            _text(pitch * (at + 0.5), 10, it, "strong", "middle") for at, it in enumerate(clients)
+        ]
+        for span, lines in texts.items():
+            x, y = pitch * clients.index(span.client), _ROW_PX + span.start * unit
+            height = (span.end - span.start + 0.8) * unit
+            parts.append(_box(x, y, pitch - 4, height, f"pale {span.tone}"))
+            top = y + (height - _LINE_PX * (len(lines) - 1)) / 2
+            parts += _lines(x + pitch / 2 - 2, top, lines, anchor="middle")
+        return parts, _ROW_PX + (max(span.end for span in self.spans) + 0.8) * unit
+
+
+def _marked(span: Span) -> str:
+    return f"✗ {span.text}" if span.tone == "bad" else span.text
 
 
 @dataclass(frozen=True)
@@ -182,7 +289,7 @@ class Cycle:
     legend: str
     states: Sequence[tuple[str, Sequence[Cell]]]
 
-    def text(self) -> Rows:
+    def text(self, _columns: int) -> Rows:
         """The figure for a terminal."""
         marks = ["+->", *["|  "] * (len(self.states) - 2), "+--"]
         return [
@@ -192,6 +299,11 @@ class Cycle:
 
     def svg(self, width: float) -> tuple[list[str], float]:
         """Its elements and its height."""
+        if width < _ROOMY_PX:
+            rows = [[Cell(self.legend)]]
+            for step, exits in self.states:
+                rows += [[Cell(""), cell] for cell in exits] + [[Cell(f"↓ {step}")]]
+            return _grid([*rows, [Cell("↺ and again from the top")]], width, has_headings=False)
         radius, middle = 250, 310
 
         def at(place: float, out_x: float = 0, out_y: float = 0) -> tuple[float, float]:
@@ -219,21 +331,24 @@ class Cycle:
 Figure: TypeAlias = Bars | Table | Timeline | Cycle
 
 
-def draw(title: str, figures: Sequence[Figure], columns: int = 1) -> str:
+def draw(title: str, figures: Sequence[Figure], columns: int = 1, width: int = WIDTH_PX) -> str:
     """One self-contained SVG image of the figures, row by row."""
-    pitch = (WIDTH_PX - _MARGIN_PX) / columns
+    margin = 24 if width >= _ROOMY_PX else 10
+    pitch = (width - margin) / columns
     body = []
-    top = bottom = float(_MARGIN_PX)
+    top = bottom = float(margin)
     for number, figure in enumerate(figures):
         if number % columns == 0:
             top = bottom
-        parts, height = figure.svg(pitch - _MARGIN_PX)
-        x = _MARGIN_PX + number % columns * pitch
-        body.append(_text(x, top + 8, figure.title, "title"))
-        body += [f'<g transform="translate({x:.0f} {top + 30:.0f})">', *parts, "</g>"]
-        bottom = max(bottom, top + 30 + height + _MARGIN_PX)
+        parts, height = figure.svg(pitch - margin)
+        x = margin + number % columns * pitch
+        lines = wrap(figure.title, (pitch - margin) / _TITLE_CHARACTER_PX)
+        below = top + 13 + _LINE_PX * len(lines)
+        body += _lines(x, top + 8, lines, "title")
+        body += [f'<g transform="translate({x:.0f} {below:.0f})">', *parts, "</g>"]
+        bottom = max(bottom, below + height + 24)
     head = (
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH_PX} {bottom:.0f}" '
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {bottom:.0f}" '
         f'aria-label="{escape(title)}"><style>{_STYLE}</style>'
         '<marker id="tip" refX="6" refY="3" markerWidth="6" markerHeight="6" orient="auto">'
         '<path d="M0 0L6 3L0 6z" class="plain"/></marker>'

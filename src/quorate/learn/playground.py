@@ -35,7 +35,7 @@ from quorate.learn.run_state import node_name
 from quorate.learn.scripted_run import ScriptedRun, scenario_for
 from quorate.learn.stories.catalogue import STORY_MODULES, story_named
 from quorate.learn.story import Moment, Story, tell, tell_steps
-from quorate.learn.words import WORDS
+from quorate.learn.words import TITLES, in_words_of, word
 from quorate.mutants.mutant import Mutant
 from quorate.runpage.writer import MESSAGES_KEPT
 from quorate.simulation.properties import Violation
@@ -93,12 +93,12 @@ class Playground:
         self.run.update()
 
     def _start(self, engine: str, nodes: int, seed: int, without: str | None) -> None:
-        if engine not in WORDS:
-            raise UsageError(f"there is no engine {engine!r}; there are {', '.join(WORDS)}")
+        if engine not in TITLES:
+            raise UsageError(f"there is no engine {engine!r}; there are {', '.join(TITLES)}")
         _check_number("the number of nodes", nodes, 1, NODES_MAX)
         self.mutant = _rule_named(without, engine)
         self._open(ScriptedRun(replace(scenario_for(nodes, engine=engine), seed=seed)))
-        self.run.writer.head["title"] = f"Playground: {WORDS[engine].title}"
+        self.run.writer.head["title"] = f"Playground: {TITLES[engine]}"
         self.run.hand_over(seed)
         with self._judged():
             self.run.start({})
@@ -172,19 +172,24 @@ class Playground:
     def _end(self, violation: Violation) -> None:
         self.run.recorder.finish(violation)
         broken = violation.property
-        self.violation = {"name": broken.name, "claim": broken.claim, "source": broken.source}
-        self.violation["seen"] = str(violation.detail)
+        claim, seen = (in_words_of(self.engine, it) for it in (broken.claim, violation.detail))
+        self.violation = {
+            "name": broken.name,
+            "claim": claim,
+            "source": broken.source,
+            "seen": seen,
+        }
 
     def _news(self, first: int) -> Iterator[str]:
         """Changes of leadership and answers to clients, from this line of the recording on."""
-        run, word = self.run, WORDS[self.engine].epoch
+        run, epoch = self.run, word(self.engine, "epoch")
         for at in range(first, len(run.writer.events)):
             match run.writer.events[at]:
                 case (_, "n", node, {"r": role}):
                     name = node_name(node)
                     if role in "CL":
                         does = "leads" if role == "L" else "starts"
-                        yield f"Node {name} {does} {word} {self._last(node, 't', at)}."
+                        yield f"Node {name} {does} {epoch} {self._last(node, 't', at)}."
                     elif self._last(node, "r", at - 1) == "L":
                         yield f"Node {name} no longer leads."
                 case (_, "w", number, _):
@@ -253,7 +258,7 @@ class Playground:
                 "id": number,
                 "from": message["sender"],
                 "to": message["to"],
-                "kind": message["kind"],
+                "kind": moves.name_of(message),
                 "text": self._describe(message),
                 "heartbeat": moves.is_heartbeat(message),
             }
@@ -281,7 +286,7 @@ class Playground:
 def menu(*, steps: bool = True) -> dict[str, Any]:
     """What there is to choose, as JSON. With ``steps`` it runs every story, which takes seconds."""
     return {
-        "engines": [{"name": name, **words._asdict()} for name, words in WORDS.items()],
+        "engines": [{"name": name, "title": title} for name, title in TITLES.items()],
         "limits": {"nodes": NODES_MAX, "time_us": TIME_MAX_US, "commands": COMMANDS_MAX},
         "commands": [
             {"name": name, "usage": usage(name), **verb._asdict()} for name, verb in VERBS.items()

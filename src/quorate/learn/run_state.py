@@ -13,7 +13,7 @@ from typing import Any
 from quorate.runpage.writer import GROUP_STRIDE, RunWriter
 
 _ROLES = {"F": "follower", "P": "pre-candidate", "C": "candidate", "L": "leader"}
-_FIELDS = {"t": "epoch", "v": "vote", "l": "leader", "c": "commit"}
+_FIELDS = {"t": "epoch", "v": "vote", "l": "leader", "c": "commit", "k": "accepted"}
 
 
 @dataclass(slots=True)
@@ -26,6 +26,7 @@ class Node:
     vote: int = 0
     leader: int = 0
     commit: int = 0
+    accepted: int = 0  # Paxos: the highest ballot of a value; ZAB: the epoch of its history
     due_us: int = 0
     is_paused: bool = False
     log: list[int] = field(default_factory=list)

@@ -24,9 +24,7 @@ from quorate.simulation.workloads.groups.steps import path_of
 from quorate.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.storage.store import Store
 
-SCENARIO = replace(
-    scenario_for(3, snapshot_bytes_min=1 << 20), workload="groups", groups=2, clients=3
-)
+SCENARIO = replace(scenario_for(3), workload="groups", groups=2, clients=3)
 _ACCOUNTS = {"a1": 1, "b1": 1, "a2": 2, "b2": 2}
 _ELECTION_MS = 1_000
 

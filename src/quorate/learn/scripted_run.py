@@ -46,7 +46,11 @@ _WAIT_MAX_US = 3_000_000
 def scenario_for(nodes: int, spares: int = 0, engine: str = "raft", **settings: int) -> Scenario:
     """A cluster for a scripted run, without faults or requests."""
     timing = RunSettings(
-        election_timeout_ms=TIMEOUT_MS, heartbeat_ms=100, election_retries=0, hints=0
+        election_timeout_ms=TIMEOUT_MS,
+        heartbeat_ms=100,
+        election_retries=0,
+        hints=0,
+        snapshot_bytes_min=1 << 20,  # the reader sees whole logs
     )
     return Scenario(
         1,

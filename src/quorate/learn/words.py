@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any, NamedTuple
 
+from quorate.consensus.registry import inspector
 from quorate.learn.run_state import Node, node_name
 
-
-class Words(NamedTuple):
-    """What an engine calls an epoch, a place in the log, and a decided entry."""
-
-    title: str
-    epoch: str
-    entry: str
-    committed: str
+TITLES = {"raft": "Raft", "paxos": "Multi-Paxos", "zab": "ZAB"}
 
 
 class Standing(NamedTuple):
@@ -23,41 +18,33 @@ class Standing(NamedTuple):
     facts: dict[str, str]
 
 
-WORDS = {
-    "raft": Words("Raft", "term", "entry", "committed"),
-    "paxos": Words("Multi-Paxos", "ballot", "slot", "chosen"),
-    "zab": Words("ZAB", "epoch", "proposal", "committed"),
-}
-_ROLES = {
-    "paxos": {"follower": "acceptor", "pre-candidate": "canvassing", "candidate": "proposer"},
-    "zab": {
-        "follower": "following",
-        "pre-candidate": "looking",
-        "candidate": "looking",
-        "leader": "leading",
-    },
-}
+def word(name: str, common: str) -> str:
+    """An engine's word for "epoch", "entry" or "committed"."""
+    return inspector(name).vocabulary().get(common, common)
 
 
-def role_name(engine: str, role: str) -> str:
-    """An engine's word for a role of ``Node``."""
-    return _ROLES.get(engine, {}).get(role, role)
+def in_words_of(name: str, text: str) -> str:
+    """A checker's text, with this engine's word for an epoch."""
+    own = word(name, "epoch")
+    return (
+        text
+        if own == "epoch"
+        else re.sub(r"\b([Aa])n epoch", r"\1 epoch", text).replace("epoch", own)
+    )
 
 
 def standing(name: str, node: Node, engine: Any) -> Standing:
-    """Describe a node; ``engine`` is None while it is down."""
-    role, vote = role_name(name, node.role), node_name(node.vote) if node.vote else "-"
+    """Describe a node of the engine ``name``; ``engine`` is None while it is down."""
+    role = inspector(name).vocabulary().get(f"{node.role} role", node.role)
     if name == "paxos":
         phase = {"candidate": "1", "leader": "2"}.get(node.role, "-")
-        promise = f"ballot {node.epoch}" if node.epoch else "-"
-        return Standing(role, {"phase": phase, "promise": promise})
+        promise, accepted = (f"ballot {it}" if it else "-" for it in (node.epoch, node.accepted))
+        return Standing(role, {"phase": phase, "promise": promise, "accepted": accepted})
     if name == "zab":
-        if role == "following" and not node.leader:
-            role = "looking"
-        zxid = zxid_of(node.log, len(node.log))
-        return Standing(
-            role, {"phase": _zab_phase(node, engine), "epoch": str(node.epoch), "zxid": zxid}
-        )
+        roles = {"leader": "leading", "follower": "following" if node.leader else "looking"}
+        facts = {"phase": _zab_phase(node, engine), "epoch": str(node.epoch)}
+        return Standing(roles.get(role, role), facts | {"zxid": zxid_of(node.log, len(node.log))})
+    vote = node_name(node.vote) if node.vote else "-"
     return Standing(role, {"term": str(node.epoch), "vote": vote})
 
 
@@ -73,5 +60,5 @@ def _zab_phase(node: Node, engine: Any) -> str:
         return "broadcast" if engine.state.is_established else "sync"
     if node.role == "follower" and node.leader:
         return "broadcast" if engine.synchronised_epoch == node.epoch else "sync"
-    is_waiting = node.role == "follower" and node.vote and engine.accepted_epoch < node.epoch
-    return "discovery" if node.role == "candidate" or is_waiting else "election"
+    has_promised = node.role == "follower" and node.vote and node.accepted < node.epoch
+    return "discovery" if node.role == "candidate" or has_promised else "election"

@@ -28,7 +28,7 @@ class Verb(NamedTuple):
 
 VERBS = {
     "wait": Verb("[TIME]", "wait 500ms", "Let time pass; 1s unless you say."),
-    "step": Verb("", "step", "Go on until a message is sent or arrives, heartbeats aside."),
+    "step": Verb("", "step", "Go on to the next message that is not a heartbeat."),
     "write": Verb("NODE KEY VALUE", "write 1 x 5", "Send a write to a node.", groups=False),
     "read": Verb("NODE KEY", "read 2 x", "Send a linearizable read to a node.", groups=False),
     "transfer": Verb(

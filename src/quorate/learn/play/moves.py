@@ -13,6 +13,7 @@ from quorate.errors import UsageError
 from quorate.learn.play.language import VERBS, Command
 from quorate.learn.run_state import node_name
 from quorate.learn.scripted_run import ScriptedRun
+from quorate.learn.words import word
 from quorate.replication.controls import LinkOpened
 from quorate.runpage.writer import GROUP_STRIDE
 from quorate.simulation.faults.actions import Action
@@ -73,6 +74,11 @@ class Moves:
         kind = message["kind"]
         return kind in _COMMIT_NOTICES or self._run.writer.head["kinds"][kind][0] == "routine"
 
+    def name_of(self, message: dict[str, Any]) -> str:
+        """What the run page writes on its arrow."""
+        _, _, *label = self._run.writer.head["kinds"][message["kind"]]
+        return str(next(filter(None, label), message["kind"]))
+
     def links(self, *, held: bool) -> list[tuple[int, int]]:
         """The one-way links that are held, or cut."""
         found = []
@@ -112,11 +118,13 @@ class Moves:
                 sent += kind == "m"
                 if kind in ("m", "a", "x"):
                     message = run.messages[sent - 1 - (0 if kind == "m" else fields[0])]
-                    news += [] if self.is_heartbeat(message) else [_tell(kind, message)]
+                    news += [] if self.is_heartbeat(message) else [self._tell(kind, message)]
+                elif kind == "n" and fields[1].get("c"):
+                    news.append(self._tell_commit(fields[0], fields[1]["c"]))
                 elif kind == "w" or (kind == "n" and "r" in fields[1]):
                     news.append("")
             if news:
-                return " ".join(filter(None, news))
+                return "\n".join(filter(None, news))
             seen = len(events)
         return "A second passes with nothing but heartbeats."
 
@@ -279,13 +287,18 @@ class Moves:
             raise UsageError(f"no message {number} is in flight between nodes")
         receiver = message["to"]
         self._run.cluster(receiver).network.drop(message["number"], receiver % GROUP_STRIDE)
-        return _tell("x", message)
+        return self._tell("x", message)
 
+    def _tell_commit(self, node: int, index: int) -> str:
+        entry, committed = (
+            word(self._run.writer.head["engine"], it) for it in ("entry", "committed")
+        )
+        return f"Node {node_name(node)} knows that {entry} {index} is {committed}."
 
-def _tell(fate: str, message: dict[str, Any]) -> str:
-    sender, receiver, name = node_name(message["sender"]), node_name(message["to"]), message["kind"]
-    if fate == "m":
-        return f"Node {sender} sends `{name}` to node {receiver}."
-    if fate == "a":
-        return f"Node {receiver} gets `{name}` from node {sender}."
-    return f"`{name}` from node {sender} to node {receiver} is lost."
+    def _tell(self, fate: str, message: dict[str, Any]) -> str:
+        sender, receiver = node_name(message["sender"]), node_name(message["to"])
+        if fate == "m":
+            return f"Node {sender} sends {self.name_of(message)} to node {receiver}."
+        if fate == "a":
+            return f"Node {receiver} gets {self.name_of(message)} from node {sender}."
+        return f"{self.name_of(message)} from node {sender} to node {receiver} is lost."

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from quorate.learn.story import mutant_of
-from quorate.mutants import elections
+from quorate.mutants import elections, logs, paxos, reads, zab
 from quorate.mutants.mutant import Mutant
 
 
@@ -22,21 +22,77 @@ class Rule(NamedTuple):
     solution: str
 
 
-_RAFT, _ALL = ("raft",), ("raft", "paxos", "zab")
+_RAFT, _PAXOS, _ZAB = ("raft",), ("paxos",), ("zab",)
+_ALL = _RAFT + _PAXOS + _ZAB
 _LEADS = "timeout 1; wait 200ms"
-_MISSES = f"{_LEADS}; cut 1 2; write 1 x 1; wait 30ms; kill 1; pause 3; wait 400ms"
+_LAGS = f"{_LEADS}; cut 1 2; write 1 x 1; wait 30ms; isolate 1; wait 290ms; timeout 2; wait 200ms"
+_LAGS_HINT = (
+    "Let a node miss a write. Cut the leader off as soon as it has answered, and let that node "
+    "be the next candidate."
+)
+_RIVALS = "cut 1 3; timeout 1; timeout 3"
+_RIVALS_HINT = "Let two nodes time out at the same moment, before there is a leader."
+_DEPOSED = f"{_LEADS}; pause 1; isolate 1; wait 1s"
 
 RULES = (
     Rule(
         mutant_of(elections.GROUP, "votes-for-everybody"),
         _RAFT,
-        "Let two nodes time out at the same moment.",
-        "timeout 1; timeout 3; wait 200ms",
+        _RIVALS_HINT,
+        f"{_RIVALS}; wait 200ms",
     ),
     Rule(
         mutant_of(elections.GROUP, "wins-with-less-than-a-majority"),
         _ALL,
-        "Cut a node off before the first election.",
-        "isolate 1; wait 2s",
+        "Commit a write while one node is cut off, and wait for that node's timer.",
+        f"{_LEADS}; isolate 3; write 1 x 1; wait 1s",
     ),
+    Rule(mutant_of(elections.GROUP, "votes-for-outdated-logs"), _RAFT, _LAGS_HINT, _LAGS),
+    Rule(
+        mutant_of(elections.GROUP, "forgets-whom-it-voted-for"),
+        _RAFT,
+        "Restart a node between the requests of two candidates. `hold` delays one of them.",
+        f"{_RIVALS}; wait 20ms; hold 3 2; wait 20ms; kill 2; restart 2; mend 2 3; wait 100ms",
+    ),
+    Rule(
+        mutant_of(logs.GROUP, "accepts-entries-without-the-consistency-check"),
+        _RAFT,
+        "Cut a leader off with a write that only it has. Let it meet the leader after the next.",
+        f"{_LEADS}; isolate 1; write 1 x 1; wait 1s; kill 2; restart 2; kill 3; restart 3; "
+        "heal; timeout 2; wait 1s",
+    ),
+    Rule(
+        mutant_of(reads.GROUP, "reads-whatever-is-here"),
+        _ALL,
+        "Cut a node off, write at the leader, and then read at that node.",
+        f"{_LEADS}; isolate 3; write 1 x 1; wait 100ms; read 3 x",
+    ),
+    Rule(
+        mutant_of(reads.GROUP, "reads-without-a-quorum"),
+        _ALL,
+        "Pause the leader and cut it off. Write at its successor, then wake it and read there.",
+        f"{_DEPOSED}; write 2 x 1; wait 200ms; read 1 x; resume 1",
+    ),
+    Rule(
+        mutant_of(paxos.GROUP, "paxos-shares-ballots"),
+        _PAXOS,
+        _RIVALS_HINT,
+        f"{_RIVALS}; wait 200ms",
+    ),
+    Rule(mutant_of(paxos.GROUP, "paxos-ignores-accepted-values"), _PAXOS, _LAGS_HINT, _LAGS),
+    Rule(
+        mutant_of(paxos.GROUP, "paxos-accepts-below-its-promise"),
+        _PAXOS,
+        "Let two nodes compete. Hold the first Accept until its receiver has promised "
+        "a higher ballot.",
+        f"{_RIVALS}; wait 20ms; hold 3 2; wait 20ms; hold 1 2; wait 20ms; mend 2 3; wait 5ms; "
+        "step; step; hold 3 2; mend 1 2; wait 100ms",
+    ),
+    Rule(
+        mutant_of(zab.GROUP, "zab-promises-an-epoch-twice"),
+        _ZAB,
+        _RIVALS_HINT,
+        f"{_RIVALS}; wait 200ms",
+    ),
+    Rule(mutant_of(zab.GROUP, "zab-keeps-its-own-history"), _ZAB, _LAGS_HINT, _LAGS),
 )
