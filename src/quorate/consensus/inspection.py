@@ -36,6 +36,7 @@ class MessageView(NamedTuple):
         text: describes it, with ``{epoch}`` and ``{0}``, ``{1}`` ... for the values.
         epoch: that it belongs to; 0: none.
         values: numbers and flags.
+        label: the name on its arrow, if that is not ``kind``.
     """
 
     kind: str
@@ -43,6 +44,7 @@ class MessageView(NamedTuple):
     text: str
     epoch: int = 0
     values: tuple[object, ...] = ()
+    label: str = ""
 
 
 class NodeView(NamedTuple):
@@ -50,12 +52,14 @@ class NodeView(NamedTuple):
 
     Attributes:
         role: "leader", "candidate", "pre_candidate"; anything else is shown as a follower.
-        epoch: the highest that it has accepted.
+        epoch: the highest that it has seen or promised.
         leader: of that epoch; 0: unknown.
         commit_index: as far as this node knows.
         vote: the node that it supports in this epoch; 0: none.
         deadline_ms: when it will campaign, on its own clock; 0: no timer runs.
         now_ms: its own clock.
+        accepted: the highest epoch whose proposals it has accepted, if the engine tells that
+            from the one that it has promised.
     """
 
     role: str
@@ -65,6 +69,7 @@ class NodeView(NamedTuple):
     vote: int = 0
     deadline_ms: int = 0
     now_ms: int = 0
+    accepted: int | None = None
 
 
 class Inspector:

@@ -16,7 +16,9 @@ from string import Template
 from quorate.runpage.writer import RunWriter
 
 STYLES = ("theme.css", "page.css")
-SCRIPTS = ("model", "narrator", "view", "lanes", "panels", "groups", "controls")
+SCRIPTS = ("model", "narrator", "view", "lanes", "panels", "groups", "timeline")
+PARTS = ("stage", "axis", "footer")
+"""The styles, scripts and parts of the markup that the playground has too."""
 
 
 def asset(name: str) -> str:
@@ -24,13 +26,24 @@ def asset(name: str) -> str:
     return (files("quorate.runpage") / "assets" / name).read_text(encoding="utf-8")
 
 
+def shared_parts() -> dict[str, str]:
+    """The styles and markup of the timeline, by their names in a page's template."""
+    parts = {name: asset(f"{name}.html") for name in PARTS}
+    return {"style": "\n".join(map(asset, STYLES)), **parts}
+
+
+def script_with(*own: str) -> str:
+    """The scripts of the timeline, followed by those of a page."""
+    return "\n".join(['"use strict";', *(asset(f"{name}.js") for name in SCRIPTS), *own])
+
+
 def render(run: RunWriter, *others: RunWriter) -> str:
     """The page; several runs become tabs."""
-    script = "\n".join(['"use strict";', *(asset(f"{name}.js") for name in SCRIPTS)])
+    script = script_with(asset("controls.js"))
     # "<" occurs only inside JSON strings, where its escape means the same and cannot end a tag.
     texts = [each.text().replace("<", "\\u003c") for each in (run, *others)]
     return Template(asset("page.html")).substitute(
-        style="\n".join(map(asset, STYLES)),
+        shared_parts(),
         runs="\n".join(f'<script type="application/jsonl">\n{text}</script>' for text in texts),
         script=script,
         script_hash=b64encode(sha256(script.encode()).digest()).decode(),

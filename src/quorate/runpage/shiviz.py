@@ -34,7 +34,7 @@ def shiviz_log(run: RunWriter) -> str:
     for at_us, *line in run.events:
         match line:
             case ["m", sender, receiver, kind, epoch, *values]:
-                purpose, template = run.head["kinds"][kind]
+                purpose, template, _ = run.head["kinds"][kind]
                 if purpose == Purpose.ROUTINE.value:
                     messages.append(None)
                     continue

@@ -44,9 +44,13 @@ Line: TypeAlias = tuple[Any, ...]
 _ROLES = {"leader": "L", "candidate": "C", "pre_candidate": "P"}
 _UNKNOWN = MessageView("unknown", Purpose.ROUTINE, "A message that cannot be decoded")
 _CHANNELS: dict[int, MessageView] = {
-    Channel.FORWARD: MessageView("forward", Purpose.DATA, "Client requests for the leader"),
-    Channel.NOTICE: MessageView("notice", Purpose.ROUTINE, "Live sessions, clocks or a report"),
-    Channel.DIGEST: MessageView("digest", Purpose.ROUTINE, "A digest of the state"),
+    Channel.FORWARD: MessageView(
+        "forward", Purpose.DATA, "Client requests for the leader", label="Forward"
+    ),
+    Channel.NOTICE: MessageView(
+        "notice", Purpose.ROUTINE, "Live sessions, clocks or a report", label="Notice"
+    ),
+    Channel.DIGEST: MessageView("digest", Purpose.ROUTINE, "A digest of the state", label="Digest"),
 }
 _time_of = itemgetter(0)
 
@@ -180,6 +184,8 @@ class RunWriter:
         known = self._nodes[node]
         view = self._inspector.node(known.engine)
         state = {"r": _ROLES.get(view.role, "F"), "t": view.epoch, "v": view.vote, "l": view.leader}
+        if view.accepted is not None:
+            state["k"] = view.accepted
         if turn is not None:  # between turns, the commit index may be ahead of the recorded log
             state.update(turn, c=view.commit_index)
         changes = {key: value for key, value in state.items() if known.written.get(key) != value}
@@ -256,7 +262,7 @@ class RunWriter:
     def sent_view(self, sender: int, receiver: int, view: MessageView) -> int:
         """Like ``sent``, for a message that the caller describes."""
         if view.kind not in self.head["kinds"]:
-            self.head["kinds"][view.kind] = [view.purpose.value, view.text]
+            self.head["kinds"][view.kind] = [view.purpose.value, view.text, view.label or view.kind]
         self._write("m", sender, receiver, view.kind, view.epoch, *view.values)
         self._sent += 1
         if self._sent % MESSAGES_KEPT == 0:

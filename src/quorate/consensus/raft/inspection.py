@@ -21,12 +21,13 @@ class Kind(NamedTuple):
     purpose: Purpose
     text: str
     fields: str = ""
+    label: str = ""
 
     def view(self, message: Message, epoch: int) -> MessageView:
         """One message of this class."""
         found = [getattr(message, name) for name in self.fields.split()]
         values = tuple(len(each) if isinstance(each, list) else each for each in found)
-        return MessageView(self.name, self.purpose, self.text, epoch, values)
+        return MessageView(self.name, self.purpose, self.text, epoch, values, self.label)
 
 
 _VOCABULARY: Final = {
@@ -43,24 +44,33 @@ _VOCABULARY: Final = {
 }
 _ASKS: Final = "for term {epoch}; the log ends with entry {0} of term {1}"
 _END: Final = "last_index last_term"
-_PRE_VOTE_REQUEST: Final = Kind("prevote?", Purpose.PRE_VOTE_REQUEST, f"PreVote {_ASKS}", _END)
-_VOTE_REQUEST: Final = Kind("vote?", Purpose.VOTE_REQUEST, f"RequestVote {_ASKS}", _END)
-_PRE_VOTE: Final = Kind("prevote", Purpose.PRE_VOTE, "Pre-vote for term {epoch}: {0}", "is_granted")
-_VOTE: Final = Kind("vote", Purpose.VOTE, "Vote in term {epoch}: {0}", "is_granted")
-_ECHO: Final = Kind("echo", Purpose.ROUTINE, "Heartbeat reply")
-_PROBE: Final = Kind("probe", Purpose.ROUTINE, "Probe: does entry {0} match?", "prev_index")
+_PRE_VOTE_REQUEST: Final = Kind(
+    "prevote?", Purpose.PRE_VOTE_REQUEST, f"PreVote {_ASKS}", _END, "PreVote"
+)
+_VOTE_REQUEST: Final = Kind(
+    "vote?", Purpose.VOTE_REQUEST, f"RequestVote {_ASKS}", _END, "RequestVote"
+)
+_PRE_VOTE: Final = Kind(
+    "prevote", Purpose.PRE_VOTE, "Pre-vote for term {epoch}: {0}", "is_granted", "PreVoteReply"
+)
+_VOTE: Final = Kind("vote", Purpose.VOTE, "Vote in term {epoch}: {0}", "is_granted", "Vote")
+_ECHO: Final = Kind("echo", Purpose.ROUTINE, "Heartbeat reply", label="Reply")
+_PROBE: Final = Kind(
+    "probe", Purpose.ROUTINE, "Probe: does entry {0} match?", "prev_index", "Probe"
+)
 _KINDS: Final[dict[type, Kind]] = {
     messages.Append: Kind(
         "append",
         Purpose.DATA,
         "AppendEntries in term {epoch}: {1} after entry {0}",
         "prev_index entries",
+        "Append",
     ),
     messages.AppendReply: Kind(
-        "has", Purpose.DATA, "The log is on disk up to entry {0}", "match_index"
+        "has", Purpose.DATA, "The log is on disk up to entry {0}", "match_index", "Ack"
     ),
     messages.Heartbeat: Kind(
-        "beat", Purpose.ROUTINE, "Heartbeat; committed up to entry {0}", "commit_index"
+        "beat", Purpose.ROUTINE, "Heartbeat; committed up to entry {0}", "commit_index", "Heartbeat"
     ),
     messages.HeartbeatReply: _ECHO,
     messages.LeasePromise: _ECHO,
@@ -69,16 +79,30 @@ _KINDS: Final[dict[type, Kind]] = {
         Purpose.REPAIR,
         "Entry {0} is missing or different; try entry {1}",
         "rejected_index conflict_index",
+        "Reject",
     ),
     messages.InstallChunk: Kind(
-        "snapshot", Purpose.REPAIR, "Snapshot from byte {0} on; last chunk: {1}", "offset is_last"
+        "snapshot",
+        Purpose.REPAIR,
+        "Snapshot from byte {0} on; last chunk: {1}",
+        "offset is_last",
+        "Snapshot",
     ),
     messages.InstallReply: Kind(
-        "got", Purpose.REPAIR, "Receiving the snapshot at entry {0}; complete: {1}", "index is_done"
+        "got",
+        Purpose.REPAIR,
+        "Receiving the snapshot at entry {0}; complete: {1}",
+        "index is_done",
+        "SnapshotAck",
     ),
-    messages.TimeoutNow: Kind("lead!", Purpose.ELECTION, "TimeoutNow, to transfer leadership"),
+    messages.TimeoutNow: Kind(
+        "lead!", Purpose.ELECTION, "TimeoutNow, to transfer leadership", label="TimeoutNow"
+    ),
     messages.TermNotice: Kind(
-        "TermNotice", Purpose.REPAIR, "Refused as outdated; the current number is {epoch}"
+        "TermNotice",
+        Purpose.REPAIR,
+        "Refused as outdated; the current number is {epoch}",
+        label="Outdated",
     ),
     messages.ReadRequest: Kind("ReadRequest", Purpose.DATA, "Request for a read index"),
     messages.ReadReply: Kind(

@@ -107,7 +107,7 @@ class Transaction {
 /** Draws each transaction as a whole below the clients, and its steps in the bands of the groups. */
 class TransactionBars {
   constructor(lanes, top) {
-    Object.assign(this, { lanes, top: top + 3, end: top + TRANSACTION_ROWS * REQUEST_HEIGHT + 9 });
+    Object.assign(this, { lanes, start: top, top: top + 3, end: top + TRANSACTION_ROWS * REQUEST_HEIGHT + 9 });
     const rows = Array(TRANSACTION_ROWS).fill({ end: -1 });
     this.bars = new Intervals([...lanes.run.transactions.values()].map(transaction => {
       const { at, end } = transaction;
@@ -147,7 +147,8 @@ class TransactionBars {
         [left, y - 7, right, y - 7, right, y + 7, left, y + 7, left, y - 7]);
     }
     const start = right - left < 60 ? right + (isDecision ? 9 : 4) : left + 5;
-    pen.text(theme.ink, text, start, Math.min(next ? view.x(next.at) : Infinity, view.width) - 8, y);
+    const parts = text.split(" · "), shorter = parts.map((_, i) => parts.slice(0, parts.length - i).join(" · "));
+    pen.firstText(theme.ink, [...shorter, transaction.name], start, (next ? view.x(next.at) : view.width) - 8, y);
     targets.push({ item: transaction, path: [left, y, right, y], describe: () => transaction.history() });
   }
 }

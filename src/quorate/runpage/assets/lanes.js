@@ -3,9 +3,10 @@
 
 const AXIS_HEIGHT = 26, REQUEST_HEIGHT = 19, FAULTS_HEIGHT = 28;
 const REQUEST_ROWS_MAX = 4, MESSAGES_MAX = 700, EPOCH_COLOURS = 6;
+const NAMED_MESSAGES_MAX = 250, NAME_SPACING = 12;
 const FONT = "11px system-ui, sans-serif";
 const FATES = {
-  "": "still in flight at the end",
+  "": "still in flight",
   cut: "lost: the link is cut",
   lost: "lost",
   down: "lost: the receiver is down",
@@ -39,6 +40,7 @@ class Pen {
   patterns = new Map();
 
   constructor(canvas, width, height) {
+    this.width = width;
     canvas.width = width * devicePixelRatio;
     canvas.height = height * devicePixelRatio;
     Object.assign(canvas.style, { width: `${width}px`, height: `${height}px` });
@@ -86,14 +88,38 @@ class Pen {
     this.line(colour, 1.8, [x + size, y - size, x - size, y + size]);
   }
 
-  /** Text from `left` on, shortened to end before `right`, or left out. */
+  widthOf(text) {
+    return this.context.measureText(text).width;
+  }
+
+  /** Text from `left` on, if all of it ends before `right`. Returns whether it does. */
   text(colour, text, left, right, y, ground) {
-    if (right - left < 36) return;
-    const width = this.context.measureText(text).width, space = Math.min(width, right - left);
-    if (width > space) text = `${text.slice(0, text.length * space / width - 2)}…`;
-    if (ground) this.bar(ground, left - 3, left + space + 3, y, 14);
+    if (right - left < 12) return false;
+    const end = left + this.widthOf(text);
+    if (left < 0 || end > Math.min(right, this.width)) return false;
+    if (ground) this.bar(ground, left - 3, end + 3, y, 14);
     this.context.fillStyle = colour;
-    this.context.fillText(text, left, y + 0.5, space + 1);
+    this.context.fillText(text, left, y + 0.5);
+    return true;
+  }
+
+  /** The first of several wordings that fits. */
+  firstText(colour, texts, ...place) {
+    texts.some(text => this.text(colour, text, ...place));
+  }
+
+  /** Text that is centred on a point and turned, on a rim that hides the lines below it. */
+  turnedText(colour, rim, text, x, y, angle) {
+    const context = this.context;
+    context.save();
+    context.translate(x, y);
+    context.rotate(angle);
+    context.setLineDash([]);
+    Object.assign(context, { textAlign: "center", lineJoin: "round", lineWidth: 3.5 });
+    Object.assign(context, { strokeStyle: rim, fillStyle: colour });
+    context.strokeText(text, 0, 0);
+    context.fillText(text, 0, 0);
+    context.restore();
   }
 
   hatched(colour) {
@@ -128,16 +154,23 @@ class Lanes {
     this.pen = new Pen(canvas, view.width, this.height);
   }
 
-  /** Give each client a row; many clients share rows. Returns the number of rows. */
+  /** Requests take the free rows in turn, which leaves room for their texts. Returns the number of rows. */
   assignRows() {
-    const clients = [...new Set(this.run.requests.map(each => each.client))].sort((a, b) => a - b);
-    const latest = [];
-    for (const request of this.run.requests) {
-      request.row = clients.indexOf(request.client) % REQUEST_ROWS_MAX;
-      if (latest[request.row]) latest[request.row].next = request;
-      latest[request.row] = request;
+    const { requests, isLive } = this.run, clients = new Set(requests.map(each => each.client)).size;
+    const rows = isLive ? 2 : clamp(clients, 2, REQUEST_ROWS_MAX);
+    const latest = Array.from({ length: rows }, (_, row) => ({ row, end: 0 }));  // the oldest first
+    for (const request of requests) {
+      const [before] = latest.splice(Math.max(0, latest.findIndex(each => each.end <= request.at)), 1);
+      latest.push(before.next = Object.assign(request, { row: before.row }));
     }
-    return clamp(clients.length, 1, REQUEST_ROWS_MAX);
+    return rows;
+  }
+
+  /** Call this when the run has got more lines. */
+  refresh() {
+    this.assignRows();
+    this.bars &&= new TransactionBars(this, this.bars.start);
+    this.inputs = [];
   }
 
   y(id) {
@@ -208,9 +241,10 @@ class Lanes {
     const outline = [left, y - 7, left, y + 7, right, y + 7, right, y + 4];
     pen.bar(right - left < 3 ? theme.faint : theme.stripe, left, right, y, 14);
     if (right - left >= 3) pen.line(theme.faint, 1, outline, answer === null ? [3, 3] : []);
-    const result = answer === null ? " → no reply" : answer && ` → ${answer}`;
-    const label = `${client}: ${text}${view.now >= request.end ? result : ""}`;
-    pen.text(theme.ink, label, left + 5, Math.min(next ? view.x(next.at) : Infinity, view.width) - 4, y);
+    const isWaiting = this.run.isLive && !request.isOver;
+    const result = isWaiting ? "" : answer === null ? " → no reply" : answer && ` → ${answer}`;
+    const labels = [`${client}: ${text}${view.now >= request.end ? result : ""}`, text, text.split(" ")[0]];
+    pen.firstText(theme.ink, labels, left + 5, (next ? view.x(next.at) : view.width) - 4, y);
     const describe = () =>
       `Client ${client}: ${text}${result}\n${seconds(request.at)} to ${seconds(request.end)}`;
     this.targets.push({ item: request, path: [left, y, right, y], describe });
@@ -226,13 +260,14 @@ class Lanes {
       for (const id of cut.walls) pen.bar(fill, left, right, this.above(id), 6);
       pen.opacity = 1;
       const text = `cut: ${cut.text}`;
-      pen.text(theme.ink, text, left + 10, Math.min(right, places[0]) - 8, y, theme.panel);
+      const start = Math.max(left, 0), next = places.find(x => x > start - 1);
+      pen.text(theme.ink, text, start + 10, Math.min(right, next) - 8, y, theme.panel);
       this.targets.push({ item: cut, path: [left, y + 5, right, y + 5], describe: () => text });
     }
     faults.forEach((fault, i) => {
       const x = places[i];
       const describe = () => faults.filter(each => each.at === fault.at).map(each => each.text).join("\n");
-      pen.text(theme.ink, fault.text, x + 10, places[i + 1] - 8, y, theme.panel);
+      pen.firstText(theme.ink, [fault.text, fault.text.split(" ")[0]], x + 10, places[i + 1] - 8, y, theme.panel);
       if (faults.length > view.width / 8) pen.bar(theme.soft, x, x, y, 12);
       else pen.polygon(theme.ink, [x, y - 6, x + 5, y, x, y + 6, x - 5, y]);
       this.targets.push({ item: fault, path: [x, y - 5, x, y + 5], describe });
@@ -251,8 +286,7 @@ class Lanes {
         pen.text(theme.soft, period.isUp ? "paused" : "down", left + 14, right, y, theme.panel);
       } else if (period.role === "L") {
         pen.bar(fill, left, Math.max(right, left + 4), y, 18);
-        const text = right - left > 130 ? `leader of ${name}` : name;
-        if (right - left > 64) pen.text(theme.inkOn(fill), text, left + 8, right, y);
+        pen.firstText(theme.inkOn(fill), [`leader of ${name}`, name], left + 8, right - 4, y);
       } else {
         if (period.role === "F") pen.bar(fill, left, right, y, 3);
         else if (period.role === "P") pen.bar(pen.hatched(theme.faint), left, right, y, 6);
@@ -273,7 +307,11 @@ class Lanes {
     }
     this.isFar = shown.length <= DATA;
     shown.flat().forEach(message => this.drawMessage(message));
-    const omitted = ["messages", "all messages", "all messages", "heartbeats"][shown.length];
+    const named = shown.toReversed().flat().filter(message => this.isInFocus(message));
+    const hasNames = named.length <= NAMED_MESSAGES_MAX;
+    if (hasNames) this.drawNames(named);
+    const omitted = ["messages", "all messages", "all messages", "heartbeats"][shown.length]
+      ?? (hasNames ? "" : "the names of messages");
     this.hint = [
       omitted && `zoom in to see ${omitted}`,
       view.focus && `messages of node ${view.focus} are highlighted`,
@@ -281,11 +319,45 @@ class Lanes {
     ].filter(Boolean).join(" · ");
   }
 
+  isInFocus({ from, to }) {
+    return [0, from, to].includes(this.view.focus);
+  }
+
+  /** Write names along arrows where there is room, one for a broadcast. Earlier messages win. */
+  drawNames(messages) {
+    const { view, pen, theme } = this, taken = [], written = new Set(), routes = new Set();
+    const isFree = ([x, y]) => x > 7 && x < view.width - 7
+      && taken.every(([a, b]) => Math.abs(x - a) >= NAME_SPACING || Math.abs(y - b) >= NAME_SPACING);
+    for (const message of messages) {
+      const { name, from, to, at, purpose, rank } = message, key = `${from}/${at}/${name}`;
+      const route = `${from}/${to}/${Math.round(view.x(at) / 4)}`;
+      const isCovered = rank === ROUTINE && routes.has(route);  // it would seem to name the other arrow
+      routes.add(route);
+      if (isCovered || written.has(key)) continue;
+      const path = this.pathOf(message), [x0, y0, x1, y1] = path;
+      const length = Math.hypot(x1 - x0, y1 - y0), width = pen.widthOf(name);
+      const angle = Math.atan2(y1 - y0, x1 - x0), [dx, dy] = [Math.cos(angle), Math.sin(angle)];
+      const beside = (along, side) => [x0 + dx * along + dy * side, y0 + dy * along - dx * side];
+      const first = purpose === "vote" ? 30 : 1, last = length - width - 1;
+      const starts = first <= last ? [Math.min((first + last) / 2, first + 16), first, last] : [];
+      const pointsOf = ([start, side]) => Array.from({ length: Math.ceil(width / 8) + 1 },
+        (_, i) => beside(start + Math.min(i * 8, width), side));
+      const place = [7, -7].flatMap(side => starts.map(start => [start, side]))
+        .find(each => pointsOf(each).every(isFree));
+      if (!place) continue;
+      written.add(key);
+      taken.push(...pointsOf(place));
+      const colour = rank === ROUTINE ? theme.soft : theme.ink;
+      pen.turnedText(colour, theme.panel, name, ...beside(place[0] + width / 2, place[1]), angle);
+    }
+  }
+
   /** From lane to lane. A message that does not get there ends at a wall, or between two lanes. */
   pathOf({ at, end, from, to, fate, walls }) {
     const { view, run } = this, direction = byId(to, from);
     const x0 = view.x(at), y0 = this.y(from) + direction * 9, y1 = this.y(to) - direction * 9;
     if (fate === "arrived" || fate === "down") return [x0, y0, view.x(end), y1];
+    if (!fate) return [x0, y0, view.x(end), y0 + (y1 - y0) * Math.min(0.95, (end - at) / run.typicalDelay)];
     const crossed = walls?.map(id => this.above(id)).filter(y => (y - y0) * (y - y1) < 0);
     const stop = crossed?.at(direction > 0 ? 0 : -1) ?? this.y(to) - direction * this.laneHeight * 0.4;
     return [x0, y0, view.x(end > at ? end : at + run.typicalDelay / 2), stop];
@@ -298,7 +370,7 @@ class Lanes {
     const isFaint = !isHovered && (message.rank === ROUTINE || purpose.startsWith("pre-vote"));
     const colour = isHovered ? theme.ink : theme.epoch(isFaint ? 0 : message.epoch);
     const along = share => [x0 + (x1 - x0) * share, y0 + (y1 - y0) * share];
-    pen.opacity = view.focus && from !== view.focus && to !== view.focus ? 0.1 : isFaint ? 0.55 : 1;
+    pen.opacity = !this.isInFocus(message) ? 0.1 : isFaint ? 0.55 : 1;
     pen.line(colour, isFaint ? 1 : 1.6, path);
     if (fate === "arrived") {
       const angle = Math.atan2(y1 - y0, x1 - x0), size = isFaint ? 6 : 9;
@@ -307,7 +379,7 @@ class Lanes {
     } else if (fate) {
       pen.cross(theme.ink, x1, y1, isFaint ? 2.5 : 4);
     }
-    if (purpose === "vote") this.drawVote(message, ...along(Math.min(0.6, 20 / Math.abs(y1 - y0))));
+    if (purpose === "vote" && y1 !== y0) this.drawVote(message, ...along(Math.min(0.6, 20 / Math.abs(y1 - y0))));
     if (!this.isFar && message.at < view.now && view.now < message.end) {
       pen.dot(theme.ink, ...along((view.x(view.now) - x0) / (x1 - x0)), isFaint ? 2.5 : 4);
     }

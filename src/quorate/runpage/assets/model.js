@@ -3,9 +3,11 @@
 
 /** Message ranks: when there are too many messages to draw, the lower ranks win. */
 const ELECTION = 0, REPAIR = 1, DATA = 2, ROUTINE = 3;
+const USUAL_DELAY = 12_000;  // until a message has arrived
 const RANKS = { repair: REPAIR, data: DATA, routine: ROUTINE };
 const STATE_FIELDS = {
   r: "role", t: "epoch", v: "vote", l: "leader", c: "commit", a: "applied", b: "base", m: "members",
+  k: "accepted",
 };
 const NOT_STARTED = {
   at: 0, line: -1, role: "F", epoch: 0, vote: 0, leader: 0, commit: 0, applied: 0, base: 0,
@@ -72,21 +74,33 @@ class Run {
   faults = [];
   cuts = [];
   transactions = new Map();  // by name
+  ids = [];
 
-  constructor(text) {
-    const [head, ...lines] = JSON.parse(`[${text.trim().replaceAll("\n", ",")}]`);
-    this.head = head;
-    this.vocabulary = { ...REASONS, ...head.vocabulary };
-    if (head.groups) lines.forEach(nameNodes);
-    this.ids = [...new Set(lines.filter(line => line[1] === "n").map(line => line[2]))];
-    this.groups = [...new Set(this.ids.sort(byId).map(groupOf))];
-    for (const id of this.ids) this.states.set(id, [NOT_STARTED]);
+  /** A live run may get more lines. */
+  constructor(isLive = false) {
+    this.isLive = isLive;
     this.narrator = new Narrator(this);
+  }
+
+  static parse(text) {
+    const [head, ...lines] = JSON.parse(`[${text.trim().replaceAll("\n", ",")}]`), run = new Run();
+    run.add(head, lines);
+    return run;
+  }
+
+  /** Read the lines that follow those read so far. The run lasts at least until `end`. */
+  add(head, lines, end = 0) {
+    this.head = head;
+    this.vocabulary = { ...WORDS, ...REASONS, ...head.vocabulary };
+    if (head.groups) lines.forEach(nameNodes);
+    this.ids = [...new Set([...this.ids, ...lines.filter(line => line[1] === "n").map(line => line[2])])];
+    this.groups = [...new Set(this.ids.sort(byId).map(groupOf))];
+    for (const id of this.ids) if (!this.states.has(id)) this.states.set(id, [NOT_STARTED]);
     for (const line of lines) {
       this.line = this.times.push(this.at += line[0]) - 1;
       this.read(line[1], line.slice(2));
     }
-    this.finish();
+    this.finish(Math.max(this.at, end, 1));
   }
 
   read(kind, fields) {
@@ -159,9 +173,10 @@ class Run {
   }
 
   readMessage(from, to, kind, epoch, ...values) {
-    const [purpose, text] = this.head.kinds[kind];
+    const [purpose, text, name] = this.head.kinds[kind];
     const message = {
-      at: this.at, end: this.at, from, to, epoch, values, purpose, text,
+      at: this.at, end: this.at, from, to, epoch, values, purpose, text, name,
+      number: this.messages.length + 1,
       rank: RANKS[purpose] ?? ELECTION, fate: "", breaksRule: false, walls: null,
     };
     this.messages.push(message);
@@ -194,8 +209,8 @@ class Run {
   readCut(links, group = 0) {
     const { at, line, cuts } = this, last = this.lastCut(group);
     if (last?.at === at) cuts.splice(cuts.indexOf(last), 1);  // one fault, made in several steps
-    else if (last) last.end = at;
-    cuts.push({ at, line, end: Infinity, group, ...describeCut(links, this.idsIn(group)) });
+    else if (last) Object.assign(last, { end: at, isOver: true });
+    cuts.push({ at, line, group, links, ...describeCut(links, this.idsIn(group)) });
   }
 
   readFault(text, group) {
@@ -210,26 +225,26 @@ class Run {
   }
 
   readRequest(number, client, text) {
-    this.requestsByNumber.set(number, { at: this.at, end: Infinity, client, text, answer: null });
+    this.requestsByNumber.set(number, { at: this.at, client, text, answer: null });
     this.narrator.narrate(MINOR, `Client ${client} requests “${text}”.`);
   }
 
   readReply(number, answer) {
     const request = this.requestsByNumber.get(number);
-    this.narrator.replied(Object.assign(request, { end: this.at, answer }));
+    this.narrator.replied(Object.assign(request, { end: this.at, answer, isOver: true }));
   }
 
-  finish() {
-    this.end = Math.max(this.at, 1);
+  finish(end) {
+    this.end = end;
     this.requests = [...this.requestsByNumber.values()];
-    for (const each of [...this.requests, ...this.cuts]) each.end = Math.min(each.end, this.end);
+    for (const each of [...this.requests, ...this.cuts]) if (!each.isOver) each.end = end;
     for (const message of this.messages) if (!message.fate) message.end = this.end;
     const drawable = this.messages.concat(this.duplicates)
       .filter(message => this.states.has(message.from) && this.states.has(message.to))
       .sort((a, b) => a.at - b.at);
     const arrived = drawable.filter(message => message.fate === "arrived").slice(0, 2000);
     const delays = Float64Array.from(arrived, message => message.end - message.at).sort();
-    this.typicalDelay = delays[delays.length >> 1] || 1000;
+    this.typicalDelay = delays[delays.length >> 1] || USUAL_DELAY;
     this.index = {
       messages: [ELECTION, REPAIR, DATA, ROUTINE]
         .map(rank => new Intervals(drawable.filter(message => message.rank === rank))),

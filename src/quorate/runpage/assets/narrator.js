@@ -2,10 +2,23 @@
 // It checks the rules "one vote" and "up to date" only if the engine's vocabulary has them.
 
 const MAJOR = 1, MINOR = 2;
-const REASONS = {
+/** An engine's vocabulary replaces these words and reasons by its own. */
+const WORDS = {
   epoch: "epoch",
+  entry: "entry",
+  entries: "entries",
+  logs: "logs at this moment",
+  "leader role": "leader",
+  "candidate role": "candidate",
+  "pre-candidate role": "pre-candidate",
+  "follower role": "follower",
+  "campaigns for": "campaigns for",
   "votes for": "votes for",
-  "vote noun": "vote",
+  appends: "appends",
+  commits: "commits",
+  committed: "committed",
+};
+const REASONS = {
   start: "There is no leader yet. The ring around each node shows the time until it campaigns.",
   candidate: "It needs the support of a majority.",
   leader: "Only the leader adds entries to the log.",
@@ -23,7 +36,6 @@ const OPENING_TOPICS = ["settled", "transfer", "split", "truncate", "leader down
 
 const seconds = us => `${(us / 1e6).toFixed(3)} s`;
 const listed = items => [items.slice(0, -1).join(", "), items.at(-1)].filter(Boolean).join(" and ");
-const entryRange = (first, last) => first === last ? `entry ${last}` : `entries ${first} to ${last}`;
 
 function describeMessage({ text, epoch, values }) {
   return text.replace(/\{(\w+)\}/g, (_, name) => {
@@ -62,6 +74,11 @@ class Narrator {
     return `${this.run.vocabulary.epoch} ${epoch}`;
   }
 
+  range(first, last = first) {
+    const { entry, entries } = this.run.vocabulary;
+    return first === last ? `${entry} ${last}` : `${entries} ${first} to ${last}`;
+  }
+
   /** The election for an epoch in a node's group. */
   election(id, epoch) {
     const key = `${groupOf(id)}/${epoch}`;
@@ -83,7 +100,7 @@ class Narrator {
     const previous = this.steps.at(-1);
     if (this.hasStarted.has(id) || state.last) {
       const verb = this.hasStarted.has(id) ? "restarts" : "starts";
-      const log = state.last ? `a log up to entry ${state.last}` : "an empty log";
+      const log = state.last ? `a log up to ${this.range(state.last)}` : "an empty log";
       this.narrate(MAJOR, `Node ${id} ${verb} in ${this.named(state.epoch)} with ${log}.`);
     } else if (previous?.topic === "start" && previous.at === state.at) {
       this.steps.pop();
@@ -118,7 +135,8 @@ class Narrator {
     if (isNewEpoch || state.role !== old.role) this.roleChanged(id, old, state);
     if (keep !== undefined) this.logChanged(id, old, state, keep);
     if (state.role === "L" && state.commit > old.commit) {
-      this.narrate(MINOR, `Leader ${id} commits ${entryRange(old.commit + 1, state.commit)}.`, "commit");
+      const range = this.range(old.commit + 1, state.commit);
+      this.narrate(MINOR, `Leader ${id} ${this.run.vocabulary.commits} ${range}.`, "commit");
     }
   }
 
@@ -138,7 +156,7 @@ class Narrator {
     } else if (role === "C") {
       election.candidates.add(id);
       election.voters = votersOf(old.members).length;
-      this.narrate(MAJOR, `Node ${id} campaigns for ${name}.`, "candidate");
+      this.narrate(MAJOR, `Node ${id} ${this.run.vocabulary["campaigns for"]} ${name}.`, "candidate");
     } else if (role === "L") {
       const other = election.leader;
       const too = other && other !== id ? `, which node ${other} has already won` : "";
@@ -149,12 +167,13 @@ class Narrator {
 
   logChanged(id, old, state, keep) {
     if (keep < state.base) {
-      this.narrate(MAJOR, `Node ${id} installs a snapshot up to entry ${state.base}.`);
+      this.narrate(MAJOR, `Node ${id} installs a snapshot up to ${this.range(state.base)}.`);
     } else if (keep < old.last) {
       this.truncated(id, old, state, keep + 1);
     } else if (state.role === "L") {
       const label = this.run.labels.get(`${groupOf(id)}/${state.last}/${epochAt(state.log, state.last)}`);
-      const headline = `Leader ${id} appends ${entryRange(keep + 1, state.last)}: ${label || "no-op"}.`;
+      const range = this.range(keep + 1, state.last);
+      const headline = `Leader ${id} ${this.run.vocabulary.appends} ${range}: ${label || "no-op"}.`;
       this.narrate(state.members === old.members ? MINOR : MAJOR, headline, "append");
     }
   }
@@ -165,8 +184,9 @@ class Narrator {
     const isLoss = commit && commit.inEpoch <= state.epoch
       && commit.epoch === epochAt(old.log, first) && commit.epoch !== epochAt(state.log, first);
     const where = { nodes: [id], entries: [first] };
-    if (isLoss) this.sayBroken(`Node ${id} deletes committed entry ${first}.`, "", [id], [first]);
-    else this.narrate(MAJOR, `Node ${id} discards its ${entryRange(first, old.last)}.`, "truncate", where);
+    const lost = `${this.run.vocabulary.committed} ${this.range(first)}`;
+    if (isLoss) this.sayBroken(`Node ${id} deletes ${lost}.`, "", [id], [first]);
+    else this.narrate(MAJOR, `Node ${id} discards its ${this.range(first, old.last)}.`, "truncate", where);
   }
 
   sent(message) {
@@ -223,7 +243,7 @@ class Narrator {
 
   /** Add the steps that are known only afterwards, and choose where the page opens. */
   finish() {
-    const { run, steps, notes, violation } = this;
+    const { run, notes, violation } = this, told = this.steps.length;
     for (const { at, line, text, group } of run.cuts) {
       const headline = text ? `The network is cut: ${text}.` : `All links${group ? ` of group ${group}` : ""} work.`;
       this.narrate(MAJOR, headline, text && "cut", { at, line });
@@ -237,8 +257,11 @@ class Narrator {
         + `compete for ${this.named(epoch)}, and none gets a majority.`;
       this.narrate(MAJOR, headline, "split", { at: lastRefusal.at, line: lastRefusal.line });
     }
-    steps.sort((a, b) => a.line - b.line);
-    if (notes.length) {
+    const later = this.steps.splice(told);  // more lines may change them
+    let steps = this.steps.concat(later).sort((a, b) => a.line - b.line);
+    if (notes.length && run.isLive) {  // a story that the reader has taken over
+      steps = steps.filter(step => notes.includes(step) || step.line > notes.at(-1).line);
+    } else if (notes.length) {
       const story = steps.filter(step => notes.includes(step) || step === violation);
       return { steps: story, isStory: true, violation, opening: notes[0] };
     }

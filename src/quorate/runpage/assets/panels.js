@@ -1,12 +1,13 @@
-// The text around the diagram: header, caption, nodes, logs and the list of steps.
+// The text around the diagram: caption, nodes, logs and the list of steps.
 // Recorded text enters the page only as text nodes.
 
-const CELL_WIDTH = 54, STEPS_LISTED = 60;
+const CELL_WIDTH_MIN = 54, CELL_WIDTH_MAX = 112, STEPS_LISTED = 60;
 const ROLE_NAMES = { L: "leader", C: "candidate", P: "pre-candidate" };
+/** "#" stands for the engine's word for "committed". */
 const ENTRY_STATUS = {
-  stored: "not committed",
-  committed: "committed, not yet applied on this node",
-  applied: "committed and applied on this node",
+  stored: "not #",
+  committed: "#, not yet applied on this node",
+  applied: "# and applied on this node",
 };
 
 const $ = id => document.getElementById(id);
@@ -17,13 +18,27 @@ function element(tag, className, ...children) {
   return made;
 }
 
-function roleName(id, { line, isUp, isPaused, role, members }) {
+function roleName(words, id, { line, isUp, isPaused, role, members }) {
   if (!isUp) return line < 0 ? "not started" : "down";
   if (isPaused) return "paused";
-  if (role in ROLE_NAMES) return ROLE_NAMES[role];
+  if (role in ROLE_NAMES) return words[`${ROLE_NAMES[role]} role`];
   if (members.learners?.includes(id)) return "learner";
   if (members.witnesses?.includes(id)) return "witness";
-  return votersOf(members).includes(id) ? "follower" : "not a member";
+  return votersOf(members).includes(id) ? words["follower role"] : "not a member";
+}
+
+/** What a node has promised, in one or two phrases. */
+function promisesOf(words, { isUp, role, epoch, vote, accepted }) {
+  if (!isUp) return [];
+  if (accepted === undefined) return [`${words.epoch} ${epoch}`, ...vote && role === "F" ? [`voted for ${vote}`] : []];
+  return [["promised", epoch], ["accepted", accepted]]
+    .map(([verb, number]) => `${verb} ${number ? `${words.epoch} ${number}` : "nothing"}`);
+}
+
+/** The two lines of an entry's cell. */
+function cellLines(label) {
+  const [verb, ...rest] = (label || "no-op").replace(/; .*/s, " …").split(" ");
+  return [verb, rest.join(" ")];
 }
 
 class Panels {
@@ -48,46 +63,33 @@ class Panels {
     return target;
   }
 
-  showHeader() {
-    const { head, ids, end, messages, violation, isStory } = this.run;
-    const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
-    $("title").textContent = head.title || "Run";
-    document.title = `${$("title").textContent} · quorate`;
-    $("facts").textContent = $("facts").title = [
-      head.about, head.engine, head.groups && counted(head.groups, "group"), counted(ids.length, "node"),
-      `${(end / 1e6).toFixed(1)} s`, counted(messages.length, "message"),
-    ].filter(Boolean).join(" · ");
-    $("verdict").hidden = !violation && !head.judged;
-    $("verdict").className = violation ? "pill bad" : "pill";
-    $("verdict").textContent = violation ? `✕ ${violation.name}` : "✓ no violation";
-    $("caption").classList.toggle("tall", isStory || !!violation);
-    $("overview").ariaValueMax = end / 1e6;
-    const details = { seen: violation?.seen, again: head.again, scenario: head.scenario };
-    $("more").hidden = !Object.values(details).some(Boolean);
-    for (const [id, text] of Object.entries(details)) {
-      $(id).textContent = text;
-      $(id).parentElement.hidden = !text;
-    }
-    this.columns = Math.floor(($("logs").clientWidth - 14) / CELL_WIDTH);
+  /** Use the engine's words, and make the cells of the logs as wide as their texts. */
+  layOut(pen) {
+    const { vocabulary, labels } = this.run;
+    for (const each of document.querySelectorAll("[data-word]")) each.textContent = vocabulary[each.dataset.word];
+    const lines = [...new Set(labels.values())].slice(-200).flatMap(cellLines);
+    const width = clamp(Math.max(...lines.map(line => pen.widthOf(line))) * 1.1 + 9, CELL_WIDTH_MIN, CELL_WIDTH_MAX);
+    $("logs").style.setProperty("--cell", `${Math.floor(width) - 3}px`);
+    this.columns = Math.max(2, Math.floor(($("logs").clientWidth - 14) / width));
   }
 
   show() {
     const { run, view } = this, states = run.ids.map(id => run.state(id, view.line));
     const { nodes = [], entries = [] } = view.step ?? {};
-    const isNewStep = this.position !== view.position;
+    const isNewStep = this.position !== view.position || this.stepCount !== run.steps.length;
     if (isNewStep) this.showStep();
     this.showNodes(states, nodes);
     this.showLogs(nodes, entries);
     if (run.head.groups) this.showOpenTransactions();
     this.showTransport();
-    if (isNewStep && !view.isPlaying) {
+    if (isNewStep && !view.isPlaying && $("stage").scrollHeight > $("stage").clientHeight) {
       $("nodes").querySelector(".named")?.scrollIntoView({ block: "nearest" });
     }
   }
 
   showStep() {
     const { steps, isStory } = this.run, { position, step } = this.view;
-    this.position = position;
+    Object.assign(this, { position, stepCount: steps.length });
     $("count").textContent = isStory && step ? `step ${position + 1} of ${steps.length}` : "";
     $("headline").textContent = step?.headline;
     $("reason").textContent = step?.reason;
@@ -96,7 +98,7 @@ class Panels {
     if (step?.cause) $("cause").textContent = `At ${seconds(step.cause.at)}: ${step.cause.headline}`;
     const page = STEPS_LISTED / 3, first = Math.max(0, Math.floor(position / page) - 1) * page;
     const numbers = steps.slice(first, first + STEPS_LISTED).map((_, i) => first + i);
-    this.fill("steps", numbers, number => {
+    this.fill("steps", numbers.map(number => [number, steps[number].line]), ([number]) => {
       const { at, headline, level, isBad } = steps[number];
       const row = element("li", isBad ? "bad" : level === MAJOR ? "major" : "",
         element("time", "", seconds(at)), element("span", "", isBad ? "✕ " : "", headline));
@@ -112,13 +114,12 @@ class Panels {
   showNodes(states, named) {
     const { run, view } = this;
     const rows = run.ids.map((id, lane) => {
-      const state = states[lane], { isUp, role, epoch, vote } = state;
+      const state = states[lane], { isUp, role, epoch } = state;
       const classes = { node: true, down: !isUp, leader: role === "L", named: named.includes(id),
         focus: id === view.focus };
-      const voted = vote && role === "F" ? ` · ${run.vocabulary["vote noun"]}:\u00a0${vote}` : "";
       return {
-        id, epoch, role: roleName(id, state), votes: this.votesOf(id, state),
-        detail: isUp ? `${run.vocabulary.epoch} ${epoch}${voted}` : "",
+        id, epoch, role: roleName(run.vocabulary, id, state), votes: this.votesOf(id, state),
+        detail: promisesOf(run.vocabulary, state),
         className: Object.keys(classes).filter(name => classes[name]).join(" "),
       };
     });
@@ -131,7 +132,8 @@ class Panels {
       }
       const row = element("div", className,
         element("div", "timer", element("b", "", id)),
-        element("div", "", element("div", "role", role), element("div", "epoch", detail),
+        element("div", "", element("div", "role", role),
+          element("div", "epoch", ...detail.map(phrase => element("span", "", phrase))),
           element("div", "votes", ...votes.map(([voter, vote]) => element("span", vote, voter)))));
       row.dataset.node = id;
       return this.coloured(row, epoch);
@@ -163,10 +165,10 @@ class Panels {
     view.logShift = logs.reduce((most, { shift }) => Math.abs(shift) > Math.abs(most) ? shift : most, 0);
     if (!run.head.groups) this.fill("indexes", logs[0]?.indexes ?? [], numbered);
     const items = logs.flatMap(({ indexes, rows }) => run.head.groups ? [{ indexes }, ...rows] : rows);
-    this.fill("cells", items, ({ indexes, isUp, endsAt, cells }) => indexes
+    this.fill("cells", items, ({ indexes, who, isUp, endsAt, cells }) => indexes
       ? element("div", "band", ...indexes.map(numbered))
-      : element("div", isUp ? "log" : "log down",
-        ...endsAt ? [`‹ ends at entry ${endsAt}`] : cells.map(cell => this.buildCell(cell))));
+      : element("div", isUp ? "log" : "log down", element("div", "who", who),
+        ...endsAt ? [`‹ ends at ${run.vocabulary.entry} ${endsAt}`] : cells.map(cell => this.buildCell(cell))));
   }
 
   /** The part of a group's logs that is shown, and how far the reader has moved it. */
@@ -178,6 +180,8 @@ class Panels {
     const first = clamp(usual + view.logShift, 1, newest);
     const indexes = Array.from({ length: columns }, (_, i) => first + i);
     const rows = states.map((state, lane) => ({
+      who: [`${ids[lane]} ${roleName(run.vocabulary, ids[lane], state)}`, ...promisesOf(run.vocabulary, state)]
+        .join(" · "),
       isUp: state.isUp,
       endsAt: state.last < first && state.last,
       cells: indexes.map(index => ({
@@ -213,13 +217,11 @@ class Panels {
       cell.append("snapshot");
     } else {
       const label = (this.run.labels.get(key) ?? "withheld") || "no-op";
-      const word = this.run.vocabulary.epoch;
-      const short = /^(voters|plan) [\d,+]{8,}$/.test(label) && this.run.ids.at(-1) < 10
-        ? label.replaceAll(",", "") : label.replace(/; .*/s, " …");
-      const [verb, ...rest] = short.split(" ");
-      cell.append(element("b", "", verb), element("span", "", rest.join(" ")),
-        element("span", "", `${word[0]}${epoch}`));
-      cell.title = `Entry ${index} of ${word} ${epoch}: ${label}\n${ENTRY_STATUS[status]}`;
+      const words = this.run.vocabulary, [verb, rest] = cellLines(label), idName = words["entry id"];
+      const id = idName ? `${epoch}:${index}` : `${words.epoch[0]}${epoch}`;
+      cell.append(element("b", "", verb), element("span", "", rest), element("span", "", id));
+      const name = idName ? `${idName} ${id}` : `${words.entry} ${index}, first proposed in ${words.epoch} ${epoch}`;
+      cell.title = `${label}\n${name}\n${ENTRY_STATUS[status].replace("#", words.committed)}`;
     }
     return this.coloured(cell, epoch);
   }
@@ -232,6 +234,7 @@ class Panels {
     $("future").className = view.now < run.end ? "dimmed" : "";
     $("cursor").style.left = percent(view.now);
     $("clock").textContent = $("overview").ariaValueText = seconds(view.now);
+    $("overview").ariaValueMax = run.end / 1e6;
     $("overview").ariaValueNow = view.now / 1e6;
     $("play-icon").setAttribute("d", view.isPlaying ? "M3 2h4v12H3zM9 2h4v12H9z" : "M4 2v12l10-6z");
     $("speed").textContent = `${view.speed}×`;

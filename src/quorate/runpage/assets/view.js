@@ -1,7 +1,7 @@
 // What the reader is looking at: the moment, the time axis, zoom and playback. No drawing.
 
 const SPEEDS = [0.25, 0.5, 1, 2, 4, 8, 16];
-const ZOOM_USUAL = 6, ZOOM_MAX = 1e6;  // pixels per unit of the time axis
+const ZOOM_USUAL = 8, ZOOM_MAX = 1e6;  // pixels per unit of the time axis
 const MARGIN = 24, PIXELS_PER_SECOND = 130;
 const CURSOR_SHARE = 0.75;  // of the width, while the picture follows the cursor
 
@@ -17,7 +17,8 @@ function interpolate(from, to, value) {
 function makeScales(run) {
   const marks = new Set([0, run.end]);
   for (const step of run.steps) marks.add(step.at);
-  for (const { at, end, rank } of run.messages) if (rank < ROUTINE) marks.add(at).add(end);
+  // A long gap at the end of a live run would shrink while the reader watches its heartbeats.
+  for (const { at, end, rank } of run.messages) if (rank < ROUTINE || run.isLive) marks.add(at).add(end);
   const times = Float64Array.from(marks).sort(), places = new Float64Array(times.length);
   for (let i = 1; i < times.length; i++) {
     const gapMs = (times[i] - times[i - 1]) / 1000;
@@ -47,13 +48,21 @@ class View {
 
   constructor(run) {
     this.run = run;
-    this.scales = makeScales(run);
+    this.measure();
+  }
+
+  /** Call this when the run has got more lines. */
+  measure() {
+    this.scales = makeScales(this.run);
     this.length = this.scales.clock.places[1];
   }
 
   get step() { return this.run.steps[this.position]; }
   get isAtStep() { return this.step?.line === this.line && this.step.at === this.now; }
-  get zoomMin() { return (this.width - 2 * MARGIN) / this.length; }
+  get zoomMin() {
+    const whole = (this.width - 2 * MARGIN) / this.length;
+    return this.run.isLive ? Math.min(whole, ZOOM_USUAL) : whole;
+  }
 
   placeOf(at) {
     const { times, places } = this.scales[this.scale];
@@ -126,7 +135,7 @@ class View {
   fit() {
     if (this.run.isStory && this.isAtStep && !this.isZoomChosen && !this.isPlaying) {
       const span = this.placeOf(this.now) - this.placeOf(this.run.steps[this.position - 1]?.at ?? 0);
-      this.zoom = clamp((this.width * CURSOR_SHARE - MARGIN) / span, 2.5, ZOOM_USUAL);
+      this.zoom = clamp((this.width * CURSOR_SHARE - MARGIN) / span, 4, ZOOM_USUAL);
     }
     this.zoom = clamp(this.zoom, this.zoomMin, ZOOM_MAX);
     const visible = this.width / this.zoom, margin = MARGIN / this.zoom;

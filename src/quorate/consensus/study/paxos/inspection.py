@@ -6,17 +6,28 @@ Nothing in an engine depends on this module. The messages of ``raft/`` are descr
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
-from quorate.consensus.inspection import Purpose
+from quorate.consensus.inspection import NodeView, Purpose
 from quorate.consensus.raft.inspection import Kind, TableInspector
 from quorate.consensus.study.inspection import STUDY_KINDS
 from quorate.consensus.study.paxos import messages
+from quorate.consensus.study.paxos.acceptances import acceptances
 
 _VOCABULARY: Final = {
     "epoch": "ballot",
     "votes for": "makes a promise to",
-    "vote noun": "promise",
+    "follower role": "acceptor",
+    "candidate role": "proposer",
+    "pre-candidate role": "canvassing",
+    "campaigns for": "prepares",
+    "entry": "slot",
+    "entries": "slots",
+    "logs": "accepted values, by slot",
+    "appends": "proposes a value for",
+    "commits": "learns the chosen value of",
+    "committed": "chosen",
+    "append": "Phase 2: the value is chosen once a majority has accepted it.",
     "candidate": "Phase 1: one Prepare covers all slots. It needs promises from a majority.",
     "vote": "It reports the values that it has accepted, and refuses lower ballots from now on.",
     "leader": "It first proposes the reported values again. New values need only phase 2.",
@@ -38,4 +49,14 @@ _KINDS: Final[dict[type, Kind]] = {
     ),
     messages.Chosen: Kind("Chosen", Purpose.DATA, "Chosen up to slot {0}", "commit_index"),
 }
-INSPECTOR: Final = TableInspector(_VOCABULARY, {**STUDY_KINDS, **_KINDS})
+
+
+class _PaxosInspector(TableInspector):
+    def node(self, engine: Any) -> NodeView:
+        """The state, with the highest ballot that a promise would report."""
+        log = engine.state.log
+        ballot, _ = acceptances(engine.marks, log, log.last_index)[-1]
+        return super().node(engine)._replace(accepted=ballot)
+
+
+INSPECTOR: Final = _PaxosInspector(_VOCABULARY, {**STUDY_KINDS, **_KINDS})
