@@ -31,7 +31,7 @@ class Page extends Timeline {
     next: event => this.step(1, event),
     start: () => this.paused().goToTime(0),
     verdict: () => this.goTo(this.run.violation),
-    more: () => $("details").showModal(),
+    more: () => this.showDetails(),
   };
 
   constructor() {
@@ -66,6 +66,14 @@ class Page extends Timeline {
 
   advance(elapsedSeconds) {
     this.view.advance(elapsedSeconds);
+  }
+
+  showDetails() {
+    const { play, steps_before: before } = this.run.head;
+    const step = before + Math.max(1, this.view.position + !before);  // a later tab starts with a preface
+    $("take-over").textContent = `${play} --step ${step}`;
+    $("take-over").parentElement.hidden = !play;
+    $("details").showModal();
   }
 
   togglePlay() {

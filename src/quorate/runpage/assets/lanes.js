@@ -133,6 +133,12 @@ class Pen {
   }
 }
 
+/** Where the sign of a vote goes: near the start of its arrow. */
+function votePlace([x0, y0, x1, y1]) {
+  const share = Math.min(0.6, 20 / Math.abs(y1 - y0));
+  return [x0 + (x1 - x0) * share, y0 + (y1 - y0) * share];
+}
+
 class Lanes {
   targets = [];  // what was drawn and can be pointed at: { item, path, describe }
   hovered = null;
@@ -325,7 +331,8 @@ class Lanes {
 
   /** Write names along arrows where there is room, one for a broadcast. Earlier messages win. */
   drawNames(messages) {
-    const { view, pen, theme } = this, taken = [], written = new Set(), routes = new Set();
+    const { view, pen, theme } = this, written = new Set(), routes = new Set();
+    const taken = messages.filter(each => each.purpose === "vote").map(each => votePlace(this.pathOf(each)));
     const isFree = ([x, y]) => x > 7 && x < view.width - 7
       && taken.every(([a, b]) => Math.abs(x - a) >= NAME_SPACING || Math.abs(y - b) >= NAME_SPACING);
     for (const message of messages) {
@@ -338,7 +345,7 @@ class Lanes {
       const length = Math.hypot(x1 - x0, y1 - y0), width = pen.widthOf(name);
       const angle = Math.atan2(y1 - y0, x1 - x0), [dx, dy] = [Math.cos(angle), Math.sin(angle)];
       const beside = (along, side) => [x0 + dx * along + dy * side, y0 + dy * along - dx * side];
-      const first = purpose === "vote" ? 30 : 1, last = length - width - 1;
+      const first = purpose === "vote" ? 32 : 1, last = length - width - 1;
       const starts = first <= last ? [Math.min((first + last) / 2, first + 16), first, last] : [];
       const pointsOf = ([start, side]) => Array.from({ length: Math.ceil(width / 8) + 1 },
         (_, i) => beside(start + Math.min(i * 8, width), side));
@@ -379,7 +386,7 @@ class Lanes {
     } else if (fate) {
       pen.cross(theme.ink, x1, y1, isFaint ? 2.5 : 4);
     }
-    if (purpose === "vote" && y1 !== y0) this.drawVote(message, ...along(Math.min(0.6, 20 / Math.abs(y1 - y0))));
+    if (purpose === "vote") this.drawVote(message, ...votePlace(path));
     if (!this.isFar && message.at < view.now && view.now < message.end) {
       pen.dot(theme.ink, ...along((view.x(view.now) - x0) / (x1 - x0)), isFaint ? 2.5 : 4);
     }

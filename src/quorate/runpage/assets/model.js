@@ -46,6 +46,8 @@ const isGranted = vote => vote.values[0] !== false;
 const votersOf = ({ voters = [], outgoing = [] }) =>
   [...new Set([...voters, ...outgoing])].sort(byId);
 
+const isVoter = (id, { members }) => votersOf(members).includes(id);
+
 /** Items with `at` and `end`, sorted by `at`, for finding those that overlap a period. */
 class Intervals {
   constructor(items) {
@@ -176,7 +178,7 @@ class Run {
     const [purpose, text, name] = this.head.kinds[kind];
     const message = {
       at: this.at, end: this.at, from, to, epoch, values, purpose, text, name,
-      number: this.messages.length + 1,
+      number: this.messages.length + 1, line: this.line,
       rank: RANKS[purpose] ?? ELECTION, fate: "", breaksRule: false, walls: null,
     };
     this.messages.push(message);

@@ -139,8 +139,8 @@ class Panels {
       return this.coloured(row, epoch);
     });
     const timers = $("nodes").querySelectorAll(".timer");
-    states.forEach(({ due, timeout, members }, lane) => {
-      const isRunning = due && votersOf(members).includes(run.ids[lane]);
+    states.forEach(({ due, timeout }, lane) => {
+      const isRunning = due && isVoter(run.ids[lane], states[lane]);
       const share = isRunning ? clamp((due - view.now) / timeout, 0, 1) : 0;
       timers[lane].style.setProperty("--left", `${Math.round(share * 100)}%`);
     });

@@ -54,9 +54,9 @@ class Timeline {
     drawOverview(this.run, this.theme, $("map"));
   }
 
-  /** Give the run more lines. A reader who is at its end stays at the end. */
+  /** Give the run more lines. A reader who rests at its end stays at the end. */
   extend(head, lines, end) {
-    const { run, view } = this, nodes = run.ids.length, isAtEnd = view.now >= run.end;
+    const { run, view } = this, nodes = run.ids.length, isAtEnd = view.now >= run.end && !view.isPlaying;
     run.add(head, lines, end);
     view.measure();
     if (isAtEnd) view.goToTime(run.end);
