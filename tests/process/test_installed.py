@@ -402,6 +402,53 @@ def test_a_program_embeds_a_member_and_uses_a_test_server(quorate: Installation)
     assert quorate.python(PROGRAM).split() == ["2", "5", "kept", "None"]
 
 
+MERGING = """
+from dataclasses import dataclass, field
+
+import quorate
+from quorate import merging
+from quorate.testing import QuorateServer
+
+
+@dataclass
+class Usage:
+    hits: merging.Count = field(default_factory=merging.Count)
+
+
+with QuorateServer() as server:
+    for _ in range(2):
+        with quorate.connect_sync(server.hosts) as client, client.merging("/u", Usage) as usage:
+            usage.state.hits.add(2)
+            print(usage.state.hits.so_far())
+"""
+
+
+@runs()
+def test_a_merging_value_outlives_its_client(quorate: Installation) -> None:
+    """The second client adds to what the first has left."""
+    assert quorate.python(MERGING).split() == ["2", "4"]
+
+
+WITHOUT_EXTRAS = """
+import quorate
+
+for attempt in (
+    lambda: quorate.connect_sync("quorate+srv://zookeeper.quorate?dns=127.0.0.1"),
+    lambda: quorate.connect_sync(lazy=True).job("/daily", print, cron="@daily"),
+):
+    try:
+        attempt()
+    except quorate.UsageError as error:
+        print(error)
+"""
+
+
+@runs()
+def test_a_missing_extra_is_named(quorate: Installation) -> None:
+    """The installations have only the extras ``fast`` and ``tls``."""
+    assert re.findall(r"quorate-raft\[(\w+)\]", quorate.python(WITHOUT_EXTRAS)) == ["dns", "cron"]
+
+
 # ---- operating ----------------------------------------------------------------------------------
 
 
@@ -525,10 +572,14 @@ def test_every_workload_runs_as_from_the_sources(quorate: Installation, workload
 
 @runs("simulate run")
 def test_a_replicated_class_is_simulated(quorate: Installation) -> None:
-    """Its calls are acknowledged, and no property is violated."""
-    found = quorate.json("simulate", "run", "--machine", "coins.py:Purse", *SHORT)
+    """Its calls are acknowledged, no property is violated, and the journal keeps the verdict."""
+    campaign = ("simulate", "run", "--machine", "coins.py:Purse", *SHORT, "--journal", "journal")
+    found = quorate.json(*campaign)
     assert found["figures"]["acknowledged"] > 0
     assert found["violations"] == []
+    journal = (quorate.directory / "journal").read_bytes()
+    assert quorate.json(*campaign)["digest"] == found["digest"]
+    assert (quorate.directory / "journal").read_bytes() == journal != b""
 
 
 COINS = """
@@ -604,3 +655,11 @@ def test_commands_that_remove_rules_fall_back_to_the_sources(quorate: Installati
     assert quorate.json("simulate", "mutants", *only)["good"]
     assert 'a violation of "election safety"' in quorate("learn", "election", "--no-pause")
     assert "no point of order" in quorate("calm", "quorate.learn.carts:Monotone")
+
+
+@runs("learn")
+def test_the_playground_takes_commands(quorate: Installation) -> None:
+    """A value outlives the node that it was sent to, also with a rule patched out."""
+    moves = "wait 2s; write 1 x 5; wait; kill 1; wait 2s; read 2 x; wait"
+    for rule in ((), ("--without", "reads-without-a-quorum")):
+        assert "`read x` -> 5" in quorate("learn", "play", *rule, stdin=moves)
