@@ -1,4 +1,7 @@
-"""Runs the seeds of a campaign on this machine's cores; ``executors.py`` runs them elsewhere."""
+"""What a campaign runs and what it gets back, and a campaign on this machine's cores.
+
+``executors.py`` runs the same job elsewhere.
+"""
 
 from __future__ import annotations
 
@@ -6,8 +9,23 @@ from collections.abc import Callable, Generator, Iterable
 from contextlib import closing
 from typing import Any, NamedTuple, TypeAlias
 
+from quorate.errors import QuorateError
 from quorate.fuzzing.pool import ProcessFailed, as_they_end
 from quorate.fuzzing.trial import Verdict, verdict_of
+
+
+class Job(NamedTuple):
+    """How any process runs a seed.
+
+    Attributes:
+        run_seed: a module's function from options, machine and seed to a verdict's ``as_dict``.
+        options: they fit into JSON.
+        machine: ``MODULE:NAME`` or ``FILE.py:NAME`` of the user's machine, which is loaded; or "".
+    """
+
+    run_seed: Callable[[Any, str, int], dict[str, Any]]
+    options: Any
+    machine: str
 
 
 class NoVerdict(NamedTuple):
@@ -17,15 +35,18 @@ class NoVerdict(NamedTuple):
     cause: str
 
 
+class CampaignFailed(QuorateError):
+    """No further seed can run, for a reason outside the simulation. Earlier verdicts are valid."""
+
+
 Answers: TypeAlias = Generator[Verdict | NoVerdict, None, None]
 """One for each seed, as the seeds end. Closing the generator cancels the rest."""
-RunSeed: TypeAlias = Callable[[Any, int], dict[str, Any]]
-"""A module's function from options that fit into JSON and a seed to a verdict's ``as_dict``."""
 
 
-def on_cores(run_seed: RunSeed, options: Any, seeds: Iterable[int], jobs: int) -> Answers:
+def on_cores(job: Job, seeds: Iterable[int], jobs: int) -> Answers:
     """Run seeds in ``jobs`` processes."""
-    with closing(as_they_end(run_seed, ((options, seed) for seed in seeds), jobs)) as ended:
-        for (_, seed), result in filter(None, ended):
+    calls = ((job.options, job.machine, seed) for seed in seeds)
+    with closing(as_they_end(job.run_seed, calls, jobs)) as ended:
+        for (*_, seed), result in filter(None, ended):
             is_failed = isinstance(result, ProcessFailed)
             yield NoVerdict(seed, str(result)) if is_failed else verdict_of(result)

@@ -11,7 +11,7 @@ Nothing is unpickled.
 
 Invariants:
     * each call gives one result, or an error in its place
-    * no process outlives the caller: a fork ends at once, an interpreter after its call
+    * no process outlives the caller: it ends at once, or on Windows after its call
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 import warnings
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Sequence
@@ -362,11 +363,18 @@ class _Interpreter:
         self._copier.join()
 
 
+def _exit_without(parent: int) -> None:
+    while os.getppid() == parent:
+        time.sleep(_POLL_SECONDS)
+    os._exit(1)
+
+
 def serve() -> None:
     """In an interpreter: call the function in ``sys.argv`` with each line of the input."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # on Windows, Ctrl-C reaches the children too
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
+    threading.Thread(target=_exit_without, args=(os.getppid(),), daemon=True).start()
     function = getattr(importlib.import_module(sys.argv[1]), sys.argv[2])
     _collect_rarely()
     try:

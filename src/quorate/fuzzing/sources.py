@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache
 from hashlib import sha256
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import FileFinder, ModuleSpec, SourceFileLoader
 from pathlib import Path
 from typing import NamedTuple
 
@@ -95,12 +95,14 @@ def _spec(name: str) -> ModuleSpec | None:
     if name in sys.modules:
         return getattr(sys.modules[name], "__spec__", None)
     parent = name.rpartition(".")[0]
-    with suppress(ImportError, ValueError, KeyError):
+    with suppress(ImportError, ValueError):
         if not parent:
             return importlib.util.find_spec(name)
         above = _spec(parent)
-        if above is not None and above.submodule_search_locations:
-            return PathFinder.find_spec(name, list(above.submodule_search_locations))
+        for directory in (above and above.submodule_search_locations) or ():
+            # Not PathFinder: for a namespace package it needs the parent in sys.modules.
+            if found := FileFinder(directory, (SourceFileLoader, [".py"])).find_spec(name):
+                return found
     return None
 
 

@@ -1,218 +1,34 @@
-"""``quorate simulate run``: try seeds, one or thousands, on all cores."""
+"""``quorate simulate run``: try seeds, one or thousands, on all cores or on other machines."""
 
 from __future__ import annotations
 
-import shlex
 import signal
-import time
 import traceback
-from collections.abc import Generator, Iterable
-from contextlib import ExitStack, closing, suppress
-from functools import cache
+from contextlib import ExitStack, closing, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
 import click
 
-from quorate.cli.options import DIRECTORY, json_option, print_json
+from quorate.cli.options import DIRECTORY, json_option
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
-from quorate.cli.simulate.progress import Progress
-from quorate.cli.simulate.report import (
-    Identity,
-    Tally,
-    format_progress,
-    format_speed,
-    format_violation,
-    show_totals,
-    write_scenario,
-)
+from quorate.cli.simulate.places import workers_at
+from quorate.cli.simulate.results import Recorder, Runs, show_report
 from quorate.cli.simulate.stopping import Stopped, StopSignals
 from quorate.errors import QuorateError, UsageError
-from quorate.fuzzing.campaign import Answers, NoVerdict, on_cores
-from quorate.fuzzing.journal import Journal, open_journal
-from quorate.fuzzing.pages import record
-from quorate.fuzzing.pool import cores
+from quorate.fuzzing.campaign import Answers
+from quorate.fuzzing.journal import open_journal
 from quorate.fuzzing.sources import user_code
-from quorate.fuzzing.trial import Failure, Verdict, attempt, attempt_seed
 from quorate.printable import printable_lines
-from quorate.simulation.faults.plan import draw_scenario
 from quorate.simulation.units import format_duration
+from quorate.testing.campaigns import run_seeds
 
-PAGES_MAX = 10
-"""Maximum number of violations that get a page; each page costs another run."""
-NO_VERDICTS_MAX = 10
-"""After so many seeds without a verdict, the cause is not in the seeds, and --keep-going ends."""
 UNFINISHED = 3
 """The exit code after an error that is neither a violation nor the user's."""
 
-_workload_in_worker = cache(given.workload_of)
 
-
-def _run_seed(options: dict[str, Any], seed: int) -> dict[str, Any]:
-    workload_of = _workload_in_worker(options["machine"])
-    return attempt_seed(seed, given.scenario_options(options), workload_of).as_dict()
-
-
-class _Runs:
-    """A range of seeds and their results so far.
-
-    Attributes:
-        tally: of all verdicts.
-        fresh: of those that are not from the journal; it gives the speed.
-    """
-
-    def __init__(self, options: dict[str, Any], first_seed: int, seeds: int) -> None:
-        self.options = options
-        self._scenario_options = given.scenario_options(options)
-        self.machine: str | None = options["machine"]
-        self.first_seed = first_seed
-        self.seeds = seeds
-        self.tally = Tally()
-        self.fresh = Tally()
-        self.no_verdicts: list[NoVerdict] = []
-        self.facts = [f"seeds {first_seed} to {first_seed + seeds - 1}"]
-        self._fixed = given.arguments_of(options)
-        self.identity = self.identity_of(first_seed, seeds)
-        self._start = time.monotonic()
-
-    @property
-    def seconds(self) -> float:
-        """Elapsed real time."""
-        return time.monotonic() - self._start
-
-    @property
-    def is_whole(self) -> bool:
-        """Whether every seed finished; only then is there a digest."""
-        return len(self.tally.digests) == self.seeds
-
-    @property
-    def all_seeds(self) -> range:
-        """The seeds that the user asked for."""
-        return range(self.first_seed, self.first_seed + self.seeds)
-
-    def identity_of(self, first_seed: int, seeds: int) -> Identity:
-        """The command that runs these seeds."""
-        arguments = ["run", "--first-seed", str(first_seed), "--seeds", str(seeds)]
-        return Identity([*arguments, *self._fixed])
-
-    def line(self, digest: str = "") -> str:
-        """The reproduction line for all seeds."""
-        return self.identity.line(*self.facts, f"digest {digest}" if digest else "")
-
-    def alone(self, outputs: pages.Outputs) -> Generator[Verdict, None, None]:
-        """Run the single seed in this process."""
-        workload_of = given.workload_of(self.machine)
-        scenario = draw_scenario(self.first_seed, self._scenario_options, workload_of)
-        self.facts = [f"seed {scenario.seed}", scenario.summary()]
-        if any(outputs):
-            verdict, run = record(scenario, workload_of=workload_of, again=self.identity.command)
-            outputs.write(run)
-            yield verdict
-        else:
-            yield attempt(scenario, workload_of=workload_of)
-
-    def progress(self) -> str:
-        """The bar; the seeds of the journal count as if they had run at the present speed."""
-        share = len(self.fresh.digests) / max(len(self.tally.digests), 1)
-        return format_progress(self.tally, self.seeds, self.seconds / (share or 1))
-
-    def as_dict(self) -> dict[str, Any]:
-        """The ``--json`` output."""
-        return {
-            **self.identity.as_dict(),
-            "first_seed": self.first_seed,
-            "seeds": self.seeds,
-            "about": ", ".join(self.facts),
-            **self.fresh.speed(self.seconds),
-            **self.tally.as_dict(),
-            "digest": self.tally.digest if self.is_whole else None,
-            "resumed": len(self.tally.digests) - len(self.fresh.digests),
-            "no_verdict": [each._asdict() for each in self.no_verdicts],
-        }
-
-
-class _Recorder:
-    """Counts each answer, writes it to the journal, and reports a violation at once."""
-
-    def __init__(
-        self, runs: _Runs, signals: StopSignals, out: Path, *, with_pages: bool, as_json: bool
-    ) -> None:
-        self._runs = runs
-        self._signals = signals
-        self._out = out
-        self._with_pages = with_pages
-        self._as_json = as_json
-        self._journal: Journal | None = None
-        self.progress = Progress(quiet=as_json or runs.seeds == 1)
-
-    def resume(self, journal: Journal) -> None:
-        """Count the verdicts in a journal, and write those that follow to it."""
-        self._journal = journal
-        runs = self._runs
-        known = [each for seed, each in sorted(journal.verdicts.items()) if seed in runs.all_seeds]
-        if known:
-            self.progress.say(f"resuming: the journal has {len(known):,} of {runs.seeds:,} seeds")
-        for verdict in known:
-            runs.tally.add(verdict)
-            if isinstance(verdict, Failure):
-                self._page(verdict, self._violation(verdict))
-
-    def take(self, answers: Iterable[Verdict | NoVerdict], *, keep_going: bool) -> None:
-        """Record answers until there are no more, or one of them ends the campaign."""
-        runs = self._runs
-        for answer in answers:
-            if isinstance(answer, NoVerdict):
-                runs.no_verdicts.append(answer)
-                again = runs.identity_of(answer.seed, 1).command
-                self.progress.say(f"no verdict for seed {answer.seed}: {answer.cause}")
-                self.progress.say(f"  again    {again}")
-            else:
-                self._add(answer)
-            is_good = not runs.tally.failures and not runs.no_verdicts
-            if not (is_good or keep_going) or len(runs.no_verdicts) >= NO_VERDICTS_MAX:
-                return
-            self.progress.update(runs.progress)
-
-    def _add(self, verdict: Verdict) -> None:
-        with self._signals.held():
-            self._runs.tally.add(verdict)
-            self._runs.fresh.add(verdict)
-            try:
-                if self._journal is not None:
-                    self._journal.add(verdict)
-            finally:
-                file = self._violation(verdict) if isinstance(verdict, Failure) else None
-        if isinstance(verdict, Failure):
-            self._page(verdict, file)
-
-    def _say(self, text: str) -> None:
-        self.progress.say(text, err=self._as_json)
-
-    def _violation(self, failure: Failure) -> Path | None:
-        """Save the scenario and print the violation; return the file, if it could be written."""
-        path, machine = self._out / f"quorate-{failure.seed}.scenario", self._runs.machine
-        again = self._runs.identity_of(failure.seed, 1)
-        if self._runs.seeds == 1 and not self._as_json:
-            self._say(self._runs.line(failure.digest))
-        try:
-            file = shlex.quote(write_scenario(path, failure, again))
-        except OSError as error:
-            self._say(f"\n{format_violation(failure, again.command)}")
-            self._say(f"  replay   none: cannot write {path}: {error.strerror}; use --out")
-            return None
-        file += f" --machine {shlex.quote(machine)}" if machine else ""
-        self._say(f"\n{format_violation(failure, again.command, file)}")
-        return path
-
-    def _page(self, failure: Failure, file: Path | None) -> None:
-        runs = self._runs
-        if file and self._with_pages and len(runs.tally.failures) <= PAGES_MAX:
-            again = runs.identity_of(failure.seed, 1).command
-            self._say(pages.page_beside(file, failure, given.workload_of(runs.machine), again))
-
-
-@click.command("run", short_help="Try seeds on all cores.")
+@click.command("run", short_help="Try seeds on all cores, or on other machines.")
 @click.option(
     "--first-seed", type=click.IntRange(0), default=0, show_default=True, help="The first seed."
 )
@@ -220,7 +36,17 @@ class _Recorder:
     "--seeds", type=click.IntRange(1), default=1, show_default=True, help="How many seeds."
 )
 @given.run_options
-@click.option("--jobs", type=click.IntRange(1), help="Processes [default: one for each core].")
+@click.option(
+    "--jobs",
+    type=click.IntRange(1),
+    help="Processes [default: one for each core]; with --on, batches submitted at a time.",
+)
+@click.option(
+    "--on",
+    metavar="WHERE",
+    help="Run the seeds on dask://HOST:PORT, or on a concurrent.futures executor, "
+    "named as MODULE:NAME or FILE.py:NAME.",
+)
 @click.option(
     "--journal",
     type=click.Path(dir_okay=False, path_type=Path),
@@ -240,6 +66,7 @@ def command(
     first_seed: int,
     seeds: int,
     jobs: int | None,
+    on: str | None,
     journal: Path | None,
     keep_going: bool,
     out: Path,
@@ -253,36 +80,30 @@ def command(
     The first and the last line are a command that reproduces the runs, followed by a comment with
     version, commit, scenario and digest. Equal digests mean equal runs, bit for bit.
 
-    Exit codes: 0 no violation; 1 a violation; 2 invalid usage; 3 a worker or the journal failed,
-    so that seeds have no verdict; 130, 143, 129 stopped by Ctrl-C, SIGTERM, SIGHUP.
+    Exit codes: 0 no violation; 1 a violation; 2 invalid usage; 3 seeds have no verdict because
+    workers or the journal failed; 130, 143, 129 stopped by Ctrl-C, SIGTERM, SIGHUP.
     """
     outputs = pages.Outputs(html, shiviz)
     if any(outputs) and seeds > 1:
         raise UsageError("--html and --shiviz show one run: use --first-seed N without --seeds")
-    if any(outputs) and journal:
-        raise UsageError("--html and --shiviz run their seed here and now: leave --journal out")
-    runs = _Runs(options, first_seed, seeds)
+    if any(outputs) and (journal or on):
+        raise UsageError("--html and --shiviz run their seed here: leave --journal and --on out")
+    runs = Runs(options, first_seed, seeds)
+    is_alone = seeds == 1 and not journal and not on
     with StopSignals() as signals:
-        recorder = _Recorder(runs, signals, out, with_pages=html is None, as_json=as_json)
+        recorder = Recorder(runs, signals, out, with_pages=html is None, as_json=as_json)
         try:
-            with ExitStack() as stack, recorder.progress:
-                if journal:
-                    given.workload_of(runs.machine)
-                    code = user_code(runs.machine)
-                    opened = stack.enter_context(open_journal(journal, _head(options), code.hash))
+            with recorder.progress, ExitStack() as stack:
+                if not is_alone:
+                    given.workload_of(runs.machine)  # a mistake in it is found before all else
+                code = user_code(runs.machine).hash if journal else ""
+                opened = journal and stack.enter_context(
+                    open_journal(journal, _head(options), code)
+                )
                 if seeds > 1 and not as_json:
                     click.echo(runs.line())
-                if journal:
-                    recorder.resume(opened)
-                rest = (seed for seed in runs.all_seeds if seed not in runs.tally.digests)
-                if runs.tally.failures and not keep_going and not runs.is_whole:
-                    recorder.progress.say("the journal has a violation; --keep-going continues")
-                elif not runs.is_whole:
-                    answers: Answers = (
-                        runs.alone(outputs)
-                        if seeds == 1 and not journal
-                        else on_cores(_run_seed, options, rest, jobs or cores())
-                    )
+                if not opened or recorder.resume(opened, keep_going=keep_going):
+                    answers = runs.alone(outputs) if is_alone else _many(runs, recorder, on, jobs)
                     recorder.take(stack.enter_context(closing(answers)), keep_going=keep_going)
             exit_code = UNFINISHED if runs.no_verdicts else 1 if runs.tally.failures else 0
         except (KeyboardInterrupt, Exception) as error:
@@ -291,10 +112,16 @@ def command(
             exit_code = _explain(error, runs)
         try:
             with suppress(Stopped), signals.held():
-                _report(runs, as_json=as_json)
+                show_report(runs, as_json=as_json)
         except OSError:  # the terminal or the pipe has closed
             exit_code = exit_code or UNFINISHED
     raise SystemExit(exit_code)
+
+
+def _many(runs: Runs, recorder: Recorder, on: str | None, jobs: int | None) -> Answers:
+    rest = (seed for seed in runs.all_seeds if seed not in runs.tally.digests)
+    with closing(workers_at(on, recorder.progress.say)) if on else nullcontext() as workers:
+        yield from run_seeds(rest, runs.scenario_options, executor=workers, jobs=jobs)
 
 
 def _head(options: dict[str, Any]) -> dict[str, Any]:
@@ -302,7 +129,7 @@ def _head(options: dict[str, Any]) -> dict[str, Any]:
     return options | {"duration": options["duration"] and format_duration(options["duration"])}
 
 
-def _explain(error: BaseException, runs: _Runs) -> int:
+def _explain(error: BaseException, runs: Runs) -> int:
     """Say why the campaign ends early; return the exit code."""
     done = f"after {len(runs.tally.digests):,} of {runs.seeds:,} seeds"
     if isinstance(error, KeyboardInterrupt):
@@ -316,30 +143,3 @@ def _explain(error: BaseException, runs: _Runs) -> int:
     with suppress(OSError):
         click.echo(printable_lines(text), err=True)
     return exit_code
-
-
-def _report(runs: _Runs, *, as_json: bool) -> None:
-    if as_json:
-        print_json(runs.as_dict())
-        return
-    tally = runs.tally
-    last = runs.line(tally.digest if runs.is_whole else "")
-    if runs.seeds == 1 and not tally.failures:  # a violation has printed it
-        click.echo(last)
-    click.echo()
-    if tally.outcomes:
-        show_totals(tally)
-        click.echo()
-    speed = f": {format_speed(runs.fresh, runs.seconds)}" if runs.fresh.digests else ""
-    click.echo(f"{_verdict(runs)} in {runs.seconds:.1f} s{speed}")
-    click.echo(last)
-
-
-def _verdict(runs: _Runs) -> str:
-    tried, broken = len(runs.tally.digests), len(runs.tally.failures)
-    seeds = "1 seed" if tried == 1 else f"{tried:,} seeds"
-    if not runs.is_whole:
-        seeds += f" (of {runs.seeds:,})"
-    if not broken:
-        return f"{seeds}, no violation"
-    return f"{seeds}, {broken:,} with a violation"

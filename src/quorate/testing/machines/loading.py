@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -57,7 +58,7 @@ def load_machine_test(where: str) -> MachineTest:
     if not colon or not module_name or not name:
         raise UsageError(f"{where!r}: write module:NAME or path/to/file.py:NAME")
     try:
-        module = _import(module_name)
+        module = import_named(module_name)
     except Exception as error:
         raise UsageError(
             f"{where!r}: cannot import {module_name}: {type(error).__name__}: {error}"
@@ -72,9 +73,12 @@ def load_machine_test(where: str) -> MachineTest:
     return found
 
 
-def _import(name: str) -> Any:
-    return (
-        import_file(Path(name).stem, name)
-        if name.endswith(".py")
-        else importlib.import_module(name)
-    )
+def import_named(name: str) -> Any:
+    """Import a module, or a file ``*.py`` that may import the modules beside it."""
+    if not name.endswith(".py"):
+        return importlib.import_module(name)
+    # As for a node's --objects: last, so that a file there cannot replace another module.
+    directory = str(Path(name).resolve().parent)
+    if directory not in sys.path:
+        sys.path.append(directory)
+    return import_file(Path(name).stem, name)

@@ -1,0 +1,85 @@
+"""Campaigns from Python: many seeds, on this machine's cores or an executor (docs/campaigns.md)."""
+
+from __future__ import annotations
+
+import faulthandler
+import sys
+from collections.abc import Iterable
+from concurrent.futures import Executor
+from dataclasses import asdict
+from functools import cache
+from typing import Any
+
+from quorate.errors import UsageError
+from quorate.fuzzing.campaign import Answers, CampaignFailed, Job, NoVerdict, on_cores
+from quorate.fuzzing.executors import Workers, on_executor
+from quorate.fuzzing.pool import cores
+from quorate.fuzzing.trial import SECONDS_MAX, Failure, WorkloadOf, attempt_seed
+from quorate.simulation.faults.plan import ScenarioOptions
+from quorate.simulation.run import Outcome
+from quorate.simulation.workloads.catalogue import workload_named
+from quorate.testing.machines.loading import load_machine_test
+from quorate.testing.machines.workload import workload_of_machine
+
+__all__ = ["CampaignFailed", "Failure", "NoVerdict", "Outcome", "ScenarioOptions", "run_seeds"]
+
+STUCK_SECONDS = 30
+"""A run that ignores its time limit, in C code for example, loses its process this much later."""
+
+
+def run_seeds(
+    seeds: Iterable[int],
+    options: ScenarioOptions,
+    *,
+    executor: Executor | Workers | None = None,
+    jobs: int | None = None,
+    seconds_max: float = SECONDS_MAX,
+) -> Answers:
+    """Yield an ``Outcome``, a ``Failure`` or a ``NoVerdict`` for each seed, as the seeds end.
+
+    Closing the generator cancels the other seeds. The executor stays open.
+
+    Args:
+        seeds: each gives one run.
+        options: its ``workload`` may name a machine of yours: ``MODULE:NAME`` or ``FILE.py:NAME``.
+        executor: where the seeds run; by default, in new processes on this machine.
+        jobs: how many processes, or how many batches the executor has at a time.
+        seconds_max: a run that takes longer in real time is a ``Failure``.
+
+    Raises:
+        UsageError: the arguments are invalid, or the machine cannot be loaded.
+        CampaignFailed: a worker has other code than this process, or the executor has ended.
+    """
+    if (jobs is not None and jobs < 1) or not seconds_max > 0:
+        raise UsageError("jobs and seconds_max must be positive")
+    machine = options.workload if ":" in options.workload else ""
+    job = Job(_run_seed, [asdict(options), seconds_max], machine)
+    if executor is None:
+        return on_cores(job, seeds, jobs or cores())
+    _load(machine)
+    workers = executor if isinstance(executor, Workers) else Workers(executor)
+    return on_executor(job, seeds, workers, jobs)
+
+
+def _load(machine: str) -> WorkloadOf:
+    if not machine:
+        return workload_named
+    if "" not in sys.path:
+        sys.path.insert(0, "")
+    test = load_machine_test(machine)
+    return workload_of_machine(test, test.processes())
+
+
+_load_in_worker = cache(_load)
+
+
+def _run_seed(given: list[Any], machine: str, seed: int) -> dict[str, Any]:
+    fields, seconds_max = given
+    faults = fields["faults"]
+    options = ScenarioOptions(**fields | {"faults": None if faults is None else tuple(faults)})
+    workload_of = _load_in_worker(machine)
+    faulthandler.dump_traceback_later(seconds_max + STUCK_SECONDS, exit=True)
+    try:
+        return attempt_seed(seed, options, workload_of, seconds_max).as_dict()
+    finally:
+        faulthandler.cancel_dump_traceback_later()
