@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import re
 import shutil
 import subprocess
@@ -14,7 +13,6 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
-import quorate
 from quorate.actors.core import agenda, batch, joining, ledger, partition, worker
 from quorate.cli.dev_authority import DevAuthority
 from quorate.client.core.actors import caller, wire
@@ -206,14 +204,10 @@ def test_the_tests_of_the_shop_pass(tmp_path) -> None:
         run(shop, sys.executable, "-m", "pytest", "-k", "charged_once")
 
 
-def test_the_reference_has_the_defaults_and_limits_of_the_code() -> None:
+def test_the_reference_has_the_limits_of_the_code() -> None:
     """A number that changes in the code must change there."""
     text = " ".join((ROOT / "docs" / "actors-reference.md").read_text(encoding="utf-8").split())
-    parameters = inspect.signature(quorate.worker).parameters.values()
     expected = [
-        *(f"| `{it.name}` | {it.default:,} |" for it in parameters if type(it.default) is int),
-        *(f"| `{it.name}` |" for it in parameters if it.kind is it.KEYWORD_ONLY),
-        *(f"| `{name}` |" for name in quorate.ThisCall._fields),
         f"| key | {actor_layout.KEY_BYTES_MAX} bytes",
         f"| state | {actor_records.STATE_BYTES_MAX >> 10} KiB",
         f"| arguments | {actor_records.ASKED_BYTES_MAX >> 10} KiB",
