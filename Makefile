@@ -17,8 +17,9 @@ PURE := not process and not conformance
 QUICK := -o testpaths='tests/unit tests/consensus' \
 	--ignore tests/unit/property --ignore tests/unit/simulation
 
-.PHONY: help up docs docs-serve compiled wheel quick test test-long lint types unit process conformance \
-	newest-python applications browser kubernetes generated acceptance bench bench-peers promtool clean
+.PHONY: help up docs docs-serve compiled wheel quick test test-long lint types unit process \
+	conformance newest-python applications browser kubernetes generated acceptance bench bench-peers \
+	promtool clean
 .DELETE_ON_ERROR:
 
 help:
@@ -36,7 +37,7 @@ help:
 	@echo "make process       tests that start real nodes"
 	@echo "make conformance   other people's clients against real nodes"
 	@echo "make applications  install Patroni, ClickHouse, Solr and clients for these tests"
-	@echo "make browser       install Debian's Chromium for the tests of the HTML pages"
+	@echo "make browser       install Debian's Chromium and npm for the tests of the HTML pages"
 	@echo "make kubernetes    install Helm and the Kubernetes control plane for the tests of the chart"
 	@echo "make newest-python install quorate, compiled, on the newest Python, for the tests"
 	@echo "make generated     write the blocking client, generated pages and manifests again"
@@ -146,6 +147,7 @@ applications: | $(VENV)/.run
 
 browser:
 	@deploy/install_packages chromium fonts-dejavu-core
+	@command -v npm > /dev/null || deploy/install_packages npm
 
 kubernetes: | $(VENV)/.run
 	@deploy/helm/install_tools $(VENV)

@@ -113,13 +113,15 @@ PARTS = {
     "api-testing.md": Part(
         "Testing and checking",
         "The fixtures of the pytest plugin, and the linearizability checker. Guides: "
-        "[testing your application](testing.md), [checking histories](checking.md).",
+        "[testing your application](testing.md), [campaigns](campaigns.md), "
+        "[checking histories](checking.md).",
         {
             "A real node": "pytest_plugin.quorate_server testing.{QuorateServer() Fault}",
             "Actors": "pytest_plugin.quorate_actors testing.actors.{QuorateActors Actors}",
             "Your class in the simulator": "pytest_plugin.{quorate_cluster QuorateCluster} "
             "simulation.workloads.machines.MachineTest simulation.world.Rng "
             "replication.state_machine.{StateMachine ApplyContext}",
+            "Campaigns": "testing.campaigns.run_seeds",
             "Checking histories": "checking.recorder.Recorder() checking.reading.read_history "
             "checking.models.model_named checking.linearizability.check "
             "checking.verdict.{Verdict Answer} checking.model.Model",

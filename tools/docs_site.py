@@ -35,6 +35,7 @@ PLAYGROUND = "play/index.html"
 PLAYGROUND_PAGE = "playground.md"
 PICTURES = (".svg", ".png")
 
+_NO_PYODIDE = 3  # an exit code of playground_site.py
 _PARSER = MarkdownIt("commonmark").enable("table")
 _CODE_OR_LINK = re.compile(r"(?s:(`+).+?\1)|(?<=\]\()(?![a-z]+:)([^)\s#]+)")
 _CODE = re.compile(r"`[^`]+`")
@@ -230,26 +231,40 @@ def build(out: Path) -> None:
     index = (DOCS / "index.md").read_text(encoding="utf-8")
     pages = sorted(DOCS.glob("*.md"))
     check_contents(index, (page.name for page in pages))
+    sys.stdout.write(f"building {len(pages)} pages and the playground, in about half a minute\n")
+    sys.stdout.flush()
     (ROOT / "build").mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=ROOT / "build", prefix="site-") as name:
         work = Path(name)
         stage = Stage(work / "pages")
         for page in pages:
             stage.add(page)
-        shutil.copytree(PARTS, work / "pages" / "assets", ignore=shutil.ignore_patterns("*.toml"))
+        others = shutil.ignore_patterns("*.toml", "*.html")
+        shutil.copytree(PARTS, work / "pages" / "assets", ignore=others)
         settings = (PARTS / "zensical.toml").read_text(encoding="utf-8")
         settings = settings.replace("# nav\n", f"nav = {_toml(navigation(index))}\n")
         (work / "zensical.toml").write_text(settings, encoding="utf-8")
         _zensical(work)
         site = work / "site"
+        (site / "404.html").unlink()  # its links need the site's address
         [worker] = site.glob("assets/javascripts/workers/search.*.js")
         script = _SEARCH_FROM_FILES % json.dumps(worker.read_text(encoding="utf-8"))
         (site / "assets" / "iframe-worker.js").write_text(script, encoding="utf-8")
-        playground = [sys.executable, ROOT / "tools" / "playground_site.py", site / "play"]
-        if subprocess.run(playground, check=False).returncode:
-            raise SiteError("the playground cannot be built")
+        _playground(site / PLAYGROUND)
         shutil.rmtree(out, ignore_errors=True)
         shutil.move(site, out)
+
+
+def _playground(page: Path) -> None:
+    """Without Pyodide the manual is still worth having, so a note takes the playground's place."""
+    command = [sys.executable, ROOT / "tools" / "playground_site.py", page.parent]
+    code = subprocess.run(command, check=False).returncode
+    if code == _NO_PYODIDE:
+        page.parent.mkdir(exist_ok=True)
+        shutil.copyfile(PARTS / "no-playground.html", page)
+        sys.stderr.write("docs: the site is built without the playground\n")
+    elif code:
+        raise SiteError("the playground cannot be built")
 
 
 def _zensical(work: Path) -> None:

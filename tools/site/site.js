@@ -1,4 +1,4 @@
-// Marks what site.css cannot select: short names, and tables of sentences with their headings.
+// For narrow screens: marks short names and tables of sentences for site.css, and links figures.
 
 for (const code of document.querySelectorAll(".md-typeset :is(p, li, td) code")) {
   // An option must not break after its dashes.
@@ -11,6 +11,15 @@ for (const table of document.querySelectorAll(".md-typeset table")) {
   table.dataset.wordy = "";
   const headings = [...table.querySelectorAll("th")].map(heading => heading.textContent);
   for (const cell of cells) {
-    if (headings[cell.cellIndex]) cell.dataset.label = headings[cell.cellIndex];
+    if (headings.length > 2 && headings[cell.cellIndex]) {
+      cell.dataset.label = headings[cell.cellIndex];
+    }
   }
+}
+
+// A figure opens by itself, where it can be enlarged.
+for (const figure of document.querySelectorAll(".md-typeset p > img")) {
+  const link = Object.assign(document.createElement("a"), {href: figure.src});
+  figure.replaceWith(link);
+  link.append(figure);
 }

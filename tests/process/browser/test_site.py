@@ -81,7 +81,7 @@ def test_the_site(tmp_path, request):
     site = tmp_path / "site"
     command = [sys.executable, ROOT / "tools" / "docs_site.py", site]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stderr) == (0, "")
+    assert done.returncode == 0, done.stderr
 
     pages = {path: Page(path.read_text(encoding="utf-8")) for path in site.rglob("*.html")}
     assert wrong_links(pages, site) == []
@@ -94,6 +94,9 @@ def test_the_site(tmp_path, request):
     browser = request.getfixturevalue("browser")
     check_search(browser, site)
     check_widths(browser, site)
+    if "without the playground" in done.stderr:
+        pytest.skip("Pyodide is missing, so the site has no playground: run `make browser`")
+    assert (site / "play" / "quorate.zip").is_file()
 
 
 def check_blocks(pages, site):
@@ -126,7 +129,7 @@ def check_search(browser, site):
 def check_widths(browser, site):
     """At 360 px no page scrolls sideways, and none asks a host for anything."""
     browser.emulate(360, 740)
-    listing = site / "repository" / "deploy" / "index.html"
+    listing = min(site.glob("repository/*/**/index.html"))
     source = site / "repository" / "src" / "quorate" / "errors.py.html"
     pages = [*site.glob("*.html"), *site.glob("repository/*.html"), listing, source]
     too_wide = []

@@ -57,3 +57,19 @@ def test_a_folder_that_is_not_a_site_is_not_replaced(tmp_path):
     with pytest.raises(SiteError, match="is not a site"):
         docs_site.build(tmp_path)
     assert (tmp_path / "notes.txt").read_text() == "mine"
+
+
+@pytest.mark.parametrize("code", [1, 3])
+def test_only_missing_pyodide_leaves_a_site_without_playground(code, tmp_path, monkeypatch, capsys):
+    """The manual needs no npm; any other failure of the playground fails the build."""
+    (tmp_path / "tools").mkdir()
+    (tmp_path / "tools" / "playground_site.py").write_text(f"raise SystemExit({code})")
+    monkeypatch.setattr(docs_site, "ROOT", tmp_path)
+    page = tmp_path / "play" / "index.html"
+    if code == 1:
+        with pytest.raises(SiteError):
+            docs_site._playground(page)
+    else:
+        docs_site._playground(page)
+        assert "Install npm" in page.read_text()
+        assert "without the playground" in capsys.readouterr().err
