@@ -55,7 +55,7 @@ _ACTORS = "actors actors-in-groups"
 SITUATIONS = (
     # elections and logs
     _any("late-election", "a node wins an epoch after a later one was won"),
-    _any("late-commit", "a leader commits after a later leader was elected"),
+    _any("late-commit", "a deposed leader commits what its successor has committed"),
     _any("log-truncated", "a node deletes entries that a leader has replaced"),
     _any("majority-overwritten", "an entry that a majority had is replaced (Raft Fig. 8)"),
     _any("lease-refuses-vote", "a node refuses its vote because a lease may still run",

@@ -40,7 +40,15 @@ from quorate.simulation.checks.shadow_log import (
     fingerprint,
     is_same,
 )
-from quorate.simulation.faults.ambush import ASKS, COMMITS, ELECTED, INSTALLS, PROMISES, SAVES
+from quorate.simulation.faults.ambush import (
+    ASKS,
+    COMMITS,
+    ELECTED,
+    INSTALLS,
+    PROMISES,
+    SAVES,
+    SPREADS,
+)
 from quorate.simulation.properties import Finding, safety
 
 _T = TypeVar("_T")
@@ -128,6 +136,8 @@ class EngineChecker:
             log.entries.append(mark)
             if is_new and entry.kind == EntryKind.BATCH:
                 self.integrity(node_id, entry, mark[2])
+        if step.entries and not leads and step.entries[-1].epoch < epoch:
+            self.on_moment(SPREADS, self.leaders.get(epoch, 0))
         if step.hard_state is not None:
             self.on_moment(PROMISES, node_id)
         chunk = step.chunk
@@ -169,12 +179,12 @@ class EngineChecker:
                 self._on_first_delivery(node_id, entry, epoch)
             elif epoch < self._committed_in[previous]:
                 self._committed_in[previous] = epoch
+                if self.leaders.get(epoch) == node_id:
+                    self.signs.add("late-commit")
         return previous
 
     def _on_first_delivery(self, node_id: int, entry: Entry, epoch: int) -> None:
         self.later_leaders_have_it(node_id, entry, epoch)
-        if epoch < next(reversed(self._began_with), 0):
-            self.signs.add("late-commit")
         self.global_primary_order(entry)
         self._epoch_delivered = entry.epoch
         self.deliveries_precede_later_primaries(entry)

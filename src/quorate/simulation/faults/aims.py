@@ -35,22 +35,26 @@ class Profile(NamedTuple):
 
     faults: tuple[str, ...] | None = None
     leases: bool | None = None
+    append_bytes_max: int = 0
 
 
 QUIET = Profile(())
 """Only clients fail, so the deadlines that excuse a fault of the cluster stay in force."""
 
 _OF_CONSENSUS = (
-    *[Profile(("ambush:overwritten",))] * 4,
+    *[Profile(("ambush:figure-8",), append_bytes_max=1)] * 2,
+    Profile(("ambush:overwritten",)),
     Profile(("ambush:rivals",)),
     Profile(("ambush:behind-its-back", "clogging")),
     Profile(("ambush:earlier-lives", "distance")),
     Profile(("ambush:half-installed",)),
+    Profile(("ambush:half-saved",)),
     Profile(("ambush:last-two",)),
     Profile(("ambush:stood-still", "ambush:late-echoes", "ambush:clocks-apart"), leases=True),
     Profile(("ambush", "unrest", "distance")),
     Profile(("pause", "partition", "unrest", "clocks", "transfer"), leases=True),
-    Profile(("disk",)),
+    Profile(("disk", "distance")),
+    Profile(("pause", "distance")),
     Profile(("disk", "crash", "unrest")),
     Profile(("damage", "crash")),
     Profile(("repair",)),

@@ -32,6 +32,8 @@ INSTALLS = "installs"
 PROMISES = "promises"
 PROMISED = "promised"
 SAVES = "saves"
+SNAPSHOTS = "snapshots"
+SPREADS = "spreads"
 
 MOMENTS = {
     ASKS: "asks its leader for a read barrier",
@@ -42,6 +44,8 @@ MOMENTS = {
     PROMISES: "passes a promise (Raft: term and vote) to its disk",
     PROMISED: "has a promise on disk",
     SAVES: "has saved a snapshot of its own",
+    SNAPSHOTS: "begins to write a snapshot of its own",
+    SPREADS: "leads, and a follower stores an entry of an earlier epoch, but none of this one yet",
 }
 """The moments a node can reach, with a description of each."""
 

@@ -59,6 +59,7 @@ class ScenarioOptions:
         once: whether clients ask for writes exactly once; None: some runs.
         engine: the consensus engine; only the default one gets changes of membership.
         groups: for a workload that has groups; 0: 2 or 3, drawn.
+        append_bytes_max: see RunSettings; 0: drawn.
         is_aimed: as in a campaign (``aims.py``): the seed also draws a profile of faults and log
             paging, and may draw any workload, the engine if that is "", and a duration of 0.
     """
@@ -72,6 +73,7 @@ class ScenarioOptions:
     once: bool | None = None
     engine: str = DEFAULT_ENGINE
     groups: int = 0
+    append_bytes_max: int = 0
     is_aimed: bool = False
 
 
@@ -406,7 +408,7 @@ def draw_scenario(
         election_retries=RETRIES[seed % len(RETRIES)],
         heartbeat_ms=50,
         log_keep_entries=rng.pick((0, rng.draw(30))),
-        append_bytes_max=rng.pick((1, 300, 2_000, 2_000)),
+        append_bytes_max=options.append_bytes_max or rng.pick((1, 300, 2_000, 2_000)),
         announce_at_once=rng.draw(2),
         snapshot_bytes_min=rng.pick((500, 2_000, 8_000, 30_000)),
         hints=0 if rng.chance(0.3) else 1,
@@ -446,10 +448,7 @@ def _aimed(
     options = replace(options, workload=name, engine=engine, duration_us=duration_us)
     if options.faults is not None:
         return options
-    faults, leases = aims.draw_profile(seed, name, engine)
-    return replace(
-        options, faults=faults, leases=leases if options.leases is None else options.leases
-    )
+    return replace(options, **aims.draw_profile(seed, name, engine)._asdict())
 
 
 def _with_faults_of_groups(rng: Rng, scenario: Scenario, allowed: list[str]) -> Scenario:

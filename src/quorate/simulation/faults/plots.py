@@ -18,6 +18,8 @@ from quorate.simulation.faults.ambush import (
     PROMISED,
     PROMISES,
     SAVES,
+    SNAPSHOTS,
+    SPREADS,
 )
 from quorate.simulation.faults.draft import MS, SECOND, Draft
 from quorate.simulation.model.clocks import DRIFT_PPM_MAX
@@ -100,6 +102,19 @@ def _overwritten(draft: Draft, at_us: int) -> None:
     if is_last:
         lost_us = at_us + draft.span(2 * election_us, 3 * election_us)
         draft.add(lost_us, "wipe", rng.pick(draft.victims))
+
+
+def _figure_8(draft: Draft, at_us: int) -> None:
+    """A leader returns with old entries, and is lost once a majority has only these.
+
+    Raft Fig. 8 again: ``overwritten`` waits for a commit, which correct code does not make at that
+    moment. From here Paxos continues another log than Raft.
+    """
+    election_us = draft.election_us
+    stages = ((COMMITS, "isolate-outbound", 2), (ELECTED, "isolate", 3), (SPREADS, "isolate", 4))
+    for moment, fault, timeouts in stages:
+        away_us = draft.span(timeouts * election_us, (timeouts + 1) * election_us)
+        _add_ambush(draft, at_us, moment, fault, 0, away_us)
 
 
 def _rivals(draft: Draft, at_us: int) -> None:
@@ -212,6 +227,13 @@ def _half_installed(draft: Draft, at_us: int) -> None:
     for _ in range(rng.draw(4)):
         after_us = rng.draw(300) if rng.chance(0.8) else _soon_us(draft)
         _add_ambush(draft, at_us, INSTALLS, "crash", after_us, draft.span(MS, 500 * MS))
+
+
+def _half_saved(draft: Draft, at_us: int) -> None:
+    """Disks fill up, or nodes crash, while they write a snapshot."""
+    for _ in range(1 + draft.rng.draw(4)):
+        fault = draft.rng.pick(("fill", "fill", *DEATHS))
+        _add_ambush(draft, at_us, SNAPSHOTS, fault, draft.rng.draw(300), draft.span(MS, SECOND))
 
 
 def _last_two(draft: Draft, at_us: int) -> None:
@@ -340,10 +362,13 @@ PLOTS: dict[str, Callable[[Draft, int], None]] = {
     "late-echoes": _late_echoes,
     "clocks-apart": _clocks_apart,
     LEFT_ALONE: _left_alone,
+    "figure-8": _figure_8,
+    "half-saved": _half_saved,
 }
 """All plots by name."""
 
-_ALL = (*(name for name in PLOTS if name != LEFT_ALONE), "overwritten", "rivals")
-"""Plots that rarely succeed appear twice. ``plan.py`` adds ``left-alone`` with membership
-faults.
-"""
+_APART = (LEFT_ALONE, "figure-8", "half-saved")
+"""``plan.py`` adds the first with membership faults; the others are profiles of ``aims.py``."""
+
+_ALL = (*(name for name in PLOTS if name not in _APART), "overwritten", "rivals")
+"""Plots that rarely succeed appear twice."""

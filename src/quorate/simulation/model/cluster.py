@@ -264,6 +264,8 @@ class VirtualCluster:
             self.restart(node)
         elif fault == "pause":
             self.resume(node)
+        elif fault == "fill":
+            self.hosts[node].disk.free()
         elif fault == "clog-inbound":
             for other in self._others(node):
                 self.network.unclog(other, node)

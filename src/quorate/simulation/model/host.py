@@ -57,7 +57,7 @@ from quorate.replication.turn import Channel, SnapshotJob, Turn
 from quorate.service.controls import CommitWaitOver
 from quorate.service.server import CoordinationServer
 from quorate.simulation.checks.checkers import Checkers
-from quorate.simulation.faults.ambush import FORWARDS
+from quorate.simulation.faults.ambush import FORWARDS, SNAPSHOTS
 from quorate.simulation.model.clocks import DiskTiming, VirtualClock
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.simulation.model.peer_ports import PeerPorts
@@ -805,6 +805,7 @@ class Host:
     def _start_snapshot(self, job: SnapshotJob) -> None:
         assert self._store is not None
         self._job = job
+        self.on_moment(SNAPSHOTS, self.node_id)
         self._write_chunk(job, self._store.begin_snapshot(job.meta), iter(job.chunks))
 
     def _use_space(self, job: SnapshotJob, action: Callable[[], None]) -> None:
