@@ -8,7 +8,8 @@
 | ``text`` | waits until the terminal shows it. A line ``...`` stands for any lines |
 
 A number of four digits stands for a process id if it begins with 4, or for a count if with 1. Equal
-ones on the page must be equal in the run, different ones different, and commands get the real one.
+ones on the page must be equal in the run, and different ones different. In a command, ``PID2`` is
+the real id of node 2, which the pages show as 4102.
 """
 
 from __future__ import annotations
@@ -92,7 +93,7 @@ class Reader:
         self._read = len(self._second.read_text())
         status = self._folder / "status"
         status.write_text("")
-        typed = STAND_IN.sub(lambda number: self._numbers[number[0]], command)
+        typed = re.sub(r"PID(\d)", lambda node: self._numbers[f"410{node[1]}"], command)
         self._shell.stdin.write(f"{{ {typed} }} </dev/null; echo $? >status\n".encode())
         self._shell.stdin.flush()
         code = wait_until(status.read_text, PATIENCE, f"{command} ends")
