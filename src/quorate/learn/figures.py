@@ -177,8 +177,9 @@ class Table:
         first, *others = _longest(rows, " ")
         if max(first, min(_longest(rows, "\n")[0], room // 3)) + sum(others) <= room:
             return rows, True
-        lists = []
-        for label, *cells in self.rows:
+        lists, label = [], Cell("")
+        for own, *cells in self.rows:
+            label = own if own.text else label
             lists += [[label], *map(list, zip(rows[0][1:], cells, strict=True))]
         return lists, False
 
@@ -245,10 +246,9 @@ class Timeline:
 
     def svg(self, width: float) -> tuple[list[str], float]:
         """Its elements and its height."""
-        parts, rows, left = [], self._rows(width - 60), 60
-        boxes = [(length, span) for spans in rows.values() for _, length, span in spans]
-        if any(length < len(_marked(span)) * _CHARACTER_PX * 0.9 for length, span in boxes):
+        if width < _ROOMY_PX:
             return self._upright(width)
+        parts, rows, left = [], self._rows(width - 60), 60
         for row, (client, spans) in enumerate(rows.items()):
             y = row * _ROW_PX
             parts.append(_text(0, y + 12, client))
@@ -266,7 +266,8 @@ class Timeline:
         texts = {span: wrap(_marked(span), _characters(pitch, 1)) for span in self.spans}
         unit = max((len(texts[it]) * _LINE_PX + 8) / (it.end - it.start + 0.8) for it in texts)
         parts = [
-            _text(pitch * (at + 0.5), 10, it, "strong", "middle") for at, it in enumerate(clients)
+            _text(pitch * (at + 0.5), 10, f"{it} ↓", "strong", "middle")
+            for at, it in enumerate(clients)
         ]
         for span, lines in texts.items():
             x, y = pitch * clients.index(span.client), _ROW_PX + span.start * unit
@@ -302,7 +303,7 @@ class Cycle:
         if width < _ROOMY_PX:
             rows = [[Cell(self.legend)]]
             for step, exits in self.states:
-                rows += [[Cell(""), cell] for cell in exits] + [[Cell(f"↓ {step}")]]
+                rows += [[Cell("●"), cell] for cell in exits] + [[Cell(f"↓ {step}")]]
             return _grid([*rows, [Cell("↺ and again from the top")]], width, has_headings=False)
         radius, middle = 250, 310
 

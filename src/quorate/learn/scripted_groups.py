@@ -125,6 +125,8 @@ class ScriptedGroups(ScriptedRun):
             return "?"
         tree = max(hosts, key=lambda host: host.replica.applied_index).core.service.tree
         path = path_of(name, SCENARIO.groups).encode()
+        if path not in tree.znodes:  # it has restarted, and not yet applied its log
+            return "?"
         lock = " locked" if tree.state.group.is_locked(path) else ""
         return f"{balance_in(tree.znodes[path].data.decode())}{lock}"
 

@@ -129,7 +129,7 @@ class ScriptedRun(RunState):
 
     def hand_over(self, seed: int) -> None:
         """End the script: from now on, election timeouts are random, of one to two TIMEOUT_MS."""
-        self._rng = Rng(seed, "election timeouts")
+        self._rng = Rng(seed, "timeout")
         for host in map(self.host, self.nodes):
             state = host.replica.engine.state if host.alive else None
             if state and state.timer.deadline_ms > state.now_ms + 2 * TIMEOUT_MS:

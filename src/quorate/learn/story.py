@@ -94,6 +94,10 @@ def tell(story: Story, seed: int = 1, latency_us: int = LATENCY_US) -> tuple[Nar
     with mutant.applied():
         broken = narrate(story.run(scenario, latency_us), story.mutant_script)
     again = f"quorate learn {story.name}"
+    for told, before in ((real, 0), (broken, len(real.moments))):
+        told.writer.head.update(
+            play=f"quorate learn play --story {story.name}", steps_before=before
+        )
     real.writer.head.update(title=story.title, tab="The story", again=again)
     broken.writer.head.update(title=story.title, tab="Without the rule", again=again)
     broken.writer.note(

@@ -24,13 +24,11 @@ def word(name: str, common: str) -> str:
 
 
 def in_words_of(name: str, text: str) -> str:
-    """A checker's text, with this engine's word for an epoch."""
-    own = word(name, "epoch")
-    return (
-        text
-        if own == "epoch"
-        else re.sub(r"\b([Aa])n epoch", r"\1 epoch", text).replace("epoch", own)
-    )
+    """A checker's text, with this engine's words for epochs, entries and commits."""
+    if name == "paxos":  # an entry with a number is a slot, and one without is its value
+        text = re.sub(r"\bentry\b(?! \d)", "value", text)
+    text = re.sub(r"\b(epoch|entry|committed)", lambda found: word(name, found[0]), text)
+    return re.sub(r"\b([Aa])n (?=term|ballot|value|proposal)", r"\1 ", text)
 
 
 def standing(name: str, node: Node, engine: Any) -> Standing:
@@ -49,8 +47,8 @@ def standing(name: str, node: Node, engine: Any) -> Standing:
 
 
 def zxid_of(log: list[int], index: int) -> str:
-    """ZAB's name for a proposal: its epoch, and its number in that epoch."""
-    return f"{log[index - 1]}:{log[:index].count(log[index - 1])}" if index else "-"
+    """ZAB's name for a proposal: its epoch and its index."""
+    return f"{log[index - 1]}:{index}" if index else "-"
 
 
 def _zab_phase(node: Node, engine: Any) -> str:

@@ -10,7 +10,7 @@ from quorate.cli.learn import terminal
 from quorate.cli.main import cli
 from quorate.errors import InvariantBroken, UsageError
 from quorate.learn.catalogue import EXPERIMENTS, LESSONS, STORIES, lesson_named
-from quorate.learn.figures import Bar, Bars, draw
+from quorate.learn.figures import NARROW_PX, Bar, Bars, draw
 from quorate.learn.scripted_run import ScriptedRun
 from quorate.learn.story import Step, narrate, tell
 from quorate.mutants.catalogue import mutant_named
@@ -71,14 +71,35 @@ def test_a_story_fails_when_its_mutant_breaks_something_else(change):
 
 @pytest.mark.long
 @pytest.mark.parametrize("experiment", EXPERIMENTS, ids=lambda each: each.name)
-def test_experiment_supports_its_conclusion(experiment, capsys):
-    """Each one confirms its conclusion, and has a picture and a text."""
+def test_experiment_supports_its_conclusion(experiment, capsys, monkeypatch):
+    """Each one confirms its conclusion, and has a text of 60 columns and pictures that fit."""
+    monkeypatch.setenv("COLUMNS", "60")
     result = experiment.run(lambda _: None)
-    picture = draw(experiment.title, result.figures, result.columns)
     terminal.show_result(experiment, result)
-    text, drawn = capsys.readouterr().out, list(ET.fromstring(picture).itertext())
+    text = capsys.readouterr().out
     assert result.figures
-    assert all(figure.title in text and figure.title in drawn for figure in result.figures)
+    assert max(map(len, text.splitlines())) <= 60
+    for shape in ((result.columns,), (1, NARROW_PX)):
+        picture = ET.fromstring(draw(experiment.title, result.figures, *shape))
+        for shown in (text, " ".join(picture.itertext())):
+            assert all(figure.title in " ".join(shown.split()) for figure in result.figures)
+
+
+def test_the_first_lesson_says_why_consensus_is_needed():
+    """Two primaries acknowledge, and one's write is lost; a majority loses nothing."""
+    text = learn(LESSONS[0].name)
+    assert re.search(r"primary x=1 y=2 +primary x=1 z=3", text)
+    assert re.search(r"one copy +loses x=1", text)
+    assert re.search(r"primary and backup +keeps all +loses y=2", text)
+    assert re.search(r"majority of three +keeps all +keeps all", text)
+    assert "quorate learn play\n" in text
+
+
+def test_the_first_lesson_fails_if_the_backup_never_takes_over(monkeypatch):
+    """Its verdicts come from the runs."""
+    monkeypatch.setattr("quorate.learn.theory.primary_backup.TIMEOUT_MS", 10**9)
+    with pytest.raises(InvariantBroken, match="contradicts its conclusion"):
+        LESSONS[0].run(lambda _: None)
 
 
 def test_an_experiment_fails_when_the_code_contradicts_it(monkeypatch):
@@ -114,6 +135,24 @@ def test_a_story_in_the_terminal(monkeypatch):
     assert max(map(len, (text + learn("membership")).splitlines())) <= 80
 
 
+@pytest.mark.parametrize(
+    ("name", "row"),
+    [
+        ("paxos", r"node 2 \* +proposer +1 +ballot 2 +ballot 1"),
+        ("zab", r"node 2 \* +leading +broadcast +2 +2:4"),
+    ],
+)
+def test_paxos_and_zab_have_their_own_words(monkeypatch, name, row):
+    """Their tables have no term, vote or candidate, and the last lines say how to take over."""
+    monkeypatch.setenv("COLUMNS", "60")
+    text = learn(name)
+    tables = "\n".join(line for line in text.splitlines() if line.startswith("  "))
+    assert re.search(row, tables)
+    assert not re.search(r"term|vote|candidate|follower|entry", tables)
+    assert f"quorate learn play --story {name} --step 1" in text
+    assert max(map(len, text.splitlines())) <= 60
+
+
 @pytest.mark.long
 def test_a_story_of_groups_in_the_terminal(monkeypatch):
     """Each group has its balances and the entries of transfers, within 80 columns."""
@@ -141,7 +180,9 @@ def test_a_reader_steps_with_keys_and_quits_with_q(monkeypatch, capsys):
     """Each key shows one more step."""
     monkeypatch.setattr("click.getchar", iter("\r q").__next__)
     terminal.show_story(STORIES[0], *tell(STORIES[0]), pauses=True)
-    assert re.findall(r"(\d+)/\d+  ", capsys.readouterr().out) == ["1", "2", "3"]
+    text = capsys.readouterr().out
+    assert re.findall(r"(\d+)/\d+  ", text) == ["1", "2", "3"]
+    assert "quorate learn play --story election --step 3" in text
 
 
 def test_open_hands_the_page_to_a_browser(tmp_path, monkeypatch):

@@ -71,7 +71,7 @@ def legend(engine: str, *, has_groups: bool) -> str:
     if engine == "paxos":
         what = "a value, first proposed in ballot 2,"
     elif engine == "zab":
-        entry, more, what = "2:1 x=1", "[1:1 123] names the voters.", "the proposal with zxid 2:1"
+        entry, more, what = "2:4 x=1", "[1:1 123] names the voters.", "the proposal with zxid 2:4"
     if has_groups:
         entry = "2 prepare tx1"
         more = "Only the entries of transfers are shown; multi is a transfer within one group."

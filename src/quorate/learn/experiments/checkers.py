@@ -20,7 +20,7 @@ from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Kind, Violation, catalogue
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Scenario, Step
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.simulation.workloads.catalogue import workload_named, workload_names
 from quorate.simulation.workloads.cells import Cells, CellsWorkload
 
 _PLANTED = (
@@ -77,6 +77,8 @@ def _properties(progress: Progress) -> Result:
         kinds.append((broken.kind, at_us < _SMALL_US))
     at_us = Run(run.scenario).run().virtual_us
     bars.insert(1, Bar("no mutant", at_us, f"{at_us / 1e6:.2f} s: both hold"))
+    for name in workload_names():
+        workload_named(name)  # its checks declare their properties when they are imported
     counts = Counter(each.kind for each in catalogue())
     declared = [Bar(kind.value, counts[kind], str(counts[kind]), "plain") for kind in Kind]
     return Result(
@@ -84,7 +86,7 @@ def _properties(progress: Progress) -> Result:
         "These runs have 4 s of faults, then up to 10 s without.",
         [
             Bars("When the verdict is known", bars),
-            Bars("Declared properties (quorate simulate properties)", declared),
+            Bars("Properties that the simulator checks in its workloads", declared),
         ],
         confirm(
             kinds == [(Kind.SAFETY, True), (Kind.LIVENESS, False)],

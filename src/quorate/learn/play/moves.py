@@ -17,6 +17,7 @@ from quorate.learn.words import word
 from quorate.replication.controls import LinkOpened
 from quorate.runpage.writer import GROUP_STRIDE
 from quorate.simulation.faults.actions import Action
+from quorate.simulation.model.network import VirtualNetwork
 from quorate.simulation.observer import Observer
 
 TIME_MAX_US = 300_000_000
@@ -237,24 +238,29 @@ class Moves:
             raise UsageError("name two different nodes" + " of one group" * self.has_groups)
         return f"nodes {node_name(one)} and {node_name(other)}"
 
+    def _report(self, verb: str, one: int, other: int) -> VirtualNetwork:
+        """Record a command for which scenarios have no action; return the network to change."""
+        text = f"{verb} {one % GROUP_STRIDE} {other % GROUP_STRIDE}"
+        self._run.writer.fault(text, one // GROUP_STRIDE)
+        return self._run.cluster(one).network
+
     def _cut(self, one: int, other: int) -> str:
         ends = self._check_link(one, other)
         if {(one, other), (other, one)} <= {*self.links(held=False)}:
             raise UsageError(f"the link between {ends} is cut already")
-        self._split((one,), (other,))
+        self._report("cut", one, other).partition([one % GROUP_STRIDE], [other % GROUP_STRIDE])
         return f"The link between {ends} is cut."
 
     def _hold(self, one: int, other: int) -> str:
         self._check_link(one, other)
-        self._inject("clog", one, other)
+        self._report("hold", one, other).clog(one % GROUP_STRIDE, other % GROUP_STRIDE)
         return f"Messages from node {node_name(one)} to node {node_name(other)} are held."
 
     def _mend(self, one: int, other: int) -> str:
         ends, both = self._check_link(one, other), ((one, other), (other, one))
         if not {*both} & {*self.links(held=False), *self.links(held=True)}:
             raise UsageError(f"the link between {ends} is neither cut nor held")
-        self._run.writer.event(f"The link between {ends} is mended.")
-        network = self._run.cluster(one).network
+        network = self._report("mend", one, other)
         for sender, receiver in both:
             network.uncut(sender % GROUP_STRIDE, receiver % GROUP_STRIDE)
             network.unclog(sender % GROUP_STRIDE, receiver % GROUP_STRIDE)
@@ -269,13 +275,10 @@ class Moves:
             raise UsageError("a partition has two sides, and no node is on both")
         for node in (*left[1:], *right):
             self._check_link(left[0], node)
-        self._split(left, right)
-        sides = [", ".join(map(node_name, side)) for side in (left, right)]
-        return f"The network is split: {sides[0]} | {sides[1]}."
-
-    def _split(self, left: tuple[int, ...], right: tuple[int, ...]) -> None:
         sides = tuple(tuple(node % GROUP_STRIDE for node in side) for side in (left, right))
         self._run.simulation.inject(Action(0, "partition", sides, left[0] // GROUP_STRIDE))
+        names = (", ".join(map(node_name, side)) for side in (left, right))
+        return f"The network is split: {' | '.join(names)}."
 
     def _heal(self) -> str:
         self._run.simulation.inject(Action(0, "heal"))
