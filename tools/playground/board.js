@@ -32,7 +32,7 @@ class Board {
     const xs = angles.map(Math.sin), ys = angles.map(angle => -Math.cos(angle));
     const right = Math.max(...xs, 0.1), top = Math.min(...ys), bottom = Math.max(...ys);
     ids.forEach((id, i) => this.places.set(id, {
-      x: x + xs[i] / right * Math.min(width / 2 - 50, 190),
+      x: x + xs[i] / right * Math.min(width / 2 - 52, 190),
       y: y + (ids.length < 3 ? 0 : (ys[i] - top) / (bottom - top) - 0.5) * (BOARD_HEIGHT - 130),
       isAbove: ys[i] < -0.1,
     }));
@@ -50,10 +50,9 @@ class Board {
 
   addLink(a, b) {
     const from = this.places.get(a), to = this.places.get(b), line = button("link", "", element("span", ""));
-    Object.assign(line.style, {
-      left: `${from.x}px`, top: `${from.y}px`, width: `${Math.hypot(to.x - from.x, to.y - from.y)}px`,
-      rotate: `${Math.atan2(to.y - from.y, to.x - from.x)}rad`,
-    });
+    const length = Math.hypot(to.x - from.x, to.y - from.y);
+    Object.assign(line.style, { left: `${from.x}px`, top: `${from.y}px`, width: `${length}px` });
+    line.style.setProperty("--angle", `${Math.atan2(to.y - from.y, to.x - from.x)}rad`);
     line.dataset.link = linkKey(a, b);
     this.links.push({ a, b, line });
   }
@@ -107,12 +106,18 @@ class Board {
       const length = Math.hypot(to.x - from.x, to.y - from.y) || 1;
       const [dx, dy] = [(to.x - from.x) / length, (to.y - from.y) / length];
       const share = (this.view.now - message.at) / this.run.typicalDelay;
-      const along = NODE_RADIUS + 8 + (length - 2 * NODE_RADIUS - 16) * (share > 1.2 ? 0.75 : Math.min(share, 1));
-      // Each direction has its own side of the link, and messages that travel together form a stack.
-      const place = { x: from.x + dx * along - dy * 9, y: from.y + dy * along + dx * 9 };
-      const isTaken = ({ x, y }) => Math.abs(x - place.x) < 30 && Math.abs(y - place.y) < 15;
-      for (let i = 0; i < 2 && places.some(isTaken); i++) place.y += 17;
+      const reach = 6 + packet.textContent.length * 4;  // half its width
+      const margin = Math.min(NODE_RADIUS + 10 + Math.abs(dx) * reach, length / 2);
+      const along = margin + (length - 2 * margin) * (share > 1.2 ? 0.8 : Math.min(share, 1));
+      // Each direction has its own side of the link. A message that would cover another becomes a dot.
+      const place = { x: from.x + dx * along - dy * 9, y: from.y + dy * along + dx * 9, reach };
+      const covers = other => Math.abs(other.x - place.x) < other.reach + place.reach
+        && Math.abs(other.y - place.y) < 16;
+      const isDot = !packet.textContent || places.some(covers);
+      if (isDot) place.reach = 6;
+      if (places.some(covers)) Object.assign(place, { x: place.x - dx * 18, y: place.y - dy * 18 });
       places.push(place);
+      packet.classList.toggle("dot", isDot);
       packet.style.translate = `calc(${place.x}px - 50%) calc(${place.y}px - 50%)`;
       old.delete(message.number);
       this.packets.set(message.number, packet);

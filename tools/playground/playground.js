@@ -68,7 +68,7 @@ class Playground extends Timeline {
   };
 
   async start() {
-    await this.readAddress();
+    await this.readAddress(location.hash);
     for (const { usage, help } of MENU.commands) {
       $("commands").append(element("tr", "", element("td", "", element("code", "", usage)), element("td", "", help)));
     }
@@ -77,7 +77,7 @@ class Playground extends Timeline {
   }
 
   get isOver() { return !!this.state.violation; }
-  get isLookingBack() { return this.run.end - this.view.now > this.lead; }
+  get isLookingBack() { return this.run.end - this.view.now > (this.view.isPlaying ? this.lead : 0); }
   get heightAvailable() { return 100 + this.run.ids.length * (this.run.ids.length > 3 ? 68 : 96); }
 
   // ---- talking to the engine ----
@@ -232,7 +232,7 @@ class Playground extends Timeline {
     };
     $("node-name").textContent = `Node ${name}: ${role}`;
     $("node-facts").textContent = Object.entries(facts).filter(([, value]) => value !== "-")
-      .map(fact => fact.join(" ")).join(" · ");
+      .map(fact => fact.join(": ")).join("\n");
     $("node-actions").replaceChildren(...[
       up ? offer(`kill ${name}`, "Kill") : offer(`restart ${name}`, "Restart"),
       up && (paused ? offer(`resume ${name}`, "Resume") : offer(`pause ${name}`, "Pause")),
@@ -240,7 +240,7 @@ class Playground extends Timeline {
       peers.length && offer(`isolate ${name}`, "Cut off"),
       hasClients && offer(this.writeThrough(name), `Write x=${this.nextValue}`),
       hasClients && offer(`read ${name} x`, "Read x"),
-      peers.length && element("div", "", "Hold its messages to",
+      peers.length && element("div", "", element("span", "", "Hold its messages to node"),
         ...peers.map(id => offer(`hold ${name} ${id}`, id, `Hold its messages to node ${id}`))),
     ].filter(Boolean));
     $("node-menu").showModal();
@@ -262,9 +262,10 @@ class Playground extends Timeline {
 
   // ---- the address ----
 
-  readAddress() {
-    const { setup, commands, error } = parseAddress(location.hash);
-    return this.open(setup, commands, { error, plays: !commands.length && !setup.story && !setup.without });
+  readAddress(fragment) {
+    const { setup, commands, error } = parseAddress(fragment);
+    const plays = !error && !commands.length && !setup.story && !setup.without;
+    return this.open(setup, commands, { error, plays });
   }
 
   writeAddress() {
@@ -288,7 +289,8 @@ class Playground extends Timeline {
       ([text, answer]) => element("li", "", `${text} → `, element("b", "", answer)));
     $("present").hidden = !this.isLookingBack;
     $("write").textContent = run.head.groups ? "Transfer 10" : `Write x=${this.nextValue}`;
-    $("heal").disabled = !state.cut.length && !state.held.length;
+    $("write").disabled = this.isOver;
+    $("heal").disabled = this.isOver || !state.cut.length && !state.held.length;
     $("undo").disabled = !this.commands.length;
     $("digest").textContent = this.digest;
     this.showVerdict(this.isOver && !this.isLookingBack);

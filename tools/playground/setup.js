@@ -62,7 +62,7 @@ function showSetup(setup, without) {
   offer("without", without, [["", "none: all rules hold"], ...rules.map(each => [each.name])], !!step?.rule_off);
   fields.seed.value = setup.seed;
   $("told").hidden = !story;
-  $("told-what").textContent = story ? `${story.title}. You take over after step ${step.step} of ${steps.length}.` : "";
+  $("told-what").textContent = story ? `${story.title}. Step ${step.step} of ${steps.length}: ${step.what}` : "";
   $("earlier").disabled = step?.step === 1;
   $("later").disabled = step?.step === steps.length;
   $("rule").hidden = !rule;

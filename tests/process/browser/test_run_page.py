@@ -6,6 +6,7 @@ from quorate.consensus.raft.messages import VoteReply
 from quorate.fuzzing.pages import record
 from quorate.runpage import writer
 from quorate.runpage.page import write_page
+from support.legibility import canvas_texts, cut_off
 from support.recorded_runs import partition, seeded, violation
 
 pytestmark = pytest.mark.process
@@ -56,13 +57,7 @@ def test_a_partition_shows_two_logs_and_lost_messages(browser, show, repair):
     assert text_of(browser, ".log:nth-child(1) .stored") == "x=2 t1 y=3 t1"
     assert text_of(browser, ".log:nth-child(3) .applied").endswith("x=1 t1 no-op t2 x=4 t2")
     assert "The network is cut: 1 2 | 3 4 5." in browser.evaluate(HEADLINES)
-    labels = browser.evaluate("""(() => {
-      const labels = [];
-      page.layOut();
-      page.lanes.pen.text = (_, label) => labels.push(label);
-      page.render();
-      return labels;
-    })()""")
+    labels = canvas_texts(browser)
     assert {"5: write x 2", "3: write x 4 → True"} <= set(labels)  # no reply before its time
     x, y = browser.evaluate("""(() => {
       const {path} = page.lanes.targets.find(t => t.item.fate == "cut" && t.path[0] > 0);
@@ -162,6 +157,59 @@ def test_the_page_ends_in_the_state_of_the_engines(browser, show, engine, worklo
     headlines = " ".join(browser.evaluate(HEADLINES))
     assert f"becomes leader of {word} " in headlines
     assert "undefined" not in headlines
+
+
+@pytest.mark.parametrize(
+    ("engine", "arrows", "node", "cell", "step"),
+    [
+        ("raft", "RequestVote Vote Append", "follower term 1", "t1", "commits entry 3"),
+        (
+            "paxos",
+            "Prepare Promise Accept",
+            "acceptor promised ballot {0} accepted ballot {0}",
+            "b{0}",
+            "learns the chosen value of slot 3",
+        ),
+        (
+            "zab",
+            "NEWEPOCH ACK-E PROPOSE",
+            "follower promised epoch 1 accepted epoch 1",
+            "1:3",
+            "commits proposal 3",
+        ),
+    ],
+)
+def test_each_engine_has_its_own_words(browser, show, engine, arrows, node, cell, step):
+    """Arrows have names while there is room, and the page fits a phone."""
+    show(partition(engine), at="t=0.3&zoom=all")
+    ballot = browser.evaluate("page.run.state(4, page.view.line).epoch")
+    assert node.format(ballot) in text_of(browser, ".node")
+    assert f"x=1 {cell.format(ballot)}" in text_of(browser, ".log")
+    assert step in " ".join(browser.evaluate(HEADLINES))
+    names = set()
+    browser.evaluate("page.view.zoomBy(12 / page.view.zoom)")
+    for at_us in (50_000, 250_000):
+        browser.evaluate(f"page.view.goToTime({at_us})")
+        names.update(canvas_texts(browser))
+    assert set(arrows.split()) <= names
+    browser.emulate(360, 740)
+    assert cut_off(browser) == []
+    browser.evaluate("$('title').style = 'overflow: hidden; white-space: nowrap; max-width: 20px'")
+    assert cut_off(browser) == ["Seed 2"]
+
+
+def test_a_run_that_gets_its_lines_in_parts_ends_the_same(browser, show, repair):
+    """Steps, requests, cuts and messages are those of the run that is read at once."""
+    show(repair)
+    parts, whole = browser.evaluate("""(() => {
+      const [head, ...lines] = page.texts[0].trim().split("\\n").map(line => JSON.parse(line));
+      const live = new Run(true);
+      while (lines.length) live.add(head, lines.splice(0, 37));
+      return [live, page.run].map(run => [run.steps, run.requests, run.cuts, run.messages]
+        .map(items => items.map(({ at, end, headline, fate }) => [at, end, headline, fate])));
+    })()""")
+    assert all(whole)
+    assert parts == whole
 
 
 @pytest.mark.parametrize(("supporters", "is_split"), [((3,), True), ((3, 4), False)])

@@ -43,7 +43,7 @@ class Page extends Timeline {
       $("tabs").append(tab);
     });
     $("tabs").hidden = this.texts.length < 2;
-    this.readAddress();
+    this.readAddress(location.hash);
     this.listen();
     this.render();
   }
@@ -70,7 +70,8 @@ class Page extends Timeline {
 
   showDetails() {
     const { play, steps_before: before } = this.run.head;
-    const step = before + Math.max(1, this.view.position + !before);  // a later tab starts with a preface
+    const told = this.run.steps.slice(0, this.view.position + 1).filter(step => !step.isBad).length;
+    const step = before + Math.max(1, before ? told - 1 : told);  // a later tab starts with a preface
     $("take-over").textContent = `${play} --step ${step}`;
     $("take-over").parentElement.hidden = !play;
     $("details").showModal();
@@ -93,8 +94,8 @@ class Page extends Timeline {
 
   // ---- the address ----
 
-  readAddress() {
-    const given = new URLSearchParams(location.hash.slice(1));
+  readAddress(fragment) {
+    const given = new URLSearchParams(fragment.slice(1));
     const number = name => parseFloat(given.get(name));
     this.select(this.texts[number("run") - 1] ? number("run") - 1 : 0);
     const step = this.run.steps[(number("step") || number("note")) - 1];

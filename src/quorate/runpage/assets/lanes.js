@@ -37,6 +37,7 @@ class Theme {
 }
 
 class Pen {
+  covered = [];  // points along the texts that it has written
   patterns = new Map();
 
   constructor(canvas, width, height) {
@@ -100,6 +101,7 @@ class Pen {
     if (ground) this.bar(ground, left - 3, end + 3, y, 14);
     this.context.fillStyle = colour;
     this.context.fillText(text, left, y + 0.5);
+    for (let x = left + 4; x < end; x += 12) this.covered.push([x, y]);
     return true;
   }
 
@@ -203,6 +205,7 @@ class Lanes {
     const from = view.timeAt(0), to = view.timeAt(view.width), visible = all => all.between(from, to);
     const distinct = all => this.thinned(visible(all));
     this.targets = [];
+    pen.covered = [];
     pen.bar(theme.panel, 0, view.width, height / 2, height);
     this.drawAxis();
     distinct(run.index.requests).forEach(request => this.drawRequest(request));
@@ -332,7 +335,8 @@ class Lanes {
   /** Write names along arrows where there is room, one for a broadcast. Earlier messages win. */
   drawNames(messages) {
     const { view, pen, theme } = this, written = new Set(), routes = new Set();
-    const taken = messages.filter(each => each.purpose === "vote").map(each => votePlace(this.pathOf(each)));
+    const votes = messages.filter(each => each.purpose === "vote").map(each => votePlace(this.pathOf(each)));
+    const taken = [...votes, ...pen.covered.filter(([, y]) => y > this.top)];
     const isFree = ([x, y]) => x > 7 && x < view.width - 7
       && taken.every(([a, b]) => Math.abs(x - a) >= NAME_SPACING || Math.abs(y - b) >= NAME_SPACING);
     for (const message of messages) {
@@ -345,7 +349,7 @@ class Lanes {
       const length = Math.hypot(x1 - x0, y1 - y0), width = pen.widthOf(name);
       const angle = Math.atan2(y1 - y0, x1 - x0), [dx, dy] = [Math.cos(angle), Math.sin(angle)];
       const beside = (along, side) => [x0 + dx * along + dy * side, y0 + dy * along - dx * side];
-      const first = purpose === "vote" ? 32 : 1, last = length - width - 1;
+      const first = purpose === "vote" ? 32 : 5, last = length - width - 3;
       const starts = first <= last ? [Math.min((first + last) / 2, first + 16), first, last] : [];
       const pointsOf = ([start, side]) => Array.from({ length: Math.ceil(width / 8) + 1 },
         (_, i) => beside(start + Math.min(i * 8, width), side));

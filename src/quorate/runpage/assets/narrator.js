@@ -234,7 +234,7 @@ class Narrator {
     const inOwnWords = text => this.run.vocabulary.epoch === "epoch" ? text : text
       .replace(/\b([Aa])n epoch/g, "$1 epoch").replace(/\bepoch(?=s?\b)/g, this.run.vocabulary.epoch);
     const summary = seen.split("\n")[0].slice(0, 220);
-    const more = summary === seen ? "" : " … (see Details)";
+    const more = summary === seen ? "" : this.run.isLive ? " …" : " … (see Details)";
     const reason = `Must hold: ${inOwnWords(claim)}\nSeen: ${inOwnWords(summary)}${more}`;
     const cause = this.steps.findLast(step => step.isBad);
     const fields = { reason, name, seen, cause, isBad: true, ...where };

@@ -141,7 +141,8 @@ class Timeline {
     // A clicked button must not take the focus, or the space bar would press it again.
     this.on(window, "mousedown", event => event.target.closest("button") && event.preventDefault());
     this.on(window, "keydown", event => this.press(event));
-    this.on(window, "hashchange", () => this.readAddress());
+    // By the time of this event, writeAddress may have replaced the new address.
+    this.on(window, "hashchange", event => this.readAddress(new URL(event.newURL).hash));
     this.on(window, "resize", () => this.layOut());
     this.on(matchMedia("(prefers-color-scheme: dark)"), "change", () => this.layOut());
     new ResizeObserver(() => {  // a scroll bar has appeared or gone
