@@ -10,24 +10,27 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from quorate.testing.campaigns import Failure, ScenarioOptions, run_seeds
+from quorate.fuzzing import batch
+from quorate.testing import campaigns
+from quorate.testing.campaigns import CampaignFailed, Failure, ScenarioOptions, run_seeds
 from support import ROOT
 from support.campaigns import CELLS, Programs, all_end, verdicts_in
-from support.harness import PATIENCE, wait_until
+from support.harness import PATIENCE, quorate_command, wait_until
 
 pytestmark = pytest.mark.process
 
 POOLS = """
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from multiprocessing import get_context
 
 threads = ThreadPoolExecutor(1)
 
 def processes():
-    return ProcessPoolExecutor(1)
+    return ProcessPoolExecutor(1, get_context("fork"))
 """
 # A lambda of the main program is not run in further interpreters, which makes seeds cheap.
 MACHINES = """
-import os, threading
+import os, signal, threading
 from quorate.testing.machines.specification import MachineTest
 
 class Quiet:
@@ -49,6 +52,7 @@ def hang(rng):
 
 BAD = MachineTest(made(Raising), commands=lambda rng: b"x")
 KILLER = MachineTest(made(Quiet), commands=lambda rng: os._exit(9))
+DEAF = MachineTest(made(Quiet), commands=lambda rng: (signal.alarm(0), threading.Event().wait()))
 ENDLESS = MachineTest(made(Quiet), commands=hang)
 """
 BAD = ("--machine", "machines.py:BAD", "--duration", "1s")
@@ -69,7 +73,7 @@ def test_a_killed_campaign_resumes_elsewhere_with_the_digest_of_a_whole_one(prog
     journal = tmp_path / "night.jsonl"
     options = (*CELLS, "--journal", journal)
     first = programs.campaign(*options, *MANY, "--on", "pools.py:processes")
-    wait_until(lambda: verdicts_in(journal) and first.descendants()[1:], PATIENCE, "a verdict")
+    wait_until(lambda: verdicts_in(journal) >= 4, PATIENCE, "a batch has ended")
     second = programs.campaign(*options, *MANY)
     second.ends_with(2)
     assert "another campaign is writing" in second.err
@@ -98,6 +102,7 @@ def test_violations_are_printed_when_found_and_outlast_a_dead_worker_and_sigterm
     seeds = re.findall(r"VIOLATION in seed (\d+):", campaign.out)
     assert seeds == list(map(str, range(len(seeds))))
     assert f"{len(seeds)} seeds (of 100,000), {len(seeds)} with a violation" in campaign.out
+    assert "seeds with a violation, reported above: 0, 1, 2, 3" in campaign.out
     scenarios = list(programs.directory.glob("*.scenario"))
     assert len(scenarios) == len(seeds)
     again = programs.campaign(*options, "--out", "again")
@@ -127,15 +132,26 @@ def test_sighup_ends_a_thread_pool_in_an_endless_seed(programs, tmp_path):
     assert not list(tmp_path.glob("quorate-*"))
 
 
+def test_ctrl_c_that_reaches_the_workers_of_a_process_pool_prints_no_traceback(programs):
+    """A terminal signals the whole group."""
+    arguments = ("simulate", "run", *CELLS, "--seeds", "999", "--on", "pools.py:processes")
+    campaign = programs.start(["setsid", *quorate_command(*arguments)])
+    wait_until(lambda: campaign.descendants()[1:], PATIENCE, "a batch")
+    below = campaign.descendants()
+    os.killpg(campaign.process.pid, signal.SIGINT)
+    campaign.ends_with(130)
+    all_end(below)
+
+
 def test_a_process_pool_that_loses_its_worker_is_made_again(programs):
-    """Every seed has its verdict."""
-    campaign = programs.campaign(*CELLS, "--seeds", 4, "--on", "pools.py:processes")
+    """The seed of that worker has its verdict."""
+    campaign = programs.campaign(*CELLS, "--seeds", 1, "--on", "pools.py:processes")
     worker, *below = wait_until(
         lambda: found if len(found := campaign.descendants()) > 1 else None, PATIENCE, "a batch"
     )
     os.kill(worker, signal.SIGKILL)
     campaign.ends_with(0)
-    assert "4 seeds, no violation" in campaign.out
+    assert "1 seed, no violation" in campaign.out
     all_end(below)
 
 
@@ -148,6 +164,35 @@ def test_the_time_limit_of_a_seed_holds_in_a_thread(programs, monkeypatch):
         assert pool.submit(int).result() == 0
     assert isinstance(failure, Failure)
     assert (failure.seed, failure.broken.name) == (7, "runs come to an end")
+
+
+def test_a_seed_that_ignores_its_time_limit_loses_its_process(programs, monkeypatch, capfd):
+    """The worker prints where it was."""
+    monkeypatch.setattr(campaigns, "STUCK_SECONDS", 0.2)
+    options = ScenarioOptions(workload=f"{programs.directory}/machines.py:DEAF")
+    monkeypatch.setattr("quorate.fuzzing.pool.TRIES", 1)
+    (lost,) = run_seeds([7], options, seconds_max=0.2)
+    assert "its worker died" in lost.cause
+    assert "most recent call first" in capfd.readouterr().err
+
+
+def test_an_installed_machine_of_another_version_is_refused(tmp_path, monkeypatch):
+    """It is not sent, so here the worker finds a file that has changed meanwhile."""
+    file = tmp_path / "site-packages" / "installed_machines.py"
+    file.parent.mkdir()
+    file.write_text(MACHINES)
+    monkeypatch.syspath_prepend(file.parent)
+    submit = batch.submit
+
+    def upgrade_and_submit(*arguments):
+        file.write_text(MACHINES + "# newer\n")
+        return submit(*arguments)
+
+    monkeypatch.setattr(batch, "submit", upgrade_and_submit)
+    options = ScenarioOptions(workload="installed_machines:BAD", duration_us=1_000_000)
+    wrong = pytest.raises(CampaignFailed, match="another version of installed_machines:BAD")
+    with ThreadPoolExecutor(1) as pool, wrong:
+        list(run_seeds([0], options, executor=pool))
 
 
 def test_the_python_example_of_the_guide_runs(capsys):

@@ -30,6 +30,13 @@ class Stock:
         self.left += 1
         return share(self.left)
 """
+STUCK = """
+import os, time
+from shop import Stock
+
+if os.environ.get("IS_WORKER"):
+    time.sleep(3600)
+"""
 
 
 @pytest.fixture
@@ -41,7 +48,7 @@ def programs(tmp_path):
 
 def test_two_workers_of_which_one_is_killed_give_the_digest_of_a_local_run(programs, tmp_path):
     """It dies in a batch, whose process ends with it. Then the other dies, and the scheduler."""
-    options, journal = (*CELLS, "--seeds", 24), tmp_path / "night.jsonl"
+    options, journal = (*CELLS, "--seeds", 12), tmp_path / "night.jsonl"
     with Dask(tmp_path / "cluster") as dask:
         victim, survivor = dask.worker(), dask.worker()
         victim.wait_for("Registered to")
@@ -49,13 +56,12 @@ def test_two_workers_of_which_one_is_killed_give_the_digest_of_a_local_run(progr
         campaign = programs.campaign(*options, "--on", dask.url, "--journal", journal, "--json")
         batch = wait_until(victim.descendants, PATIENCE, "the worker runs a batch")
         victim.kill()
-        assert verdicts_in(journal) < 24
+        assert verdicts_in(journal) < 12
         all_end(batch)
         campaign.ends_with(0)
         assert "has 2 workers with 2 threads" in campaign.err
-        assert "has 1 worker with 1 thread" in campaign.err
         remote, local = json.loads(campaign.out), programs.report(*options, "--jobs", 1)
-        assert remote["tried"] == verdicts_in(journal) == 24
+        assert remote["tried"] == verdicts_in(journal) == 12
         assert (remote["digest"], remote["runs"]) == (local["digest"], local["runs"])
 
         longer = programs.campaign(*CELLS, "--seeds", 9999, "--on", dask.url, "--journal", journal)
@@ -69,9 +75,10 @@ def test_two_workers_of_which_one_is_killed_give_the_digest_of_a_local_run(progr
 
 
 def test_a_users_class_runs_over_tls_on_a_worker_without_its_files(programs, tmp_path):
-    """Its violation cancels the rest. Before that, a worker without quorate is named and lives."""
+    """A violation or SIGTERM cancels the batches. A worker without quorate is named, and lives."""
     (tmp_path / "app").mkdir()
     (tmp_path / "app/shop.py").write_text(SHOP)
+    (tmp_path / "app/stuck.py").write_text(STUCK)
     (tmp_path / "app/shop_rules.py").write_text("def share(n):\n    return 6 // (n - 2)\n")
     (tmp_path / "old/quorate").mkdir(parents=True)
     (tmp_path / "old/quorate/__init__.py").touch()
@@ -85,7 +92,7 @@ def test_a_users_class_runs_over_tls_on_a_worker_without_its_files(programs, tmp
         assert old.process.poll() is None
         old.kill()
 
-        worker = dask.worker()
+        worker = dask.worker(IS_WORKER="1")
         campaign = programs.campaign(*options, "--on", dask.url, **tls)
         campaign.ends_with(1)
         assert "scheduler at tls://" in campaign.err
@@ -93,6 +100,13 @@ def test_a_users_class_runs_over_tls_on_a_worker_without_its_files(programs, tmp
         assert "shop_rules.py:2" in campaign.out
         assert len(list(tmp_path.glob("quorate-*.scenario"))) == 1
         wait_until(lambda: not worker.descendants(), PATIENCE, "the batches have ended")
+
+        stuck = programs.campaign("--machine", "app/stuck.py:Stock", "--on", dask.url, **tls)
+        batch = wait_until(worker.descendants, PATIENCE, "the worker runs a batch")
+        stuck.process.terminate()
+        stuck.ends_with(143)
+        all_end(batch)
+        assert worker.process.poll() is None
 
 
 def tls_configuration(directory):

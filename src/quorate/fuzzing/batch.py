@@ -80,7 +80,8 @@ def run_batch(text: str) -> dict[str, Any]:
     _exit_with(request["pid"])
     seeds, files, directory = request.pop("seeds"), request.pop("files"), request["directory"]
     start = time.monotonic()
-    verdicts, failed = [], []
+    verdicts: list[dict[str, Any]] = []
+    failed: list[tuple[int, str]] = []
     # On the caller's machine, the caller removes the files of a worker that is killed.
     parent = directory if Path(directory).is_dir() else None
     with TemporaryDirectory(prefix="quorate-", dir=parent, ignore_cleanup_errors=True) as folder:

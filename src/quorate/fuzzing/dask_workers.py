@@ -33,8 +33,7 @@ def connect(url: str) -> Any:
         distributed = import_module("distributed")
     except ImportError:
         raise UsageError("Dask is not installed: pip install 'quorate[dask]'") from None
-    for name in ("distributed", "tornado"):  # they log a lost connection with tracebacks
-        logging.getLogger(name).setLevel(logging.CRITICAL)
+    _silence_logs()
     try:
         security = distributed.Security()
         if security.require_encryption or security.tls_client_cert:
@@ -44,9 +43,16 @@ def connect(url: str) -> Any:
         )
     except Exception as error:
         raise UsageError(
-            f"cannot connect to a Dask scheduler at {address}: {error.__cause__ or error}; "
+            f"cannot connect to a Dask scheduler at {address}: {error}; "
             "check that it runs, and that both sides or neither are configured for TLS"
         ) from None
+
+
+def _silence_logs() -> None:
+    """Dask logs a lost connection with tracebacks; the campaign reports it in a line."""
+    for name in list(logging.root.manager.loggerDict):
+        if name.partition(".")[0] in ("distributed", "tornado"):
+            logging.getLogger(name).setLevel(logging.CRITICAL)
 
 
 def _address(url: str) -> str:
@@ -68,6 +74,7 @@ class DaskWorkers(Workers):
 
     def __init__(self, client: Any, notify: Callable[[str], None]) -> None:
         super().__init__(client.get_executor(pure=False))
+        _silence_logs()
         self._client = client
         self._name = f"the Dask scheduler at {client.scheduler.address}"
         self._notify = notify

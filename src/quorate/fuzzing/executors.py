@@ -10,7 +10,14 @@ from __future__ import annotations
 import json
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable
-from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Executor, Future, wait
+from concurrent.futures import (
+    FIRST_COMPLETED,
+    BrokenExecutor,
+    Executor,
+    Future,
+    ProcessPoolExecutor,
+    wait,
+)
 from itertools import islice
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -69,6 +76,10 @@ class Workers:
 
     def cancel(self, futures: Collection[Future[str]]) -> None:
         """Cancel the batches that wait, and give the others a moment to see the stop file."""
+        if isinstance(self.executor, ProcessPoolExecutor):
+            # All its tasks see the file. If Ctrl-C has ended its workers, Python 3.11 would print
+            # a traceback for a cancelled future.
+            wait(futures, _CANCEL_SECONDS)
         wait([future for future in futures if not future.cancel()], _CANCEL_SECONDS)
 
     def close(self) -> None:

@@ -53,7 +53,7 @@ def run_seeds(
     if (jobs is not None and jobs < 1) or not seconds_max > 0:
         raise UsageError("jobs and seconds_max must be positive")
     machine = options.workload if ":" in options.workload else ""
-    job = Job(_run_seed, [asdict(options), seconds_max], machine)
+    job = Job(_run_seed, [asdict(options), seconds_max, seconds_max + STUCK_SECONDS], machine)
     if executor is None:
         return on_cores(job, seeds, jobs or cores())
     _load(machine)
@@ -74,12 +74,11 @@ _load_in_worker = cache(_load)
 
 
 def _run_seed(given: list[Any], machine: str, seed: int) -> dict[str, Any]:
-    fields, seconds_max = given
+    fields, seconds_max, stuck_seconds = given
     faults = fields["faults"]
     options = ScenarioOptions(**fields | {"faults": None if faults is None else tuple(faults)})
-    workload_of = _load_in_worker(machine)
-    faulthandler.dump_traceback_later(seconds_max + STUCK_SECONDS, exit=True)
+    faulthandler.dump_traceback_later(stuck_seconds, exit=True)
     try:
-        return attempt_seed(seed, options, workload_of, seconds_max).as_dict()
+        return attempt_seed(seed, options, _load_in_worker(machine), seconds_max).as_dict()
     finally:
         faulthandler.cancel_dump_traceback_later()

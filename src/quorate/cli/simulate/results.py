@@ -32,6 +32,7 @@ from quorate.simulation.faults.plan import draw_scenario
 
 PAGES_MAX = 10
 """Maximum number of violations that get a page; each page costs another run."""
+LISTED_MAX = 10
 NO_VERDICTS_MAX = 10
 """After so many seeds without a verdict, the cause is not in the seeds, and --keep-going ends."""
 
@@ -210,9 +211,20 @@ def show_report(runs: Runs, *, as_json: bool) -> None:
     if tally.outcomes:
         show_totals(tally)
         click.echo()
+    if runs.seeds > 1:
+        _list_seeds("a violation", [each.seed for each in tally.failures])
+        _list_seeds("no verdict", [each.seed for each in runs.no_verdicts])
     speed = f": {format_speed(runs.fresh, runs.seconds)}" if runs.fresh.digests else ""
     click.echo(f"{_verdict(runs)} in {runs.seconds:.1f} s{speed}")
     click.echo(last)
+
+
+def _list_seeds(what: str, seeds: list[int]) -> None:
+    """Their reports may have left the screen."""
+    if seeds:
+        more = ", ..." if len(seeds) > LISTED_MAX else ""
+        listed = ", ".join(map(str, sorted(seeds)[:LISTED_MAX]))
+        click.echo(f"seeds with {what}, reported above: {listed}{more}")
 
 
 def _verdict(runs: Runs) -> str:
@@ -220,6 +232,8 @@ def _verdict(runs: Runs) -> str:
     seeds = "1 seed" if tried == 1 else f"{tried:,} seeds"
     if not runs.is_whole:
         seeds += f" (of {runs.seeds:,})"
+    if not tried:
+        return f"{seeds} finished"
     if not broken:
         return f"{seeds}, no violation"
     return f"{seeds}, {broken:,} with a violation"
