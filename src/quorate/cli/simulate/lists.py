@@ -14,8 +14,8 @@ from quorate.simulation.faults.actions import ACTIONS, method_name, usage
 from quorate.simulation.faults.plan import KINDS, PLOT_KINDS
 from quorate.simulation.faults.plots import claim
 from quorate.simulation.model.cluster import VirtualCluster
-from quorate.simulation.properties import Kind, catalogue
-from quorate.simulation.workloads.catalogue import workload_named, workload_names
+from quorate.simulation.properties import Kind
+from quorate.simulation.workloads.catalogue import all_properties
 
 _WIDTH = 100
 _NAME_WIDTH = 32
@@ -36,9 +36,7 @@ def claim_of(action: str) -> str:
 def properties(as_json: bool) -> None:
     """List the properties that runs are checked against."""
     import_module("quorate.testing.machines.class_checker")  # late, because it loads msgspec
-    for name in workload_names():
-        workload_named(name)  # its checks declare their properties when they are imported
-    known = catalogue()
+    known = all_properties()
     if as_json:
         print_json([{**one._asdict(), "kind": one.kind.value} for one in known])
         return

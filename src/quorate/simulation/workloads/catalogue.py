@@ -8,6 +8,7 @@ from __future__ import annotations
 from importlib import import_module
 
 from quorate.errors import SettingsError
+from quorate.simulation.properties import Property, catalogue
 from quorate.simulation.workloads.workload import Workload
 
 _WORKLOADS: dict[str, tuple[str, str]] = {
@@ -78,3 +79,10 @@ def workload_named(name: str) -> Workload:
 def workload_names() -> dict[str, str]:
     """All workloads, with a description of each."""
     return {name: description for name, (_, description) in _WORKLOADS.items()}
+
+
+def all_properties() -> list[Property]:
+    """Those of every workload, whose checks declare them when they are imported."""
+    for name in _WORKLOADS:
+        workload_named(name)
+    return catalogue()
