@@ -149,9 +149,12 @@ class Playground:
         news = list(self._news(first))
         if len(news) > _NEWS_MAX:
             news[: -_NEWS_MAX + 1] = ["Much happens. In the end:"]
-        if found := self.violation:
-            news.append(f'You broke "{found["name"]}": {found["claim"]}\nSeen: {found["seen"]}')
-        return "\n".join(filter(None, [text, *news])) or "Time passes."
+        return "\n".join(filter(None, [text, *news, self._verdict()])) or "Time passes."
+
+    def _verdict(self) -> str:
+        if (found := self.violation) is None:
+            return ""
+        return f'You broke "{found["name"]}": {found["claim"]}\nSeen: {found["seen"]}'
 
     @contextmanager
     def _judged(self) -> Iterator[None]:

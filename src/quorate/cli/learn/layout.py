@@ -10,7 +10,7 @@ from itertools import zip_longest
 
 import click
 
-from quorate.learn.figures import Cell, Rows, narrowed, wrap
+from quorate.learn.figures import Cell, Rows, Tone, narrowed, wrap
 from quorate.learn.run_state import Node, node_name
 from quorate.learn.story import Moment
 from quorate.learn.words import word, zxid_of
@@ -105,8 +105,8 @@ class NodeTable:
         entries = [[Cell(f"{word(self._engine, 'entry')} {index}") for index in indexes]]
         for node, log in zip(nodes, logs, strict=True):
             role, facts = moment.standings[node.id]
-            tone = "good" if node.role == "leader" else "bad" if role == "down" else None
-            row = [Cell(f"{role}, paused" if node.is_paused else role, tone or "plain")]
+            tone: Tone = "good" if node.role == "leader" else "bad" if role == "down" else "plain"
+            row = [Cell(f"{role}, paused" if node.is_paused else role, tone)]
             row += map(Cell, facts.values())
             mark = " " if self._before.get(node.id) in (None, [*row, *log.values()]) else "*"
             self._before[node.id] = [*row, *log.values()]

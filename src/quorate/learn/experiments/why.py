@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from quorate.learn.experiment import Experiment, Progress, Result, confirm
-from quorate.learn.figures import Cell, Rows, Table
+from quorate.learn.figures import Cell, Rows, Table, Tone
 from quorate.learn.playground import Playground
 from quorate.learn.run_state import Request
 from quorate.learn.theory.primary_backup import Pair
@@ -123,7 +123,7 @@ def _cell(node: _Seen | None, leaders: int) -> Cell:
     if node is None:
         return Cell("gone", "bad")
     values = " ".join(f"{key}={value}" for key, value in sorted(node.values.items()))
-    tone = "bad" if leaders > 1 else "good"
+    tone: Tone = "bad" if leaders > 1 else "good"
     return Cell(f"{node.role} {values}", tone if node.leads else "plain")
 
 

@@ -23,7 +23,6 @@ from quorate.simulation.observer import Observer
 TIME_MAX_US = 300_000_000
 STEP_MAX_US = 1_000_000
 _POLL_US = 100
-_COMMIT_NOTICES = ("Chosen", "Commit")  # the heartbeats of Paxos and ZAB
 
 
 class _Numbers(Observer):
@@ -35,7 +34,7 @@ class _Numbers(Observer):
     def in_group(self, group: int) -> Observer:  # noqa: ARG002
         return self
 
-    def on_send(self, number: int, *_: object) -> None:  # type: ignore[override]
+    def on_send(self, number: int, *_: object) -> None:
         if self._run.update():
             self._run.messages[-1].setdefault("number", number)
 
@@ -72,8 +71,7 @@ class Moves:
 
     def is_heartbeat(self, message: dict[str, Any]) -> bool:
         """Whether an idle cluster sends this kind of message."""
-        kind = message["kind"]
-        return kind in _COMMIT_NOTICES or self._run.writer.head["kinds"][kind][0] == "routine"
+        return bool(self._run.writer.head["kinds"][message["kind"]][0] == "routine")
 
     def name_of(self, message: dict[str, Any]) -> str:
         """What the run page writes on its arrow."""
