@@ -32,7 +32,7 @@ def connect(url: str) -> Any:
     try:
         distributed = import_module("distributed")
     except ImportError:
-        raise UsageError("Dask is not installed: pip install 'quorate[dask]'") from None
+        raise UsageError("Dask is not installed: pip install 'quorate-raft[dask]'") from None
     _silence_logs()
     try:
         security = distributed.Security()

@@ -120,7 +120,7 @@ def test_a_worker_with_other_sources_is_named(monkeypatch: pytest.MonkeyPatch) -
         ("dask://", "write dask://HOST:PORT"),
         ("dask://127.0.0.1:port", "write dask://HOST:PORT"),
         ("dask://127.0.0.1:8786/path", "write dask://HOST:PORT"),
-        ("dask://127.0.0.1:8786", r"pip install 'quorate\[dask\]'"),
+        ("dask://127.0.0.1:8786", r"pip install 'quorate-raft\[dask\]'"),
         ("nowhere.py:make", "FileNotFoundError"),
         ("json:nothing", "has no attribute 'nothing'"),
         ("json:loads", "TypeError"),

@@ -158,7 +158,8 @@ class Recorder:
             is_good = not runs.tally.failures and not runs.no_verdicts
             if not (is_good or keep_going) or len(runs.no_verdicts) >= NO_VERDICTS_MAX:
                 return
-            self.progress.update(runs.progress)
+            if not runs.is_whole:
+                self.progress.update(runs.progress)
 
     def _add(self, verdict: Verdict) -> None:
         with self._signals.held():
@@ -173,13 +174,14 @@ class Recorder:
             self._page(verdict, file)
 
     def _say(self, text: str) -> None:
-        self.progress.say(text, err=self._as_json)
+        if self._runs.seeds > 1 or not self._as_json:  # else the JSON follows at once
+            self.progress.say(text, err=self._as_json)
 
     def _violation(self, failure: Failure) -> Path | None:
         """Save the scenario and print the violation; return the file, if it could be written."""
         path, machine = self._out / f"quorate-{failure.seed}.scenario", self._runs.machine
         again = self._runs.identity_of(failure.seed, 1)
-        if self._runs.seeds == 1 and not self._as_json:
+        if self._runs.seeds == 1:
             self._say(self._runs.line(failure.digest))
         try:
             file = shlex.quote(write_scenario(path, failure, again))
