@@ -197,14 +197,27 @@ class _Entry:
             self.heading = self.path + ("()" if self.found.is_function else "")
 
     def members(self) -> dict[str, Any]:
-        """What has a docstring, and the values of an enumeration."""
+        """What has a docstring, the values of an enumeration, and a tuple's other fields."""
         if not self.found.is_class or self.found.name.startswith("Shared"):
             return {}  # a shared form has the methods of its base
+        is_tuple = "NamedTuple" in map(str, self.found.bases)
+        described = self.attributes()
         return {
             name: member
             for name, member in self.found.all_members.items()
             if (name == "__call__" or not name.startswith("_"))
-            and (member.docstring or name.isupper())
+            and (member.docstring or ((name.isupper() or is_tuple) and name not in described))
+        }
+
+    def attributes(self) -> dict[str, str]:
+        """What the section ``Attributes`` of the docstring says, by name."""
+        docstring = self.found.docstring
+        sections = docstring.parse("google", warnings=False) if docstring else []
+        return {
+            attribute.name: attribute.description
+            for section in sections
+            if section.kind is griffe.DocstringSectionKind.attributes
+            for attribute in section.value
         }
 
     def instruction(self) -> list[str]:
@@ -233,7 +246,8 @@ class _Entry:
         text = _summary(found)
         if self.is_error():
             text += f" Bases: {', '.join(f'`{base}`' for base in found.bases)}."
-        rows = [
+        rows = [(f"`{name}`", prose(meaning)) for name, meaning in self.attributes().items()]
+        rows += [
             (f"`{_call(name, member) if member.is_function else name}`", _summary(member))
             for name, member in self.members().items()
         ]
@@ -246,7 +260,9 @@ class _Entry:
 
 
 def _summary(found: Any) -> str:
-    return prose(found.docstring.value.partition("\n\n")[0]) if found.docstring else ""
+    if found.docstring:
+        return prose(found.docstring.value.partition("\n\n")[0])
+    return f"`{found.annotation or found.value}`" if found.is_attribute else ""
 
 
 def _call(name: str, function: Any) -> str:

@@ -42,6 +42,7 @@ _CODE = re.compile(r"`[^`]+`")
 _MARKER = re.compile(r" *(?:[-*+]|\d+[.)]) +")
 _ENTRY = re.compile(r"^( *)- \[(.+?)\]\((.+?)\)", re.MULTILINE)
 _NAMED_BY_FILE = re.compile(r"\[[\w./-]+\.md\]\(([\w./-]+\.md)")
+_CITED = re.compile(r"(?<=[ (\n])docs/([\w-]+)\.md(#[\w-]+)?")
 _TITLE = re.compile(r"# (.+)")
 _COLOUR = re.compile(r"\x1b\[[\d;]*m")
 _PROGRESS = re.compile(r"^(Build started|No issues found|Build finished.*)\n", re.MULTILINE)
@@ -247,6 +248,9 @@ def build(out: Path) -> None:
         _zensical(work)
         site = work / "site"
         (site / "404.html").unlink()  # its links need the site's address
+        for page in site.glob("api-*.html"):  # docstrings cite pages by their paths
+            html = _CITED.sub(r'<a href="\1.html\2">\g<0></a>', page.read_text(encoding="utf-8"))
+            page.write_text(html, encoding="utf-8")
         [worker] = site.glob("assets/javascripts/workers/search.*.js")
         script = _SEARCH_FROM_FILES % json.dumps(worker.read_text(encoding="utf-8"))
         (site / "assets" / "iframe-worker.js").write_text(script, encoding="utf-8")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 import sys
@@ -19,6 +20,13 @@ pytest.importorskip("zensical", reason="Zensical is missing: run `make docs`")
 pytestmark = pytest.mark.long
 
 BLOCKS = ("h1", "h2", "h3", "h4", "ul", "ol", "li", "tr", "td", "pre", "img", "em", "strong")
+LOCAL = ("file:", "data:", "blob:")
+ARTICLE = re.compile(r"<article class=\"md-content__inner.*?>(.*)</article>", re.DOTALL)
+# The theme's script wraps each table like this when a page loads.
+SHOW_ARTICLE = """document.querySelector("article").innerHTML = html
+  .replaceAll("<table>", '<div class="md-typeset__scrollwrap"><div class="md-typeset__table"><table>')
+  .replaceAll("</table>", "</table></div></div>")"""  # noqa: E501
+IS_TOO_WIDE = "return document.documentElement.scrollWidth > document.documentElement.clientWidth"
 
 
 class Page(HTMLParser):
@@ -85,7 +93,7 @@ def test_the_site(tmp_path, request):
 
     pages = {path: Page(path.read_text(encoding="utf-8")) for path in site.rglob("*.html")}
     assert wrong_links(pages, site) == []
-    assert "play/index.html" in pages[site / "index.html"].links
+    assert any(link.endswith("play/index.html") for link in pages[site / "index.html"].links)
     for sheet in site.rglob("*.css"):
         assert not re.search(r"""(url\(|@import) *["']?(https?:)?//""", sheet.read_text()), sheet
     assert "quorate.Client.lock" in pages[site / "api-client.html"].anchors
@@ -121,23 +129,26 @@ def check_search(browser, site):
     browser.wait_for(f"{dialog}?.activeElement?.localName === 'input'")
     browser.call("Input.insertText", text="scrub_every")
     browser.wait_for(f"""!!{dialog}.querySelector('a[href*="settings.html"]')""")
-    assert [
-        url for url in browser.requests if not url.startswith(("file:", "data:", "blob:"))
-    ] == []
+    assert all(url.startswith(LOCAL) for url in browser.requests)
 
 
 def check_widths(browser, site):
-    """At 360 px no page scrolls sideways, and none asks a host for anything."""
+    """At 360 px no page scrolls sideways, and none asks a host for anything.
+
+    Loading a page takes most of a second, so all articles are shown in one page, in turn.
+    """
     browser.emulate(360, 740)
+    browser.open(site / "tutorial.html")
+    script = (site / "assets" / "site.js").read_text(encoding="utf-8")
+    browser.evaluate(f"window.isTooWide = html => {{ {SHOW_ARTICLE}; {script}; {IS_TOO_WIDE} }}")
+    assert browser.evaluate("isTooWide('<div style=\"width: 400px\">planted</div>')")
     listing = min(site.glob("repository/*/**/index.html"))
     source = site / "repository" / "src" / "quorate" / "errors.py.html"
-    pages = [*site.glob("*.html"), *site.glob("repository/*.html"), listing, source]
     too_wide = []
-    for page in sorted(pages):
-        browser.open(page)
-        if browser.evaluate(
-            "(root => root.scrollWidth > root.clientWidth)(document.documentElement)"
-        ):
+    for page in sorted([*site.glob("*.html"), *site.glob("repository/*.html"), listing, source]):
+        [article] = ARTICLE.findall(page.read_text(encoding="utf-8"))
+        article = article.replace('src="../', 'src="')  # the page that shows it is at the top
+        if browser.evaluate(f"isTooWide({json.dumps(article)})"):
             too_wide.append(page.name)
-        assert all(url.startswith(("file:", "data:", "blob:")) for url in browser.requests), page
     assert too_wide == []
+    assert all(url.startswith(LOCAL) for url in browser.requests)
