@@ -109,11 +109,12 @@ class Board {
       const reach = 6 + packet.textContent.length * 4;  // half its width
       const margin = Math.min(NODE_RADIUS + 10 + Math.abs(dx) * reach, length / 2);
       const along = margin + (length - 2 * margin) * (share > 1.2 ? 0.8 : Math.min(share, 1));
-      // Each direction has its own side of the link. A message that would cover another becomes a dot.
+      // Each direction has its own side of the link. A message without room for its name is a dot.
       const place = { x: from.x + dx * along - dy * 9, y: from.y + dy * along + dx * 9, reach };
       const covers = other => Math.abs(other.x - place.x) < other.reach + place.reach
         && Math.abs(other.y - place.y) < 16;
-      const isDot = !packet.textContent || places.some(covers);
+      const isBelow = node => Math.hypot(Math.max(0, Math.abs(node.x - place.x) - reach), node.y - place.y) < NODE_RADIUS;
+      const isDot = !packet.textContent || places.some(covers) || [...this.places.values()].some(isBelow);
       if (isDot) place.reach = 6;
       if (places.some(covers)) Object.assign(place, { x: place.x - dx * 18, y: place.y - dy * 18 });
       places.push(place);

@@ -140,6 +140,7 @@ class Playground extends Timeline {
   say(text, isError = false) {
     $("said").textContent = text && sentence(text.replaceAll("`", ""));
     $("said").className = isError ? "bad" : "";
+    if (text && isError) $("said").scrollIntoView({ block: "nearest" });
   }
 
   // ---- time ----

@@ -184,7 +184,7 @@ def test_a_story_is_taken_over_with_its_narration(student):
 
 
 def test_a_broken_rule_is_announced(student):
-    """The manual's commands break it, and do no harm once it is back."""
+    """The manual's commands break it, and do no harm once it is back; a solution plays."""
     manual = (ROOT / "docs" / "playground.md").read_text()
     loses_a_write, elects_two = re.findall(r"```play\n(.*)\n```", manual)
     student.visit(do=loses_a_write)
@@ -198,6 +198,11 @@ def test_a_broken_rule_is_announced(student):
     student.click("#mended")
     assert student.evaluate("$('broken').hidden")
     assert student.roles.count("leader") == 1
+
+    student.choose("without", "wins-with-less-than-a-majority")
+    student.evaluate("page.view.speed = 16")
+    student.click("#solve")
+    student.browser.wait_for("!$('broken').hidden", seconds=300)
 
 
 @pytest.mark.parametrize(
@@ -232,6 +237,19 @@ def test_nothing_is_cut_off(student, width):
         student.click("[data-peer='2']")
         assert cut_off(student.browser) == []
         student.evaluate("$('node-menu').close()")
+
+
+def test_a_file_that_the_server_lacks_is_named(browser, folder, address):
+    """The page does not wait for ever."""
+    sources = (folder / "quorate.zip").rename(folder / "elsewhere")
+    try:
+        browser.open(address)
+        browser.wait_for("$('loading').role == 'alert'")
+    finally:
+        sources.rename(folder / "quorate.zip")
+    assert re.search(r"quorate.zip\S* cannot be loaded \(404\)", browser.text("#loading"))
+    browser.leave()
+    browser.errors.clear()
 
 
 def test_a_file_says_how_to_serve_it(browser, folder):
