@@ -129,7 +129,8 @@ def test_pl_9_th_10_the_same_line_gives_the_same_digest_in_another_process(tmp_p
         found.append(json.loads(out))
     assert found[0]["digest"] == found[1]["digest"]
     assert found[0]["runs"] == found[1]["runs"]
-    here = [attempt_seed(seed, ScenarioOptions(duration_us=10_000_000)) for seed in range(4)]
+    options = ScenarioOptions(duration_us=10_000_000, engine="", is_aimed=True)
+    here = [attempt_seed(seed, options) for seed in range(4)]
     assert [run["digest"] for run in found[0]["runs"]] == [outcome.digest for outcome in here]
 
 
