@@ -43,8 +43,13 @@ def canvas_texts(browser):
     return [text for text, _ in browser.evaluate(_ON_CANVAS)]
 
 
+def clipped(browser):
+    """The texts of any page that are clipped, or need scrolling sideways."""
+    return browser.evaluate(_CUT_OFF)
+
+
 def cut_off(browser):
     """The texts of a run page or the playground that are clipped or shortened."""
     drawn = browser.evaluate(_ON_CANVAS)
     shortened = [text for text, is_inside in drawn if not is_inside or text.endswith("…")]
-    return browser.evaluate(_CUT_OFF) + shortened
+    return clipped(browser) + shortened

@@ -10,6 +10,7 @@ import quorate
 from support.dying_client import die_before, place_accounts
 from support.groups import Groups
 from support.harness import Cluster, wait_until
+from support.legibility import clipped
 from support.ports import HOST
 from support.services import SECONDS_MAX, STABLE_LEADER
 from support.till import Till
@@ -99,6 +100,9 @@ def test_kill_nodes_and_watch(browser, tmp_path):
             shows(browser, "details", "1 session")
             has_stage = lambda: client.set("/jobs", b"") and "Slowest" in browser.text("#slowest")
             wait_until(has_stage, SECONDS_MAX, "a slowest stage")
+            browser.emulate(360, 740)
+            assert clipped(browser) == []
+            browser.emulate()
             assert browser.errors == []
         paths = {urlsplit(url).path for url in browser.requests if url.startswith("http")}
         assert paths == {"/", "/status", "/cluster", "/locks", "/jobs", "/actors"}

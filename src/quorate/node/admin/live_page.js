@@ -123,7 +123,7 @@ function showLanes(own, members) {
     className,
     title: `${words}: from ${clock(from)} for ${duration((to ?? now) - from)}`,
     style: `right: ${place(to ?? now)}%; width: ${place(from) - place(to ?? now)}%; border-color: var(--${colour})`,
-  }, words);
+  }, make("span", {}, words));
   const shown = periods.filter(isShown);
   const ids = new Set([...members.map(({ id }) => id), ...shown.map(({ leader }) => leader), 0]);
   const lanes = [...ids].flatMap((id) => [

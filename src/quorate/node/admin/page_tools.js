@@ -34,7 +34,10 @@ function fill(id, ...children) {
 }
 
 function fillTable(id, headings, rows) {
-  const row = (tag, cells) => make("tr", {}, ...cells.map((cell) => make(tag, {}, ...[cell].flat())));
+  // On a phone, a cell shows its `abbr` in place of the row of headings.
+  const abbr = (column) => (typeof headings[column] === "string" ? headings[column] : "");
+  const row = (tag, cells) => make("tr", {}, ...cells.map((cell, column) => (
+    make(tag, { abbr: abbr(column) }, ...[cell].flat()))));
   fill(id, ...(rows.length ? [row("th", headings)] : []), ...rows.map((cells) => row("td", cells)));
 }
 
