@@ -632,12 +632,12 @@ def test_a_violation_is_found_shrunk_and_replayed(quorate: Installation) -> None
     assert again["violation"]["property"] == found["property"] == "your invariant holds"
 
 
-@runs("simulate compare", "simulate properties", "simulate faults")
+@runs("simulate compare", "simulate properties", "simulate faults", "simulate situations")
 def test_the_simulator_compares_engines_and_lists_its_parts(quorate: Installation) -> None:
     """The comparison covers the three engines, and the lists are those of the sources."""
     compared = quorate.json("simulate", "compare", "--seeds", 1)["runs"]
     assert {run["engine"] for run in compared if run["requests"]} == {"raft", "paxos", "zab"}
-    for name in ("properties", "faults"):
+    for name in ("properties", "faults", "situations"):
         arguments = ("simulate", name, "--json")
         assert quorate(*arguments) == from_sources(*arguments)
 
