@@ -47,7 +47,7 @@ def made(kind, lock=threading.Lock()):
     return lambda: kind(lock)
 
 def hang(rng):
-    open("hanging", "w").close()
+    open(os.path.join(os.path.dirname(__file__), "hanging"), "w").close()
     threading.Event().wait()
 
 BAD = MachineTest(made(Raising), commands=lambda rng: b"x")
@@ -123,7 +123,7 @@ def test_sighup_ends_a_thread_pool_in_an_endless_seed(programs, tmp_path):
     """The command does not wait for the seed, and leaves neither process nor file."""
     options = ("--machine", "machines.py:ENDLESS", "--on", "pools.py:threads")
     campaign = programs.campaign(*options, *MANY, "--json")
-    wait_until(lambda: list(tmp_path.glob("quorate-*/*/hanging")), PATIENCE, "the seed hangs")
+    wait_until((tmp_path / "hanging").exists, PATIENCE, "the seed hangs")
     below = campaign.descendants()
     campaign.process.send_signal(signal.SIGHUP)
     campaign.ends_with(129)
@@ -193,6 +193,22 @@ def test_an_installed_machine_of_another_version_is_refused(tmp_path, monkeypatc
     wrong = pytest.raises(CampaignFailed, match="another version of installed_machines:BAD")
     with ThreadPoolExecutor(1) as pool, wrong:
         list(run_seeds([0], options, executor=pool))
+
+
+def test_an_executor_on_this_machine_finds_the_data_files_of_a_machine(programs, tmp_path):
+    """Without its file this machine is correct, and the campaign would hide the violation."""
+    chosen = 'from pathlib import Path\nKIND = Raising if Path("bad").exists() else Quiet\n'
+    made = 'DEPENDS = MachineTest(made(KIND), commands=lambda rng: b"x")\n'
+    (tmp_path / "depends.py").write_text(MACHINES + chosen + made)
+    (tmp_path / "bad").touch()
+    options = ("--machine", "depends.py:DEPENDS", "--duration", "1s", "--on", "pools.py:threads")
+    programs.campaign(*options).ends_with(1)
+
+
+def test_a_machine_that_exits_when_it_is_imported_is_refused(programs, tmp_path):
+    """Its exit code of 0 would say that all seeds have passed."""
+    (tmp_path / "script.py").write_text("raise SystemExit(0)")
+    programs.campaign("--machine", "script.py:X", "--seeds", 2).ends_with(2)
 
 
 def test_the_python_example_of_the_guide_runs(capsys):

@@ -74,7 +74,7 @@ def test_two_workers_of_which_one_is_killed_give_the_digest_of_a_local_run(progr
         assert "seeds (of 9,999), no violation" in longer.out
 
 
-def test_a_users_class_runs_over_tls_on_a_worker_without_its_files(programs, tmp_path):
+def test_a_users_class_runs_over_tls_on_a_worker_that_has_other_files(programs, tmp_path):
     """A violation or SIGTERM cancels the batches. A worker without quorate is named, and lives."""
     (tmp_path / "app").mkdir()
     (tmp_path / "app/shop.py").write_text(SHOP)
@@ -92,8 +92,10 @@ def test_a_users_class_runs_over_tls_on_a_worker_without_its_files(programs, tmp
         assert old.process.poll() is None
         old.kill()
 
-        worker = dask.worker(IS_WORKER="1")
         campaign = programs.campaign(*options, "--on", dask.url, **tls)
+        campaign.wait_for("has no worker")
+        (tmp_path / "app/shop_rules.py").write_text("def share(n):\n    return n\n")  # not as sent
+        worker = dask.worker(IS_WORKER="1")
         campaign.ends_with(1)
         assert "scheduler at tls://" in campaign.err
         assert "ZeroDivisionError" in campaign.out

@@ -27,7 +27,7 @@ from quorate import __version__
 from quorate.errors import UsageError
 from quorate.fuzzing.campaign import Job
 from quorate.fuzzing.pool import ProcessFailed, as_they_end
-from quorate.fuzzing.sources import quorate_hash, user_code
+from quorate.fuzzing.sources import UserCode, quorate_hash, user_code
 
 BATCH_SECONDS = 20.0
 """Long beside the start of an interpreter, and short enough to lose with a worker."""
@@ -57,6 +57,8 @@ def request_of(job: Job, directory: str) -> dict[str, Any]:
         "options": job.options,
         "machine": job.machine,
         "files": {} if code.is_installed else code.files,
+        "roots": code.roots,
+        "cwd": str(Path.cwd()),
         "installed": code.hash if code.is_installed else "",
         "directory": directory,
         "pid": os.getpid(),
@@ -85,10 +87,12 @@ def run_batch(text: str) -> dict[str, Any]:
     # On the caller's machine, the caller removes the files of a worker that is killed.
     parent = directory if Path(directory).is_dir() else None
     with TemporaryDirectory(prefix="quorate-", dir=parent, ignore_cleanup_errors=True) as folder:
-        for name, source in files.items():
+        # The originals have the user's data files beside them, and the copies do not.
+        is_here = UserCode(files, roots=request["roots"]).is_here()
+        for name, source in () if is_here else files.items():
             Path(folder, name).parent.mkdir(parents=True, exist_ok=True)
             Path(folder, name).write_bytes(source.encode("latin-1"))
-        setup = json.dumps(request | {"folder": folder if files else ""})
+        setup = json.dumps(request | {"folder": "" if is_here else folder})
         with closing(as_they_end(_run_seed, ((setup, seed) for seed in seeds), 1)) as ended:
             while not _is_cancelled(directory) and len(verdicts) < len(seeds):
                 if (found := next(ended)) is None:
@@ -151,11 +155,16 @@ def _prepare(setup: str) -> Any:
     request = json.loads(setup)
     _check_quorate(request["quorate"])  # it may have been replaced since the worker started
     if request["folder"]:
-        os.chdir(request["folder"])
-        sys.path.insert(0, request["folder"])
+        sys.path[:] = [request["folder"], *sys.path, ""]  # before a stale module of this worker
         where, _, name = request["machine"].rpartition(":")
-        file_name = where.replace("\\", "/").rpartition("/")[2]
-        request["machine"] = f"{file_name}:{name}"
+        if where.endswith(".py"):
+            file = Path(request["folder"], where.replace("\\", "/").rpartition("/")[2])
+            request["machine"] = f"{file}:{name}"
+    elif request["machine"]:
+        with suppress(OSError):  # an installed machine, on another host
+            os.chdir(request["cwd"])
+        if not request["installed"]:
+            sys.path[:0] = request["roots"]
     return request
 
 

@@ -42,15 +42,24 @@ class UserCode(NamedTuple):
     Attributes:
         files: the text of each, by its path below a directory on the module path.
         is_installed: whether the machine's module is part of an installed package.
+        roots: those directories.
     """
 
     files: dict[str, str]
     is_installed: bool = False
+    roots: tuple[str, ...] = ()
 
     @property
     def hash(self) -> str:
         """Of the files; empty if there is none."""
         return _hash(self.files) if self.files else ""
+
+    def is_here(self) -> bool:
+        """Whether this machine has these very files at their paths."""
+        return all(
+            any(_has(Path(root, name), text) for root in self.roots)
+            for name, text in self.files.items()
+        )
 
 
 def user_code(machine: str | None) -> UserCode:
@@ -66,6 +75,7 @@ def user_code(machine: str | None) -> UserCode:
     where = machine.rpartition(":")[0]
     module = Path(where).stem if where.endswith(".py") else where
     names, seen, files, size = [module], {module}, dict[str, str](), 0
+    roots: dict[str, None] = {}
     for name in names:
         spec = _spec(name)
         if spec is None or not spec.origin or not spec.origin.endswith(".py"):
@@ -82,12 +92,13 @@ def user_code(machine: str | None) -> UserCode:
         is_package = spec.submodule_search_locations is not None
         path = name.replace(".", "/") + ("/__init__.py" if is_package else ".py")
         files[path] = _text(Path(spec.origin))
+        roots[str(Path(spec.origin).absolute().parents[path.count("/")])] = None
         for other in (name.rpartition(".")[0], *_imports(files[path], spec.parent or "")):
             parts = other.split(".")
             new = {".".join(parts[: at + 1]) for at in range(len(parts))} - seen
             names += new
             seen |= new
-    return UserCode(files, not where.endswith(".py") and _is_installed(_spec(module)))
+    return UserCode(files, not where.endswith(".py") and _is_installed(_spec(module)), (*roots,))
 
 
 def _spec(name: str) -> ModuleSpec | None:
@@ -126,9 +137,20 @@ def _imports(text: str, package: str) -> Iterator[str]:
                         yield from (f"{base}.{each.name}" for each in names)
                 case ast.Call(
                     ast.Name("import_module") | ast.Attribute(_, "import_module"),
-                    [ast.Constant(str(name))],
+                    [ast.Constant(str(name)), *rest],
                 ):
-                    yield name
+                    anchor = getattr(rest[0], "value", None) if rest else None
+                    with suppress(ImportError):
+                        yield importlib.util.resolve_name(
+                            name, anchor if isinstance(anchor, str) else package
+                        )
+
+
+def _has(path: Path, text: str) -> bool:
+    try:
+        return _text(path) == text
+    except OSError:
+        return False
 
 
 def _text(path: Path) -> str:

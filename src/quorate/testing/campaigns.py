@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import faulthandler
-import sys
 from collections.abc import Iterable
 from concurrent.futures import Executor
 from dataclasses import asdict
@@ -56,21 +55,24 @@ def run_seeds(
     job = Job(_run_seed, [asdict(options), seconds_max, seconds_max + STUCK_SECONDS], machine)
     if executor is None:
         return on_cores(job, seeds, jobs or cores())
-    _load(machine)
+    workload_of(machine)
     workers = executor if isinstance(executor, Workers) else Workers(executor)
     return on_executor(job, seeds, workers, jobs)
 
 
-def _load(machine: str) -> WorkloadOf:
+def workload_of(machine: str | None) -> WorkloadOf:
+    """The factory for the built-in workloads, or for a user's machine.
+
+    Raises:
+        UsageError: there is no such machine.
+    """
     if not machine:
         return workload_named
-    if "" not in sys.path:
-        sys.path.insert(0, "")
     test = load_machine_test(machine)
     return workload_of_machine(test, test.processes())
 
 
-_load_in_worker = cache(_load)
+_load_in_worker = cache(workload_of)
 
 
 def _run_seed(given: list[Any], machine: str, seed: int) -> dict[str, Any]:

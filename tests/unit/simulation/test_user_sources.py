@@ -37,7 +37,8 @@ FILES = {
     "shop_named.py": "N = 9  # größer\n",
     "shop_parts/__init__.py": "",
     "shop_parts/deep/lazy.py": "from ..common import x\nraise SystemExit('never run')\n",
-    "shop_parts/common.py": "x = 1\n",
+    "shop_parts/common.py": "x = importlib.import_module('.named', __package__)\n",
+    "shop_parts/named.py": "",
 }
 
 

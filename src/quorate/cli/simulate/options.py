@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -12,7 +11,6 @@ import click
 from quorate.cli.options import naming
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import UsageError
-from quorate.fuzzing.trial import WorkloadOf
 from quorate.simulation.faults.plan import AMBUSH, MEMBERSHIP, ScenarioOptions, parse_kinds
 from quorate.simulation.faults.plots import LEFT_ALONE
 from quorate.simulation.scenario import (
@@ -26,9 +24,6 @@ from quorate.simulation.scenario import (
 from quorate.simulation.units import format_duration, parse_duration_us
 from quorate.simulation.workloads.catalogue import workload_named, workload_names
 from quorate.simulation.workloads.workload import Workload
-from quorate.testing.machines.loading import load_machine_test
-from quorate.testing.machines.specification import MachineTest
-from quorate.testing.machines.workload import workload_of_machine
 from quorate.user_files import read_small
 
 if TYPE_CHECKING:
@@ -177,25 +172,6 @@ def arguments_of(options: dict[str, Any]) -> list[str]:
         if value is not None:
             arguments += [f"--{name}", str(value)]
     return arguments
-
-
-def machine_test(machine: str) -> MachineTest:
-    """Load a user's machine; as with ``python -m``, its module may be in the current directory."""
-    if "" not in sys.path:
-        sys.path.insert(0, "")
-    return load_machine_test(machine)
-
-
-def workload_of(machine: str | None) -> WorkloadOf:
-    """The factory for the built-in workloads, or for a user's machine.
-
-    Raises:
-        UsageError: there is no such machine.
-    """
-    if not machine:
-        return workload_named
-    test = machine_test(machine)
-    return workload_of_machine(test, test.processes())
 
 
 def read_scenario(path: Path, machine: str | None) -> Scenario:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -32,8 +31,6 @@ def _workers_at(where: str, notify: Callable[[str], None]) -> Workers:
     module, _, name = where.rpartition(":")
     if not module or not name.isidentifier():
         raise UsageError(_FORMS)
-    if "" not in sys.path:
-        sys.path.insert(0, "")
     try:
         named: Any = getattr(import_named(module), name)
         make = named if callable(named) else None

@@ -27,7 +27,9 @@ from quorate.simulation.faults.plan import draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Scenario, format_scenario
 from quorate.simulation.timeline import Timeline, TraceLine
+from quorate.testing import campaigns
 from quorate.testing.machines.isolated_runs import IsolatedRuns
+from quorate.testing.machines.loading import load_machine_test
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
@@ -65,7 +67,7 @@ def replay(
         if trace:
             Timeline(run, happenings.append)
 
-    outputs, workload_of = pages.Outputs(html, shiviz), given.workload_of(machine)
+    outputs, workload_of = pages.Outputs(html, shiviz), campaigns.workload_of(machine)
     if any(outputs):
         verdict, recorded = record(
             scenario, workload_of=workload_of, watch=watch, title=file.name, again=identity.command
@@ -143,7 +145,7 @@ def shrink(
     """
     machine = options["machine"]
     scenario = _scenario(file, seed, options)
-    isolated = IsolatedRuns(given.machine_test(machine) if machine else None)
+    isolated = IsolatedRuns(load_machine_test(machine) if machine else None)
     small_file = out or (
         Path(f"quorate-{seed}-small.scenario")
         if file is None
@@ -191,7 +193,7 @@ def _scenario(file: Path | None, seed: int | None, options: dict[str, Any]) -> S
         return given.read_scenario(file, options["machine"])
     wanted = given.scenario_options(options)
     assert seed is not None
-    return draw_scenario(seed, wanted, given.workload_of(options["machine"]))
+    return draw_scenario(seed, wanted, campaigns.workload_of(options["machine"]))
 
 
 def _size(scenario: Scenario) -> dict[str, int]:

@@ -59,7 +59,7 @@ def load_machine_test(where: str) -> MachineTest:
         raise UsageError(f"{where!r}: write module:NAME or path/to/file.py:NAME")
     try:
         module = import_named(module_name)
-    except Exception as error:
+    except (Exception, SystemExit) as error:
         raise UsageError(
             f"{where!r}: cannot import {module_name}: {type(error).__name__}: {error}"
         ) from error
@@ -74,7 +74,9 @@ def load_machine_test(where: str) -> MachineTest:
 
 
 def import_named(name: str) -> Any:
-    """Import a module, or a file ``*.py`` that may import the modules beside it."""
+    """Import a module as ``python -m`` finds it, or a file ``*.py`` with the modules beside it."""
+    if "" not in sys.path:
+        sys.path.insert(0, "")
     if not name.endswith(".py"):
         return importlib.import_module(name)
     # As for a node's --objects: last, so that a file there cannot replace another module.
