@@ -33,6 +33,8 @@ DOCS = ROOT / "docs"
 PARTS = ROOT / "tools" / "site"
 PLAYGROUND = "play/index.html"
 PLAYGROUND_PAGE = "playground.md"
+MANIFEST = "built-files.txt"
+"""Lists what a build has made; the next one replaces nothing else."""
 PICTURES = (".svg", ".png")
 
 _NO_PYODIDE = 3  # an exit code of playground_site.py
@@ -227,8 +229,9 @@ def _source(path: Path) -> str:
 
 def build(out: Path) -> None:
     """Build the site, and then replace ``out`` with it."""
-    if out.exists() and any(out.iterdir()) and not (out / "search.json").exists():
-        raise SiteError(f"{out} is not a site, and would be replaced: name another folder")
+    ours = (out / MANIFEST).read_text().splitlines() if (out / MANIFEST).is_file() else []
+    if foreign := sorted(_files(out) - {*ours, MANIFEST}):
+        raise SiteError(f"{out} is not a site alone: {foreign[0]} would be lost; move it away")
     index = (DOCS / "index.md").read_text(encoding="utf-8")
     pages = sorted(DOCS.glob("*.md"))
     check_contents(index, (page.name for page in pages))
@@ -255,8 +258,13 @@ def build(out: Path) -> None:
         script = _SEARCH_FROM_FILES % json.dumps(worker.read_text(encoding="utf-8"))
         (site / "assets" / "iframe-worker.js").write_text(script, encoding="utf-8")
         _playground(site / PLAYGROUND)
+        (site / MANIFEST).write_text("\n".join(sorted(_files(site))))
         shutil.rmtree(out, ignore_errors=True)
         shutil.move(site, out)
+
+
+def _files(folder: Path) -> set[str]:
+    return {path.relative_to(folder).as_posix() for path in folder.rglob("*")}
 
 
 def _playground(page: Path) -> None:

@@ -51,8 +51,10 @@ def test_files_outside_docs_become_pages():
     ]
 
 
-def test_a_folder_that_is_not_a_site_is_not_replaced(tmp_path):
-    """A mistyped argument costs no files."""
+@pytest.mark.parametrize("beside", ["search.json", docs_site.MANIFEST])
+def test_a_folder_that_is_not_a_site_is_not_replaced(tmp_path, beside):
+    """A mistyped argument costs no files, nor does a site that has got further ones."""
+    (tmp_path / beside).write_text("search.json")
     (tmp_path / "notes.txt").write_text("mine")
     with pytest.raises(SiteError, match="is not a site"):
         docs_site.build(tmp_path)
