@@ -36,6 +36,8 @@ from quorate.simulation.units import format_duration, parse_duration_us, parse_w
 
 FORMAT = "quorate scenario 1"
 NODES_MAX = 9
+SPARES_MAX = 2 * NODES_MAX
+"""Nodes that join a cluster after its founding count as spares."""
 GROUPS_MAX = 9
 CLIENTS_MAX = 64
 SCENARIO_BYTES_MAX = 16 << 20
@@ -239,8 +241,8 @@ def _problem_of(scenario: Scenario) -> str | None:
         return "`set founding 1` needs a single group"
     if not 1 <= scenario.nodes <= NODES_MAX:
         return f"nodes must be 1 to {NODES_MAX}, not {scenario.nodes}"
-    if not 0 <= scenario.spares <= NODES_MAX:
-        return f"spares must be 0 to {NODES_MAX}, not {scenario.spares}"
+    if not 0 <= scenario.spares <= SPARES_MAX:
+        return f"spares must be 0 to {SPARES_MAX}, not {scenario.spares}"
     if not 0 <= scenario.clients <= CLIENTS_MAX:
         return f"clients must be 0 to {CLIENTS_MAX}, not {scenario.clients}"
     if scenario.duration_us < 0 or scenario.calm_us < 0:

@@ -600,10 +600,11 @@ class StudyEngine(ABC):
         """
         assert self.adoption is not None
         ends = {node: report.history.ends[-1][::-1] for node, report in self.reports.items()}
-        source, history, last_index = self.adoption
+        _, history, last_index = self.adoption
+        latest = max(ends.values())
         differences = {
-            "fetched": source != self.state.node_id and ends[source] != ends[self.state.node_id],
-            "older log": (history.epoch_at(last_index) or 0) < max(ends.values())[0],
+            "behind": ends[self.state.node_id] < latest,
+            "older log": (history.epoch_at(last_index) or 0, last_index) < latest,
         }
         return [name for name, is_so in differences.items() if is_so]
 

@@ -448,7 +448,13 @@ def _aimed(
     options = replace(options, workload=name, engine=engine, duration_us=duration_us)
     if options.faults is not None:
         return options
-    return replace(options, **aims.draw_profile(seed, name, engine)._asdict())
+    profile = aims.draw_profile(seed, name, engine)
+    return replace(
+        options,
+        faults=profile.faults,
+        leases=profile.leases if options.leases is None else options.leases,
+        append_bytes_max=options.append_bytes_max or profile.append_bytes_max,
+    )
 
 
 def _with_faults_of_groups(rng: Rng, scenario: Scenario, allowed: list[str]) -> Scenario:

@@ -360,7 +360,7 @@ class Host:
     def _run(self, store: Store, recovered: Recovered) -> None:
         self.damage = recovered.damage
         if recovered.damage is not None:
-            self.checkers.signs.add("log-repaired")
+            self.checkers.signs.add("log-damaged")
         self.checkers.conduct.damage_is_reported_only_if_there_is_some(
             self.node_id, recovered.damage, self.is_harmed
         )

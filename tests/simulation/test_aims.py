@@ -1,0 +1,127 @@
+"""A default campaign draws every workload and engine, and reaches every named situation."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from quorate.cli.main import cli
+from quorate.consensus.registry import ENGINES
+from quorate.simulation.faults import aims
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario, parse_kinds
+from quorate.simulation.run import Run
+from quorate.simulation.scenario import format_scenario, parse_scenario
+from quorate.simulation.situations import SITUATIONS, reached
+from quorate.simulation.workloads.catalogue import workload_named, workload_names
+from support.seeded_runs import run_seed
+
+DEFAULT = ScenarioOptions(duration_us=0, engine="", is_aimed=True)
+
+
+def pinned() -> dict[int, list[str]]:
+    """The situations that each seed of ``situations.txt`` reaches."""
+    seeds = defaultdict(list)
+    for line in Path(__file__).with_name("situations.txt").read_text().splitlines():
+        if not line.startswith("#"):
+            name, seed = line.split()
+            seeds[int(seed)].append(name)
+    return seeds
+
+
+def campaign(line: str) -> str:
+    result = CliRunner().invoke(cli, ["simulate", "run", "--jobs", "1", *line.split()])
+    assert result.exit_code == 0, result.output
+    return result.stdout
+
+
+def test_every_situation_has_a_seed() -> None:
+    """A new situation needs a seed of the default campaign that reaches it."""
+    names = [name for names in pinned().values() for name in names]
+    assert sorted(names) == sorted(each.name for each in SITUATIONS)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("number", "names"), pinned().items(), ids=str)
+def test_a_seed_of_the_default_campaign_reaches_its_situations(number, names) -> None:
+    """After a change of the model, `quorate simulate run --seeds 1000` names other seeds."""
+    assert set(names) <= set(run_seed(number, DEFAULT).situations)
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_a_run_without_faults_reaches_none(engine) -> None:
+    """A sign that every run leaves would make the report worthless."""
+    options = ScenarioOptions("cells", duration_us=1_000_000, faults=(), engine=engine)
+    assert run_seed(1, options).situations == []
+
+
+def test_a_sign_counts_only_for_its_workload_and_engine() -> None:
+    """Workloads and engines use the same words for different things."""
+    assert reached({"lost", "older log"}, "locks", "zab") == ["zab-older-log", "hold-lost"]
+    assert reached({"lost", "older log"}, "tree", "raft") == []
+
+
+@pytest.mark.parametrize("start", [0, 7, 10**9])
+def test_any_31_seeds_run_every_workload(start) -> None:
+    """As docs/simulation.md says."""
+    drawn = {aims.workload_of_seed(seed) for seed in range(start, start + 31)}
+    assert drawn == set(workload_names())
+
+
+def test_every_workload_meets_every_engine_and_profiles_name_real_faults() -> None:
+    """Within the first 3,000 seeds."""
+    met = set()
+    for seed in range(3000):
+        workload = aims.workload_of_seed(seed)
+        engine = aims.draw_engine(seed, workload)
+        met.add((workload, engine))
+        if faults := aims.draw_profile(seed, workload, engine).faults:
+            assert parse_kinds(",".join(faults)) == faults
+    assert met == {(workload, engine) for workload in workload_names() for engine in ENGINES}
+
+
+def test_what_the_user_fixes_is_not_drawn() -> None:
+    """No profile adds a fault to `--faults none`."""
+    fixed = replace(DEFAULT, workload="tree", engine="zab", faults=(), duration_us=700_000)
+    profiled = replace(fixed, faults=None, leases=False, append_bytes_max=77)
+    for seed in range(40):
+        settings = draw_scenario(seed, profiled, workload_named).settings
+        assert (settings.lease_percent, settings.append_bytes_max) == (0, 77)
+        drawn = draw_scenario(seed, fixed, workload_named)
+        assert (drawn.workload, drawn.engine, drawn.duration_us) == ("tree", "zab", 700_000)
+        assert not drawn.actions
+
+
+def test_every_scenario_of_the_largest_cluster_can_be_read_back() -> None:
+    """A violation comes back from its worker as a scenario file."""
+    options = replace(DEFAULT, nodes=9, clients=0, duration_us=1_000_000)
+    drawn = [draw_scenario(seed, options, workload_named) for seed in range(120)]
+    assert max(each.spares for each in drawn) > 9
+    assert [parse_scenario(format_scenario(each), "file").spares for each in drawn] == [
+        each.spares for each in drawn
+    ]
+
+
+def test_a_scenario_file_keeps_log_paging() -> None:
+    """A violation that needs it replays from its file."""
+    options = replace(DEFAULT, workload="cells", duration_us=3_000_000)
+    drawn = (draw_scenario(seed, options, workload_named) for seed in range(200))
+    paging = (each for each in drawn if each.settings.log_memory_bytes)
+    scenario = next(each for each in paging if "log-paged" in Run(each).run().situations)
+    assert "log-paged" in Run(parse_scenario(format_scenario(scenario), "file")).run().situations
+
+
+def test_a_campaign_says_what_it_reached_and_missed_and_its_seed_shows_it() -> None:
+    """Every situation is in one of three lists."""
+    options = "--workload cells --duration 3s --faults ambush:figure-8"
+    found = json.loads(campaign(f"--seeds 3 {options} --json"))["situations"]
+    listed = [*found["reached"], *found["never_reached"], *found["not_run"]]
+    assert sorted(listed) == sorted(each.name for each in SITUATIONS)
+    assert "snapshot-failed" in found["never_reached"]
+    assert {"paxos-orphan", "hold-lost"} <= set(found["not_run"])
+    first = found["reached"]["log-truncated"]["first_seed"]
+    assert "rare situations: log-truncated" in campaign(f"--first-seed {first} {options}")
