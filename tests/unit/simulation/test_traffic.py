@@ -33,6 +33,27 @@ at 5s heal-disk 2
 """One follower drops twenty entries, for want of space."""
 
 
+STALLED_FOLLOWER = """quorate scenario 1
+seed 1
+workload cells
+nodes 3
+clients 1
+duration 5s
+set link_bytes_per_ms 1000
+set log_memory_bytes 1
+set snapshot_bytes_min 1000000
+at 1s kill 2
+at 2s restart 2
+at 2s stall-disk 2 2s
+""" + "\n".join(f"client 1 at {at_ms}ms write a {at_ms}" for at_ms in range(1_400, 1_900, 20))
+"""One follower gets entries that only the leader's disk has, and cannot acknowledge them."""
+
+
+def test_a_chunk_from_the_disk_may_be_repeated_once_per_election_timeout():
+    """It is the probe, as the chunk of a snapshot is."""
+    assert "log-paged" in attempt(parse_scenario(STALLED_FOLLOWER, "test")).situations
+
+
 class Sender:
     """Node 1, which sends batches to node 2 and is checked."""
 

@@ -56,6 +56,8 @@ class TrafficChecker:
         if account is None:
             account = self._accounts[key] = _Account(now_us)
         message = _decode(core, payload) if channel == Channel.ENGINE else None
+        if getattr(message, "entries", ()) and _is_paging(core, peer):  # its probe is a whole chunk
+            account.largest = max(account.largest, sum(size for _, size in _items(message)))
         for item, size in _batches(payload) if channel == Channel.FORWARD else _items(message):
             account.largest = max(account.largest, size)
             if item in account.items:
@@ -91,6 +93,11 @@ class TrafficChecker:
 
 def _decode(core: Any, payload: bytes) -> Any:
     return getattr(core, "replica", core).engine.decode(payload)
+
+
+def _is_paging(core: Any, peer: int) -> bool:
+    peers = getattr(core, "replica", core).engine.statistics().peers
+    return any(each.node_id == peer and each.state == "disk" for each in peers)
 
 
 def _batches(payload: bytes) -> Iterator[Item]:
