@@ -12,10 +12,11 @@ from click.testing import CliRunner
 
 from quorate.cli.main import cli
 from quorate.consensus.registry import ENGINES
+from quorate.fuzzing.pages import record
 from quorate.simulation.faults import aims
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario, parse_kinds
 from quorate.simulation.run import Run
-from quorate.simulation.scenario import format_scenario, parse_scenario
+from quorate.simulation.scenario import Scenario, format_scenario, parse_scenario
 from quorate.simulation.situations import SITUATIONS, reached
 from quorate.simulation.workloads.catalogue import workload_named, workload_names
 from support.seeded_runs import run_seed
@@ -125,3 +126,23 @@ def test_a_campaign_says_what_it_reached_and_missed_and_its_seed_shows_it() -> N
     assert {"paxos-orphan", "hold-lost"} <= set(found["not_run"])
     first = found["reached"]["log-truncated"]["first_seed"]
     assert "rare situations: log-truncated" in campaign(f"--first-seed {first} {options}")
+
+
+def test_the_page_of_a_seed_names_its_situations_and_keeps_its_digest(tmp_path) -> None:
+    """Looking for them during the run changes nothing."""
+    options = "--first-seed 4 --duration 2s --json"
+    [run] = json.loads(campaign(f"{options} --html {tmp_path}/run.html"))["runs"]
+    assert [run] == json.loads(campaign(options))["runs"]
+    scenario = draw_scenario(4, replace(DEFAULT, duration_us=2_000_000), workload_named)
+    events = record(scenario, with_situations=True)[1].events
+    marked = [line for line in events if line[1] == "i" and line[2].startswith("Rare situation")]
+    assert sorted(line[2].split()[2] for line in marked) == sorted(
+        f"{name}:" for name in run["situations"]
+    )
+    assert marked[0][0] < 2_000_000
+
+
+@pytest.mark.parametrize("name", ["my dir/a.py:B", "c#/100%20.py:Größe", "a\nb.py:C"])
+def test_a_scenario_file_keeps_any_path_of_a_machine(name) -> None:
+    """Otherwise a violation cannot come back from its worker."""
+    assert parse_scenario(format_scenario(Scenario(1, name)), "file").workload == name

@@ -24,6 +24,7 @@ from quorate.simulation.observer import Observer
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Scenario, Step, format_scenario
+from quorate.simulation.situations import SITUATIONS
 from quorate.simulation.workloads.catalogue import workload_named
 
 ENDLESS = "runs come to an end"
@@ -36,17 +37,23 @@ def record(
     workload_of: WorkloadOf = workload_named,
     wrap_engine: WrapEngine | None = None,
     watch: Callable[[Run], None] | None = None,
+    with_situations: bool = False,
     **head: Any,
 ) -> tuple[Verdict, RunWriter]:
     """Run a scenario as ``attempt`` does, and record it; ``head`` is as in ``RunWriter``."""
     recorders: list[Recorder] = []
+    lookouts: list[_Lookout] = []
 
     def attach(run: Run) -> None:
         recorders.append(Recorder(run, scenario=format_scenario(scenario), **head))
+        if with_situations:
+            lookouts.append(_Lookout(run, recorders[0].writer))
         if watch is not None:
             watch(run)
 
     verdict = attempt(scenario, workload_of=workload_of, wrap_engine=wrap_engine, watch=attach)
+    if lookouts and not isinstance(verdict, Failure):
+        lookouts[0].look()
     recorders[0].finish(verdict)
     return verdict, recorders[0].writer
 
@@ -65,6 +72,30 @@ def record_failure(
     writer.events.pop()
     writer.violated(failure.broken.name, failure.broken.claim, seen)
     return writer
+
+
+class _Lookout(Observer):
+    """Adds a step for each rare situation, soon after the run has reached it."""
+
+    _EVERY_US = 50_000
+
+    def __init__(self, run: Run, writer: RunWriter) -> None:
+        self._run, self._writer = run, writer
+        self._left = {each.name: each.description for each in SITUATIONS}
+        self._due_us = 0
+        run.observe(self)
+
+    def look(self) -> None:
+        for name in self._run.situations():
+            if description := self._left.pop(name, ""):
+                self._writer.event(f"Rare situation {name}: {description}.")
+
+    def _look_if_due(self, *_: Any) -> None:
+        if self._run.world.now_us >= self._due_us:
+            self._due_us = self._run.world.now_us + self._EVERY_US
+            self.look()
+
+    on_send = on_done = on_event = _look_if_due  # type: ignore[assignment]
 
 
 class Recorder(Observer):

@@ -290,12 +290,16 @@ class Run:
 
     # ---- the end -------------------------------------------------------------------------------
 
+    def situations(self) -> list[str]:
+        """The rare situations that it has reached so far."""
+        signs = {name for name, count in self.workload.counters().items() if count}
+        signs.update(*(each.checkers.engine.all_signs() for each in self.clusters))
+        return reached(signs, self.scenario.workload, self.scenario.engine)
+
     def _outcome(self) -> Outcome:
         world, clusters = self.world, self.clusters
         digest = self.workload.digest() & 0xFFFFFFFFFFFFFFFF
-        scenario, figures = self.scenario, self.workload.counters()
-        signs = {name for name, count in figures.items() if count}
-        signs.update(*(each.checkers.engine.all_signs() for each in clusters))
+        scenario = self.scenario
         return Outcome(
             seed=scenario.seed,
             scenario=scenario.summary(),
@@ -310,10 +314,10 @@ class Run:
             changes=sum(each.checkers.membership.changes for each in clusters),
             delivered=sum(each.checkers.engine.delivered_last for each in clusters),
             retired=sum(len(each.hosts) - len(each.usable()) for each in clusters),
-            figures=figures,
+            figures=self.workload.counters(),
             workload=scenario.workload,
             engine=scenario.engine,
-            situations=reached(signs, scenario.workload, scenario.engine),
+            situations=self.situations(),
         )
 
 

@@ -28,6 +28,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, NamedTuple
+from urllib.parse import quote, unquote
 
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import BadInput
@@ -137,10 +138,15 @@ class Scenario:
         )
 
 
+def _as_word(name: str) -> str:
+    """The path of a user's machine may have a blank, or the sign that begins a comment."""
+    return "".join(quote(each) if each.isspace() or each in "#%" else each for each in name)
+
+
 _SETTINGS = fields(RunSettings)
 _HEAD: dict[str, tuple[str, Callable[[str], Any], Callable[[Any], str]]] = {
     "seed": ("seed", parse_whole, str),
-    "workload": ("workload", str, str),
+    "workload": ("workload", unquote, _as_word),
     "engine": ("engine", str, str),
     "groups": ("groups", parse_whole, str),
     "nodes": ("nodes", parse_whole, str),

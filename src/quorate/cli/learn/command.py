@@ -59,7 +59,7 @@ def command(
 ) -> None:
     """Learn how consensus works from simulated runs of quorate's own code.
 
-    A story narrates a run in ten steps, then shows what breaks without its rule. An experiment
+    A story narrates a run step by step, then shows what breaks without its rule. An experiment
     measures a result of the theory and draws one picture. With `play`, you kill the nodes, cut the
     links and write the values yourself; commands may come from a pipe. None needs a cluster.
 

@@ -75,7 +75,7 @@ class Prompt:
         return render(writer)
 
     def _obey(self, command: str) -> None:
-        name = "help" if command == "?" else command.lower()
+        name = "help" if command.lower().split()[:1] in (["?"], ["help"]) else command.lower()
         if name in _OWN:
             getattr(self, f"_{name}")()
             return

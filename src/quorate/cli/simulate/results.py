@@ -89,7 +89,12 @@ class Runs:
         scenario = draw_scenario(self.first_seed, self.scenario_options, workload_of)
         self.facts = [f"seed {scenario.seed}", scenario.summary()]
         if any(outputs):
-            verdict, run = record(scenario, workload_of=workload_of, again=self.identity.command)
+            verdict, run = record(
+                scenario,
+                workload_of=workload_of,
+                with_situations=not self.machine,
+                again=self.identity.command,
+            )
             outputs.write(run)
             yield verdict
         else:

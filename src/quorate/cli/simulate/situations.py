@@ -77,7 +77,7 @@ def show(outcomes: list[Outcome]) -> None:
         click.echo()
     click.echo(f"{len(reached)} of {len(SITUATIONS)} rare situations reached")
     _show_names("never reached", found["never_reached"])
-    _show_names("need another workload or engine", found["not_run"])
+    _show_names("never reached, as no seed ran their workload on their engine", found["not_run"])
 
 
 def _show_names(title: str, names: Iterable[str]) -> None:
