@@ -1,12 +1,13 @@
 """Raft's state, rules and messages in the terms of its paper, for tools that show a run.
 
-The study engines extend ``TableInspector``. Nothing in an engine depends on this module.
+The study engines configure a ``TableInspector``. Nothing in an engine depends on this module.
 
 Invariant: inspecting an engine does not change it.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from quorate.consensus.engine import Message
@@ -118,9 +119,21 @@ _KINDS: Final[dict[type, Kind]] = {
 
 
 class TableInspector(Inspector):
-    """Describes an engine from its vocabulary and its own kinds of messages."""
+    """Describes an engine from its vocabulary and its own kinds of messages.
 
-    def __init__(self, vocabulary: dict[str, str], kinds: dict[type, Kind]) -> None:
+    The study engines are not compiled, so they cannot subclass it.
+
+    Args:
+        accepted: gives ``NodeView.accepted`` of an engine.
+    """
+
+    def __init__(
+        self,
+        vocabulary: dict[str, str],
+        kinds: dict[type, Kind],
+        accepted: Callable[[Any], int] | None = None,
+    ) -> None:
+        self._accepted = accepted
         self._vocabulary = vocabulary
         self._kinds = {**_KINDS, **kinds}
 
@@ -141,6 +154,7 @@ class TableInspector(Inspector):
             state.voted_for,
             deadline_ms,
             state.now_ms,
+            None if self._accepted is None else self._accepted(engine),
         )
 
     def message(self, message: Message) -> MessageView:

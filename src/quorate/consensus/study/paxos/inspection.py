@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.consensus.inspection import NodeView, Purpose
+from quorate.consensus.inspection import Purpose
 from quorate.consensus.raft.inspection import Kind, TableInspector
 from quorate.consensus.study.inspection import STUDY_KINDS
 from quorate.consensus.study.paxos import messages
@@ -51,12 +51,10 @@ _KINDS: Final[dict[type, Kind]] = {
 }
 
 
-class _PaxosInspector(TableInspector):
-    def node(self, engine: Any) -> NodeView:
-        """The state, with the highest ballot that a promise would report."""
-        log = engine.state.log
-        ballot, _ = acceptances(engine.marks, log, log.last_index)[-1]
-        return super().node(engine)._replace(accepted=ballot)
+def _accepted(engine: Any) -> int:
+    """The highest ballot that a promise would report."""
+    log = engine.state.log
+    return acceptances(engine.marks, log, log.last_index)[-1][0]
 
 
-INSPECTOR: Final = _PaxosInspector(_VOCABULARY, {**STUDY_KINDS, **_KINDS})
+INSPECTOR: Final = TableInspector(_VOCABULARY, {**STUDY_KINDS, **_KINDS}, _accepted)

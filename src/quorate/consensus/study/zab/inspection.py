@@ -6,9 +6,10 @@ Nothing in an engine depends on this module. The messages of ``raft/`` are descr
 
 from __future__ import annotations
 
-from typing import Any, Final
+from operator import attrgetter
+from typing import Final
 
-from quorate.consensus.inspection import NodeView, Purpose
+from quorate.consensus.inspection import Purpose
 from quorate.consensus.raft.inspection import Kind, TableInspector
 from quorate.consensus.study.inspection import STUDY_KINDS
 from quorate.consensus.study.zab import messages
@@ -60,12 +61,6 @@ _KINDS: Final[dict[type, Kind]] = {
         "Commit", Purpose.DATA, "COMMIT up to proposal {0}", "commit_index", "COMMIT"
     ),
 }
-
-
-class _ZabInspector(TableInspector):
-    def node(self, engine: Any) -> NodeView:
-        """The state, with f.a."""
-        return super().node(engine)._replace(accepted=engine.accepted_epoch)
-
-
-INSPECTOR: Final = _ZabInspector(_VOCABULARY, {**STUDY_KINDS, **_KINDS})
+INSPECTOR: Final = TableInspector(
+    _VOCABULARY, {**STUDY_KINDS, **_KINDS}, attrgetter("accepted_epoch")
+)
