@@ -106,7 +106,8 @@ class System:
 
     def fixtures(self) -> str:
         (self.directory / "test_jar.py").write_text(CLASSES, encoding="utf-8")
-        code, text = self.python("-m", "pytest", "-rA", "-p", "no:xdist", "-p", "no:timeout")
+        unfooled = ("-p", "no:xdist", "-p", "no:timeout", "-p", "no:platformdirs")
+        code, text = self.python("-m", "pytest", "-rA", *unfooled)
         assert code == 1, text
         assert "PASSED test_jar.py::test_simulated" in text, text
         assert "too many" in text, text
