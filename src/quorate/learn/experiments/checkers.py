@@ -20,7 +20,7 @@ from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Kind, Violation
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Scenario, Step
-from quorate.simulation.workloads.catalogue import all_properties, workload_named, workload_names
+from quorate.simulation.workloads.catalogue import all_properties, workload_named
 from quorate.simulation.workloads.cells import Cells, CellsWorkload
 
 _PLANTED = (
@@ -77,8 +77,6 @@ def _properties(progress: Progress) -> Result:
         kinds.append((broken.kind, at_us < _SMALL_US))
     at_us = Run(run.scenario).run().virtual_us
     bars.insert(1, Bar("no mutant", at_us, f"{at_us / 1e6:.2f} s: both hold"))
-    for name in workload_names():
-        workload_named(name)  # its checks declare their properties when they are imported
     counts = Counter(each.kind for each in all_properties())
     declared = [Bar(kind.value, counts[kind], str(counts[kind]), "plain") for kind in Kind]
     return Result(
