@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from process.test_up import SECONDS, Up, running
+from process.operation.test_up import SECONDS, Up, running
 from support.harness import run_quorate
 from support.ports import HOST, free_base_port
 

@@ -10,7 +10,7 @@ from importlib.util import find_spec
 import pytest
 
 import quorate
-from process.test_client_in_programs import run
+from process.client.test_client_in_programs import run
 from support.local_cluster import logged_server
 
 pytestmark = pytest.mark.process

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from process.test_status import eventually_prints
-from process.test_tls import tls_options
+from process.operation.test_status import eventually_prints
+from process.security.test_tls import tls_options
 from quorate.cli.dev_authority import DevAuthority
 from support.certificates import stranger
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until

@@ -14,7 +14,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 import quorate
-from process.test_client_recipes import queued
+from process.client.test_client_recipes import queued
 from quorate.client import driver
 from quorate.client.core import session
 from support.harness import PATIENCE, wait_until

@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 
 import quorate
-from process.test_client_in_programs import run
+from process.client.test_client_in_programs import run
 from support.harness import PATIENCE, wait_until
 from support.local_cluster import logged_server
 

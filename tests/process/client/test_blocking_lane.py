@@ -19,7 +19,7 @@ from itertools import count
 import pytest
 
 import quorate
-from process.test_client_in_programs import run
+from process.client.test_client_in_programs import run
 from quorate.client.clock import now_ms
 from quorate.client.sync.lane import Lane
 from quorate.client.sync.loop_thread import LoopThread

@@ -7,7 +7,6 @@ import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from pathlib import Path
 
 import click
 import pytest
@@ -16,6 +15,7 @@ from kazoo.client import KazooClient
 import quorate
 from quorate.cli import regroup
 from quorate.protocol.shards import range_of
+from support import ROOT
 from support.groups import Groups
 from support.harness import (
     PATIENCE,
@@ -54,7 +54,7 @@ def release_in(directory):
     """The sources of the last release without groups, from the repository's history."""
     command = ["git", "archive", "7f81bcd", "src"]
     archive = subprocess.run(
-        command, cwd=Path(__file__).parents[2], capture_output=True, check=False
+        command, cwd=ROOT, capture_output=True, check=False
     )
     if archive.returncode:
         pytest.skip("this checkout has no history")
