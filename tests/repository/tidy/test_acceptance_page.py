@@ -29,13 +29,26 @@ def test_tests_name_only_points_on_the_list() -> None:
 
 
 def test_ids_are_found_in_names_and_docstrings_only() -> None:
-    """The collector sees both forms, and a point nobody shows says so on the page."""
+    """The collector sees both forms, and the page names the test."""
     found = acceptance.shown_by([PLANTED])
     assert found == {
         "RA-" + "3": ["tests/unit/test_planted.py::test_ra_" + "3_old_term"],
         "ZK-" + "12": ["tests/unit/test_planted.py::test_ra_" + "3_old_term"],
     }
-    text = acceptance.page({"RA-3": "Claim.", "RA-" + "4": "Other."}, found)
-    assert "test_ra_" + "3_old_term" in text
-    assert "| Other. | not shown |" in text
-    assert "| nothing to show |" in acceptance.page({"ZB-" + "0": "Groups. Not built: why."}, {})
+    assert "test_ra_" + "3_old_term" in acceptance.page({"RA-3": "Claim."}, found)
+
+
+def test_every_id_on_the_list_is_recognised() -> None:
+    """In a name and in a docstring, whatever its prefix."""
+    for point in acceptance.read_points(acceptance.POINTS.read_text(encoding="utf-8")):
+        name = f"test_{point.lower().replace('-', '_')}_holds"
+        assert (
+            acceptance.ids_in(name, "") == acceptance.ids_in("", f"{point}: it holds.") == {point}
+        )
+
+
+def test_a_point_without_a_test_fails_the_generator() -> None:
+    """Unless it is declared as not built."""
+    with pytest.raises(SystemExit, match="no test shows RA-4"):
+        acceptance.page({"RA-3": "Claim.", "RA-4": "Other."}, acceptance.shown_by([PLANTED]))
+    assert "| nothing to show |" in acceptance.page({"ZB-0": "Groups. Not built: why."}, {})

@@ -29,6 +29,7 @@ PLANTED = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.skipif(
     not LINT_IMPORTS.exists(), reason="import-linter is not installed beside python"
 )

@@ -30,29 +30,27 @@ RULES: list[Callable[[Source], list[Finding]]] = [
 ]
 
 
-@pytest.fixture(scope="module")
-def sources() -> list[Source]:
-    return python_sources()
-
-
 def listed(findings: list[Finding]) -> str:
     return "\n" + "\n".join(str(finding) for finding in findings)
 
 
-@pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.__name__)
-def test_rule_holds_everywhere(
-    rule: Callable[[Source], list[Finding]], sources: list[Source]
-) -> None:
-    """No Python file of the repository breaks this rule (TH-10 for the determinism rules)."""
-    found = [finding for source in sources for finding in rule(source)]
+@pytest.fixture(scope="module")
+def checked() -> tuple[list[Finding], list[str]]:
+    """All findings, and the package of each pure file. No tree is kept: together they are large."""
+    found, pure = [], []
+    for source in python_sources():
+        found += [finding for rule in RULES for finding in rule(source)]
+        if source.is_pure and source.tree.body:
+            pure.append(source.package)
+    return found, pure
+
+
+def test_every_rule_holds_everywhere(checked: tuple[list[Finding], list[str]]) -> None:
+    """No Python file of the repository breaks a rule (TH-10 for the determinism rules)."""
+    found, pure = checked
     assert not found, listed(found)
-
-
-def test_the_rules_look_at_every_pure_package(sources: list[Source]) -> None:
-    """The rules are not vacuous: they see code in the packages that they are about."""
-    seen = {source.package for source in sources if source.is_pure and source.tree.body}
-    assert {"consensus", "replication"} <= seen
-    assert len(sources) > 10
+    assert {"consensus", "replication"} <= set(pure), "the rules see the code that they are about"
+    assert len(pure) > 10
 
 
 def test_no_file_names_a_directory_of_somebodys_machine() -> None:

@@ -74,10 +74,10 @@ FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 COMPREHENSIONS = (ast.ListComp, ast.DictComp, ast.GeneratorExp)
 
 
-def imported_modules(tree: ast.Module) -> list[tuple[ast.AST, str]]:
+def imported_modules(source: Source) -> list[tuple[ast.AST, str]]:
     """Top-level names of all imports, wherever they stand."""
     found: list[tuple[ast.AST, str]] = []
-    for node in ast.walk(tree):
+    for node in source.statements:
         if isinstance(node, ast.Import):
             found += [(node, alias.name.split(".")[0]) for alias in node.names]
         elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
@@ -90,7 +90,7 @@ def banned_imports(source: Source) -> list[Finding]:
     banned = UNSAFE_MODULES | (BANNED_MODULES if source.is_pure else frozenset())
     return [
         source.find(node, f"imports {name}, which is not allowed here")
-        for node, name in imported_modules(source.tree)
+        for node, name in imported_modules(source)
         if name in banned and source.is_src
     ]
 
@@ -98,7 +98,7 @@ def banned_imports(source: Source) -> list[Finding]:
 def identity_and_hash(source: Source) -> list[Finding]:
     """``hash()`` of text differs per process, ``id()`` per run, ``__del__`` runs at any time."""
     found = []
-    for node in ast.walk(source.tree) if source.is_pure else ():
+    for node in source.nodes if source.is_pure else ():
         if _called(node) in ("hash", "id"):
             found.append(source.find(node, f"{_called(node)}() differs from run to run"))
         elif isinstance(node, FUNCTIONS) and node.name == "__del__":
@@ -109,7 +109,7 @@ def identity_and_hash(source: Source) -> list[Finding]:
 def floats_in_consensus(source: Source) -> list[Finding]:
     """No decision of consensus rests on floating point: no float literal, float() or ``/``."""
     found = []
-    for node in ast.walk(source.tree) if source.package == "consensus" else ():
+    for node in source.nodes if source.package == "consensus" else ():
         if isinstance(node, ast.Constant) and isinstance(node.value, float):
             found.append(source.find(node, f"float literal {node.value!r}"))
         elif _called(node) == "float":
@@ -122,7 +122,7 @@ def floats_in_consensus(source: Source) -> list[Finding]:
 def swallowed_errors(source: Source) -> list[Finding]:
     """No bare ``except``, and no ``except Exception`` that does nothing."""
     found = []
-    for node in ast.walk(source.tree) if source.is_src else ():
+    for node in source.statements if source.is_src else ():
         if not isinstance(node, ast.ExceptHandler):
             continue
         if node.type is None:
@@ -145,7 +145,7 @@ def module_state(source: Source) -> list[Finding]:
             names.add(name)
             if not (name.strip("_").isupper() or name.startswith("__")):
                 found.append(source.find(statement, f"{name} is mutable state of the module"))
-    for node in ast.walk(source.tree):
+    for node in source.nodes:
         if isinstance(node, ast.Global):
             found.append(source.find(node, f"global {', '.join(node.names)}"))
         elif _mutated(node) in names:
@@ -158,7 +158,7 @@ def set_iteration(source: Source) -> list[Finding]:
     if not source.is_pure:
         return []
     found: list[Finding] = []
-    scopes = [source.tree, *(n for n in ast.walk(source.tree) if isinstance(n, FUNCTIONS))]
+    scopes = [source.tree, *(n for n in source.statements if isinstance(n, FUNCTIONS))]
     attributes = _set_names(source.tree, attributes=True)
     for scope in scopes:
         known = _set_names(scope, attributes=False) | attributes

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import ast
 import subprocess
+from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cached_property
 
 from support import ROOT
 
@@ -45,6 +47,19 @@ class Source:
     @classmethod
     def parse(cls, path: str, text: str) -> Source:
         return cls(path, text, ast.parse(text))
+
+    @cached_property
+    def nodes(self) -> list[ast.AST]:
+        return list(ast.walk(self.tree))
+
+    @cached_property
+    def statements(self) -> list[ast.AST]:
+        """All nodes but expressions and their parts, which are most of a tree."""
+        found: list[ast.AST] = [self.tree]
+        for node in found:
+            for block in ("body", "orelse", "finalbody", "handlers", "cases"):
+                found += getattr(node, block, ())
+        return found
 
     @property
     def package(self) -> str:
@@ -85,10 +100,10 @@ def tracked_files() -> list[str]:
     return sorted(name for name in names if (ROOT / name).is_file())
 
 
-def python_sources(folder: str = "") -> list[Source]:
-    """All Python files of the repository, or of one of its folders, parsed."""
-    return [
+def python_sources(folder: str = "") -> Iterator[Source]:
+    """All Python files of the repository, or of one of its folders, parsed one at a time."""
+    return (
         Source.parse(name, (ROOT / name).read_text(encoding="utf-8"))
         for name in tracked_files()
         if name.startswith(folder) and name.endswith(".py")
-    ]
+    )

@@ -55,8 +55,10 @@ def unfinished(source: Source) -> list[Finding]:
 
 def glossary(source: Source) -> list[Finding]:
     """Identifiers in the packages that decide and store use the terms of docs/glossary.md."""
+    if source.package not in PACKAGES_WITH_GLOSSARY and not ENGINE_NEUTRAL.match(source.path):
+        return []
     found = []
-    for node, name in _defined_names(source.tree):
+    for node, name in _defined_names(source):
         words = [word.lower() for word in re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+", name)]
         pairs = [first + second for first, second in itertools.pairwise(words)]
         for part in words + pairs:
@@ -67,9 +69,9 @@ def glossary(source: Source) -> list[Finding]:
     return found
 
 
-def _defined_names(tree: ast.Module) -> list[tuple[ast.AST, str]]:
+def _defined_names(source: Source) -> list[tuple[ast.AST, str]]:
     found: list[tuple[ast.AST, str]] = []
-    for node in ast.walk(tree):
+    for node in source.nodes:
         if isinstance(node, (*FUNCTIONS, ast.ClassDef)):
             found.append((node, node.name))
         elif isinstance(node, ast.arg):
@@ -86,7 +88,7 @@ def test_sleeps(source: Source) -> list[Finding]:
     if not source.path.startswith("tests/") or source.path.startswith(SLEEP_ALLOWED):
         return []
     found = []
-    for node in ast.walk(source.tree):
+    for node in source.nodes if "sleep" in source.text else ():
         if isinstance(node, ast.ImportFrom) and node.module in ("time", "asyncio"):
             if any(alias.name == "sleep" for alias in node.names):
                 found.append(source.find(node, "imports sleep"))
@@ -105,7 +107,7 @@ def test_claims(source: Source) -> list[Finding]:
         return []
     return [
         source.find(node, f"{node.name} has no docstring: what does it claim?")
-        for node in ast.walk(source.tree)
+        for node in source.statements
         if isinstance(node, FUNCTIONS) and node.name.startswith("test_")
         if len(node.args.args) == 0 or node.args.args[0].arg != "source"
         if not ast.get_docstring(node)
