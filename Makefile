@@ -105,7 +105,7 @@ quick: $(VENV)/.test
 	$(BIN)/pytest -q -n logical --tier short -m "$(PURE)" $(QUICK) $(TESTS)
 
 test: lint types
-	$(BIN)/pytest -q -n auto --tier short $(TESTS)
+	$(BIN)/pytest -q -n logical --tier short $(TESTS)
 
 test-long: $(VENV)/.conformance $(VENV)/.docs
 	@if command -v cc > /dev/null; then $(MAKE) --no-print-directory -j2 wheel newest-python; \

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import gc
 import os
+import sys
 
 import pytest
 from hypothesis import settings
@@ -21,6 +22,9 @@ if os.environ.setdefault(VARIABLE, "1"):  # for processes that are started from 
 # Seeded, and without deadlines that a busy machine would miss. To draw other examples in each run:
 # pytest --hypothesis-profile default
 settings.load_profile("ci")
+
+# Rewriting the assertions is most of a collection. With bytecode, one worker does it once.
+sys.dont_write_bytecode = False
 
 pytest_plugins = ["support.tiers", "support.alone", "support.failures"]
 
@@ -40,5 +44,6 @@ def pytest_collectstart() -> None:
 
 def pytest_collection_finish() -> None:
     """Thousands of collected tests would be traversed by every full garbage collection."""
+    sys.dont_write_bytecode = bool(sys.flags.dont_write_bytecode)
     gc.freeze()
     gc.enable()

@@ -8,7 +8,6 @@ from faults.workloads.accounts import Entry, Place
 
 
 @pytest.mark.process
-@pytest.mark.short
 def test_the_bank_is_exact_after_a_kill_a_pause_and_sigterm(tmp_path):
     """Each strikes a worker and the leader together."""
     with running(tmp_path) as run:

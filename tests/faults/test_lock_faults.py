@@ -14,7 +14,6 @@ pytestmark = pytest.mark.process
 LONG_SESSION_MS = 60_000
 
 
-@pytest.mark.short
 def test_a_release_waits_for_no_timeout(tmp_path):
     """With hang-ups ignored, only a release frees the lock long before the session ends."""
     times = measure(tmp_path, ["sigterm", "leave"], 1, LONG_SESSION_MS, hangup_timeout_ms=0)

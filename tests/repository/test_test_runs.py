@@ -33,6 +33,9 @@ def test_both(system): ...
 def test_sweep(seed): ...
 @pytest.mark.parametrize("seed", argvalues=[47, 11])
 def test_chosen(seed): ...
+@pytest.mark.sampled
+@pytest.mark.parametrize("engine", ["raft", "zab"])
+def test_sampled(engine): ...
 """
 
 FAILING = """
@@ -74,17 +77,45 @@ def run_pytest(directory, text, *arguments):
     return done.stdout
 
 
+@pytest.mark.long
 def test_the_two_tiers_run_every_test(tmp_path):
     """Each kind of test is in its tier, and none is left out of both."""
     short, long = (
         set(re.findall(r"(?m)^test_it.py::test_(\S+)$", run_pytest(tmp_path, TIERED, "--co", tier)))
         for tier in ("--tier=short", "--tier=long")
     )
-    assert short == {"plain", "both[ours]", "sweep[0]", "sweep[1]", "chosen[47]", "chosen[11]"}
-    late = {f"sweep[{seed}]" for seed in range(2, 6)}
-    assert long == {"slow", "real", "both[ours]", "both[theirs]", *late}
+    assert short == {"plain", "both[ours]", "sweep[0]", "chosen[47]", "chosen[11]", "sampled[raft]"}
+    late = {f"sweep[{seed}]" for seed in range(1, 6)}
+    assert long == {"slow", "real", "both[ours]", "both[theirs]", "sampled[zab]", *late}
 
 
+@pytest.mark.long
+def test_the_short_tier_imports_only_modules_that_may_have_its_tests(tmp_path):
+    """The long tier imports them all."""
+    modules = {
+        "slow": "pytestmark = pytest.mark.long",
+        "real": "pytestmark = [pytest.mark.process]",
+        "mixed": "pytestmark = pytest.mark.process\n@pytest.mark.short",
+        "unsure": "pytestmark = pytest.mark.long if False else []",
+    }
+    for name, marks in modules.items():
+        text = f"import pytest\nprint('imports {name}')\n{marks}\ndef test_it(): ..."
+        (tmp_path / f"test_{name}.py").write_text(text)
+    for tier, wanted in (("short", {"mixed", "unsure"}), ("long", set(modules))):
+        printed = run_pytest(tmp_path, "", "--co", "-s", "--tier", tier)
+        assert set(re.findall(r"imports (\w+)", printed)) == wanted
+
+
+@pytest.mark.long
+def test_a_slow_test_of_the_short_tier_is_named(tmp_path):
+    """It passes all the same."""
+    text = "import time\ndef test_quick(): ...\ndef test_slow(): time.process_time = lambda: 99"
+    printed = run_pytest(tmp_path, text, "--tier=short", "-n", "1")
+    assert re.findall(r"SLOW test_it.py::(\w+)", printed) == ["test_slow"]
+    assert "2 passed" in printed
+
+
+@pytest.mark.long
 def test_few_seeds_leaves_out_only_the_rest_of_sweeps(tmp_path):
     """Chosen seeds and slow tests stay."""
     listed = run_pytest(tmp_path, TIERED, "--co", "--few-seeds")
@@ -108,6 +139,7 @@ def test_a_run_can_stop_between_two_tests_marked_alone(tmp_path):
     assert "1 failed" in run_pytest(tmp_path, failing, "-p", "support.alone", "-n", "2", "-x")
 
 
+@pytest.mark.long
 def test_a_failure_leaves_its_logs_and_is_named_last(tmp_path):
     """The logs of its own and of shared nodes are kept, also from a worker, and no others."""
     lines = run_pytest(tmp_path, FAILING, "-n", "1").splitlines()

@@ -77,6 +77,7 @@ def test_two_machines_that_take_each_others_address_are_told_apart():
     assert outcome.elections <= 3
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("nodes", [3, 5])
 @pytest.mark.parametrize("knowing", [1, 2, 3])
 def test_one_right_list_is_enough_when_all_machines_have_moved(nodes, knowing):
@@ -97,6 +98,7 @@ def test_a_loss_of_power_just_before_the_end_is_noticed_in_time():
     assert outcome.virtual_us > 15_000_000
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "seed",
     [
@@ -111,11 +113,13 @@ def test_seeds_with_rare_coincidences(seed):
     assert run_seed(seed, ScenarioOptions(duration_us=20 * SECOND, faults=faults)).elections
 
 
+@pytest.mark.long
 def test_a_rollback_removes_a_node_that_cannot_ask_again():
     """An operator has added two nodes at once, and the other one is out of reach."""
     assert run_seed(293, ScenarioOptions(workload="caches", duration_us=5 * SECOND)).elections
 
 
+@pytest.mark.long
 def test_a_node_that_has_lost_its_log_dials_the_nodes_in_its_settings():
     """All machines have moved, and the only corrected list is on a node that knows no members."""
     assert run_seed(3041, ScenarioOptions(duration_us=20 * SECOND)).elections

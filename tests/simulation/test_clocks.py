@@ -86,6 +86,7 @@ def live_through_a_wrong_clock(nodes, wrong_us):
     assert client.call(get(OpCode.EXISTS, b"/kept")).error == 0, "ended early"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("nodes", [1, 3])
 @pytest.mark.parametrize("wrong_us", [500_000, 40_000_000])
 def test_after_a_leaders_wrong_clock_all_is_well_again(nodes, wrong_us):
@@ -110,6 +111,7 @@ def believes_the_latest_clock(clocks, _voters):
     return max(clocks)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("where", "name", "mutant", "nodes", "missed"),
     [
@@ -150,6 +152,7 @@ def write_some(ensemble, name):
     ensemble.world.run(1_000_000)
 
 
+@pytest.mark.long
 def test_the_level_rises_with_the_last_upgrade_and_can_be_taken_back_until_then():
     """One node after the other, in any order, with writes and comparisons of digests between."""
     ensemble = started(3, level=0)

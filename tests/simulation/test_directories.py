@@ -18,6 +18,7 @@ def run_of(*lines, nodes=3, seconds=12, seed=5, **head):
     return Run(parse_scenario("\n".join([*text, "set founding 1", *lines, *writes]), "story"))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("nodes", [2, 3, 5])
 def test_a_founder_whose_volume_is_missing_founds_nothing(nodes):
     """It is refused by the founded nodes, and serves again once its volume is mounted."""
@@ -59,6 +60,7 @@ def test_an_old_copy_is_refused_although_all_others_were_started_again():
     assert run.cluster.hosts[2].alive
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", [2, 5, 7])
 def test_an_old_copy_that_deceives_a_damaged_peer_is_stopped_by_an_intact_one(seed):
     """Node 3 has lost the entries about node 2's later starts, so its link is no violation."""
@@ -79,6 +81,7 @@ def test_a_clone_of_a_running_machine_waits_outside():
     assert outcome.figures["acknowledged"] == 11
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("members", ["1", "1,2", "1,2,3"])
 @pytest.mark.parametrize("word", ["recover", "restore"])
 def test_a_recovered_cluster_and_old_nodes_that_come_back_leave_each_other_alone(word, members):

@@ -13,6 +13,7 @@ from quorate.simulation.scenario import format_scenario, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("engine", ["paxos", "zab"])
 @pytest.mark.parametrize(("seed", "workload"), list(enumerate(["cells", "tree", "locks"] * 2, 5)))
 def test_zb_1_seeds_pass_with_all_faults(engine, seed, workload):

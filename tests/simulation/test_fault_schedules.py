@@ -17,6 +17,15 @@ GROUP = 6
 OPTIONS = ScenarioOptions(duration_us=15_000_000)
 
 
+@pytest.mark.parametrize("workload", workload_names())
+def test_one_seed_of_each_workload_keeps_every_property(workload):
+    """In the short tier it stands for the sweeps that judge the totals of many seeds."""
+    outcome = run_seed(1, ScenarioOptions(workload, 3, duration_us=2_000_000))
+    assert outcome.elections
+    assert any(outcome.figures.values())
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
 def test_ra_1_zb_1_properties_hold_under_seeded_faults(first):
     """Every seed keeps all safety properties, loses nothing acknowledged and comes to agree."""
@@ -36,6 +45,7 @@ def test_the_faults_really_happen():
     assert sum(outcome.elections for outcome in outcomes) > 1.5 * len(outcomes)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("workload", workload_names())
 def test_pl_9_a_run_repeats_from_its_file(workload):
     """A scenario that is written and read back is equal, and gives the same run."""
@@ -53,6 +63,7 @@ def test_calm_cluster_elects_once_and_answers_everything():
     assert outcome.figures["acknowledged"] > 20
 
 
+@pytest.mark.long
 def test_a_leader_that_is_itself_a_planned_voter_completes_the_change():
     """It was removed and added again, and was elected before it knew that either was committed."""
     assert run_seed(3494, ScenarioOptions(duration_us=20_000_000)).elections

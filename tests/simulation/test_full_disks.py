@@ -23,6 +23,7 @@ def story(seed, workload, nodes, *actions):
     return run, run.run()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("workload", ["cells", "tree"])
 @pytest.mark.parametrize("nodes", [(1,), (2,), (3,), (1, 2), (1, 2, 3)])
 def test_full_disks_stop_nobody_and_lose_nothing(workload, nodes):

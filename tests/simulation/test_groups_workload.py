@@ -74,6 +74,7 @@ def test_groups_draw_from_streams_of_their_own():
     assert len({cluster.hosts[1].directory_id for cluster in run.clusters}) == 3
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [2, 3])
 def test_a_random_run_passes(seed):
     """Transactions commit across groups, and every property holds."""

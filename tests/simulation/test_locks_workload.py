@@ -211,6 +211,7 @@ def broken_by(name, script):
     return verdict.broken.name
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", [name for name in MUTANTS if name != LEADERLESS])
 def test_each_rule_is_needed(name):
     """The rule's scenario passes with the rule and violates the expected property without it."""
@@ -337,6 +338,7 @@ def test_a_queue_that_never_drains_is_reported():
     assert verdict.broken.name == "all queues drain"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("seed", "clients"), [(1, 4), (2, 4), (3, 4), (4, 20), (5, 20), (6, 20)])
 def test_random_runs_pass(seed, clients):
     """Under all kinds of fault, locks are granted and every property holds."""
@@ -373,6 +375,7 @@ def test_invalid_steps_are_refused(step, message):
         attempt(scenario(f"1 0s {step}"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "seed",
     [

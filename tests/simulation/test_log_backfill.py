@@ -44,6 +44,7 @@ def damage_everywhere(run: Run) -> None:
         run.world.after(host.node_id * 100_000, lambda node=host.node_id: run.cluster.restart(node))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("workload", ["cells", "tree"])
 @pytest.mark.parametrize("seed", range(4))
 def test_ra_4_a_majority_damaged_at_once_comes_back_and_nothing_is_lost(seed, workload):

@@ -23,6 +23,7 @@ def test_a_node_at_the_logged_address_of_a_member_replaces_it_only_if_it_is_dead
     assert run.cluster.hosts[1].configuration().voters == voters
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("node", [1, 2, 3])
 def test_a_request_is_not_carried_out_by_a_cluster_that_has_the_leaders_old_address(node):
     """It was recovered from a copy, so it has a member with that id too."""

@@ -27,6 +27,7 @@ def calm_scenario(workload, *actions):
     return replace(draw_scenario(1, options, workload_named), spares=3, actions=actions)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("workload", ["cells", "tree"])
 def test_ra_5_three_of_three_are_replaced_one_at_a_time_under_load(workload):
     """No acknowledged write is lost, nobody else has to lead than who must, and 4, 5, 6 remain."""
@@ -52,6 +53,7 @@ def test_ra_5_all_three_are_replaced_at_once_and_come_back():
     assert outcome.changes == 3, "the bootstrap configuration, and two changes"
 
 
+@pytest.mark.long
 def test_the_operator_asks_again_at_the_moment_of_an_election():
     """Too early, so it is refused: a leader that has committed nothing changes no members."""
     actions = (
@@ -108,6 +110,7 @@ def test_a_removed_server_serves_nobody_and_says_what_it_is():
     assert ensemble.hosts[leader].core.is_serving()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("added", "is_allowed"), [("add-witness", False), ("add-member", True)])
 def test_no_disk_is_lost_for_good_beside_a_witness(added, is_allowed):
     """Of two that keep data one may alone have what is committed, when the third is a witness."""

@@ -10,6 +10,7 @@ from support.seeded_runs import run_seed
 OPTIONS = ScenarioOptions(workload="moves", duration_us=3_000_000)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", range(0, 50, 10))
 def test_shards_move_under_faults_and_leave_nothing_behind(first):
     """Every property holds, in runs whose moves meet writes."""

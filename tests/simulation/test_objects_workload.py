@@ -114,6 +114,7 @@ def passed(given):
     return verdict
 
 
+@pytest.mark.long
 def test_random_runs_pass():
     """OR-2, OR-10: under all faults calls are linearizable and happen once; no run is idle."""
     totals = Counter()
@@ -148,6 +149,7 @@ def test_a_class_goes_from_level_1_through_edits_and_back():
     )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("node", [1, 2], ids=["leader", "follower"])
 @pytest.mark.parametrize(
     ("effect", "count"), [("value", 0), ("refusal", 0), ("wait", 0), ("spin", 0), ("value", 9)]
@@ -189,6 +191,7 @@ def test_a_client_can_be_paused_again_as_it_resumes():
     assert passed(scenario(script)).figures["acknowledged"] == 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("mutant", SCRIPTED.mutants, ids=lambda mutant: mutant.name)
 def test_a_script_catches_the_mutant(mutant):
     """The script passes with the rule, and violates a property without it."""

@@ -84,6 +84,7 @@ def overload(ensemble, duration_us, meanwhile=lambda _: None):
     return max(waits), sum(len(client.replies) for client in greedy)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("slowness", [(50, 50, 50), (500, 20, 20)], ids=["all", "one"])
 def test_overload_on_slow_disks(ensemble, slowness):
     """With 4 MB waiting half of it is in the pipeline, and heartbeats leave as ever."""
@@ -98,6 +99,7 @@ def test_overload_on_slow_disks(ensemble, slowness):
     assert longest_us < 5 * 50_000, "a few writes to disks of which each takes up to 50 ms"
 
 
+@pytest.mark.long
 def test_overload_with_a_follower_that_stands_still_now_and_then(ensemble):
     """What waits for it is bounded, and it neither takes leadership nor delays others."""
     leader = ensemble.leader()

@@ -20,6 +20,7 @@ def steps_of(run, name):
     ]
 
 
+@pytest.mark.long
 def test_nodes_entries_and_faults_belong_to_their_group():
     """Equal node numbers and indexes stay apart, and recording does not change the run."""
     verdict, run = transfer()

@@ -21,6 +21,7 @@ def counts_of(script):
     return Counter(Run(parse_scenario(lines, "script")).run().figures)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("point", POINTS)
 def test_an_operator_that_dies_in_the_commit_runs_its_command_again(point):
     """The group joins, takes accounts, and leaves without a loss."""

@@ -3,27 +3,22 @@
 import pytest
 
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
+from support.seeded_runs import run_seed
 
 SECOND = 1_000_000
 SEEDS = 12
-GROUP = 3
 OPTIONS = ScenarioOptions(duration_us=15 * SECOND, faults=("repair",))
 
 
-@pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
-def test_nothing_is_lost_when_a_majority_leans_on_a_damaged_node(first):
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_nothing_is_lost_when_a_majority_leans_on_a_damaged_node(seed):
     """Every seed keeps all properties, though entries and votes are really lost."""
-    for seed in range(first, first + GROUP):
-        scenario = draw_scenario(seed, OPTIONS, workload_named)
-        try:
-            Run(scenario).run()
-        except Violation as error:
-            raise AssertionError(f"seed {seed}, {scenario.summary()}: {error}") from error
+    run_seed(seed, OPTIONS)
 
 
+@pytest.mark.long
 def test_entries_and_votes_are_really_lost():
     """Some starts miss entries that were durable, some miss the vote too."""
     known: list[bool] = []

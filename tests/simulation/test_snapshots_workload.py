@@ -86,6 +86,7 @@ def test_a_timeout_names_the_group(fault, words):
     assert words in answer
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("lacking", "expected"), [(2, TOTAL), (3, "SnapshotLost")])
 def test_a_read_goes_on_to_a_node_that_has_the_view(lacking, expected):
     """The snapshot is lost only if no node has it, whichever the client asks first."""
@@ -136,6 +137,7 @@ def test_the_stat_of_a_spread_path_leaves_out_what_a_move_has_staged():
     assert story.counts["reshards"] > 3
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("workload", ["snapshots", "audits"])
 def test_a_random_run_passes(workload):
     """Snapshots are read, and every property holds."""

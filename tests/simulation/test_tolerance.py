@@ -26,6 +26,7 @@ def keep_promises(seeds):
         assert outcome.is_kept, outcome.story
 
 
+@pytest.mark.long
 def test_promises_are_kept():
     """After as many failures as status promised, writes go on."""
     keep_promises(range(10))
@@ -48,6 +49,7 @@ def test_little_is_promised_too_little():
 ALL_BUT_ABSENT = [each for each in tolerance.CONDITIONS if each != "absent"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("conditions", "links", "seed"),
     [

@@ -35,6 +35,7 @@ def answers(told, client):
     ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
 def test_ra_7_zk_2_zk_3_zk_5_zk_6_zk_7_promises_hold_under_seeded_faults(first):
     """Every seed keeps every promise to every client, and comes to rest."""

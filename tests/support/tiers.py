@@ -1,23 +1,32 @@
 """A pytest plugin: which tests ``make test`` and ``make test-long`` run, and on how many workers.
 
-The short tier has the tests in virtual time, with the first fifth of each sweep of seeds, and the
-tests of real nodes that are marked ``short``. A test marked ``long`` is never in it. The long tier
-has every other test, and repeats the short tier's real nodes, because its nodes are compiled.
-``--few-seeds`` leaves out the other four fifths of each sweep; every test function still runs.
+The short tier has every mechanism once: the tests without real nodes, and those with real nodes
+that are marked ``short``. It runs only the first seed of a sweep, and only the first case of a test
+marked ``sampled``. A test marked ``long`` is never in it.
+
+The long tier has every other test, and repeats the short tier's real nodes, because its nodes are
+compiled. ``--few-seeds`` keeps the first fifth of each sweep, and leaves out nothing else.
 """
 
 from __future__ import annotations
 
 import math
 import os
+import re
+import time
+from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 REAL_TIME = frozenset({"process", "conformance"})
 SWEEPS = ("seed", "first", "block")
 """Parameters that number a sweep: a seed, the first seed of a group, or a group of seeds."""
-SWEEP_SHARE = 1 / 5
+FEW_SEEDS_SHARE = 1 / 5
 WORKERS_MAX = 8
+SHORT_CPU_SECONDS_MAX = 3.0
+"""A short test that takes more is named. It does not fail, since machines differ in speed."""
+_MODULE_MARKS = re.compile(r"(?m)^pytestmark = \[?(?:pytest\.mark\.\w+(?:, )?)+\]?$")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -38,41 +47,75 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
     return min((cores or 1) * (2 if config.option.numprocesses == "auto" else 1), WORKERS_MAX)
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """The short tier imports no module whose ``pytestmark`` gives all its tests to the long one."""
+    if config.getoption("--tier") != "short" or not collection_path.match("test_*.py"):
+        return None
+    text = collection_path.read_text(encoding="utf-8")
+    marks = set(re.findall(r"mark\.(\w+)", " ".join(_MODULE_MARKS.findall(text))))
+    # A decorator may apply the mark ``short``, so the word counts wherever it stands.
+    return True if "long" in marks or (marks & REAL_TIME and "short" not in text.lower()) else None
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     tier, few_seeds = config.getoption("--tier"), config.getoption("--few-seeds")
+    wanted, others = [], []
+    for item in items:
+        is_cut = few_seeds and _is_late_in_a_sweep(item, FEW_SEEDS_SHARE)
+        (others if is_cut or (tier and tier not in tiers_of(item)) else wanted).append(item)
+    config.hook.pytest_deselected(items=others)
+    items[:] = wanted
 
-    def is_wanted(item: pytest.Item) -> bool:
-        if few_seeds and _is_late_in_a_sweep(item):
-            return False
-        return not tier or tier in tiers_of(item)
 
-    config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
-    items[:] = filter(is_wanted, items)
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem() -> Iterator[object]:
+    """Here all cases of a function are at hand, whatever the command line selects later."""
+    cases = yield
+    if isinstance(cases, list):
+        for case in cases[1:]:
+            if case.get_closest_marker("sampled"):
+                case.add_marker("long")
+    return cases
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
+    start = time.process_time()
+    try:
+        return (yield)
+    finally:
+        if (seconds := time.process_time() - start) > SHORT_CPU_SECONDS_MAX:
+            item.user_properties.append(("cpu_seconds", seconds))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatus: int) -> None:
     tier = terminalreporter.config.getoption("--tier")
     if tier and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
         terminalreporter.write_line(f"no test of the {tier} tier matches; pytest alone runs all")
+    for report in terminalreporter.getreports("passed") if tier == "short" else ():
+        if seconds := dict(report.user_properties).get("cpu_seconds"):
+            advice = "make it quicker, or mark it long"
+            terminalreporter.write_line(f"SLOW {report.nodeid}: {seconds:.1f} s of CPU; {advice}")
 
 
 def tiers_of(item: pytest.Item) -> set[str]:
     """The tiers that run this test; never none."""
     marks = {mark.name for mark in item.iter_markers()}
-    if "long" in marks or _is_late_in_a_sweep(item):
+    if "long" in marks or _is_late_in_a_sweep(item, 0):
         return {"long"}
     if marks & REAL_TIME:
         return {"short", "long"} if "short" in marks else {"long"}
     return {"short"}
 
 
-def _is_late_in_a_sweep(item: pytest.Item) -> bool:
+def _is_late_in_a_sweep(item: pytest.Item, share: float) -> bool:
+    """Whether its seed lies beyond this share of a sweep; the first seed never does."""
     for mark in item.iter_markers("parametrize"):
         given = dict(zip(("argnames", "argvalues"), mark.args, strict=False)) | mark.kwargs
         name, values = given["argnames"], given["argvalues"]
         # Only a range is a sweep. Seeds in a list were chosen, each for what it shows.
         if name in SWEEPS and isinstance(values, range):
-            early = values[: math.ceil(len(values) * SWEEP_SHARE)]
+            early = values[: math.ceil(len(values) * share) or 1]
             if item.callspec.params[name] not in early:
                 return True
     return False

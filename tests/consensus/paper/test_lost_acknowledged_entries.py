@@ -28,6 +28,7 @@ def counts_a_lost_copy(patches: Patches) -> None:
     patches.put(sending, "forget_match", lambda _leading, peer, index: peer.lost(index))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("source", ["memory", "disk", "snapshot", "pipeline"])
 @catches(ignores_rejections_of_acknowledged_entries)
 def test_the_same_leader_sends_a_lost_entry_again(engine, source):

@@ -53,11 +53,13 @@ def search(ballots=3):
     return outcomes, len(seen)
 
 
+@pytest.mark.long
 def test_px_1_2_2_no_order_of_messages_chooses_two_values():
     """With three acceptors, two proposers and three ballots, either value is chosen, never both."""
     assert search() == ({"", "p", "q"}, 69_568)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("rule", "without"),
     [

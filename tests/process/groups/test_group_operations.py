@@ -27,7 +27,6 @@ def ask(cluster, *words):
     return run_quorate(*words, QUORATE_SERVERS=cluster.servers)
 
 
-@pytest.mark.short
 def test_show_names_shards_and_what_a_group_that_is_down_leaves_open(groups):
     """Any group can be asked; the metrics count the same transaction."""
     assert ask(groups[2], "groups", "spread", "/many").stdout.endswith("over 2 groups\n")

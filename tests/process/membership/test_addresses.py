@@ -97,7 +97,6 @@ def test_all_machines_moved_and_the_settings_of_one_are_corrected(tmp_path: Path
         check_data(cluster)
 
 
-@pytest.mark.short
 def test_a_member_moved_while_another_was_away_and_all_lists_are_old(tmp_path: Path) -> None:
     """Both find each other by what they say themselves, also when the third node dies."""
     with cluster_with_data(tmp_path) as cluster:

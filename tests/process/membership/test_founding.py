@@ -54,7 +54,6 @@ def test_founders_that_are_killed_while_they_begin_found_one_cluster(tmp_path: P
         assert len({cluster_id(node) for node in nodes}) == 1
 
 
-@pytest.mark.short
 def test_a_new_cluster_waits_for_all_its_founders(tmp_path: Path) -> None:
     """Two of three say for whom they wait; SIGTERM ends the wait; with the third they serve."""
     with SteadyCluster(tmp_path) as cluster:

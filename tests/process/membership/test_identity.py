@@ -22,7 +22,6 @@ from support.ports import HOST, free_ports
 pytestmark = pytest.mark.process
 
 
-@pytest.mark.short
 def test_a_wiped_node_is_refused_by_the_others_and_stops(tmp_path: Path) -> None:
     """PL-4: a node that lost its disk must not vote again under its old id."""
     with SteadyCluster(tmp_path) as cluster:

@@ -32,7 +32,6 @@ def events(node: Node, name: str) -> list[dict[str, Any]]:
     return [line for line in lines if line["event"] == name]
 
 
-@pytest.mark.short
 def test_metrics_and_log_report_a_lost_leader(tmp_path: Path) -> None:
     """Who led, why that changed, who lags, how quick disks are: in numbers and in lines."""
     with SteadyCluster(tmp_path, 3, ["--log-format", "json"], election_seconds=3) as cluster:

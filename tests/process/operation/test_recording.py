@@ -111,7 +111,6 @@ def failover(tmp_path_factory):
     return list(cluster.nodes.values()), rings
 
 
-@pytest.mark.short
 def test_digests_equal_the_nodes(failover):
     """Each process is a span, and a node that stopped has logged the digest of its replay."""
     nodes, rings = failover

@@ -11,7 +11,6 @@ from support.kazoo_client import client
 pytestmark = pytest.mark.process
 
 
-@pytest.mark.short
 @pytest.mark.parametrize("engine", ["paxos", "zab"])
 def test_pl_10_writes_survive_a_crash_a_silence_and_a_transfer(tmp_path, engine):
     """The leader is killed, stopped and deposed, and the others go on."""

@@ -45,7 +45,6 @@ def test_losing_the_leader_is_invisible_on_surviving_nodes(tmp_path: Path) -> No
     change_leaders(tmp_path, Node.kill)
 
 
-@pytest.mark.short
 def test_ra_10_leadership_moves_on_request_without_a_gap(tmp_path: Path) -> None:
     """RA-10: asked through the admin API, leadership moves; a client on a follower sees nothing."""
 
@@ -72,7 +71,6 @@ def test_a_hung_leader_is_replaced_and_comes_back_as_follower(tmp_path: Path) ->
         assert cluster.leader() is not hung
 
 
-@pytest.mark.short
 def test_no_acknowledged_write_is_lost_and_none_applied_twice(tmp_path: Path) -> None:
     """RA-4: after kill -9 of all nodes under load, everything acknowledged is there, once."""
     rounds = []

@@ -40,7 +40,6 @@ def _leads(node: Node) -> bool:
     return bool(page.get("role") == "leader" and page["serving"])
 
 
-@pytest.mark.short
 @pytest.mark.parametrize("reads", ["linearizable", "lease"])
 def test_ra_8_a_leader_that_stood_still_answers_with_the_newest(tmp_path: Path, reads: str) -> None:
     """RA-8: what was written under its successor is in the answer, whatever its clocks showed."""

@@ -115,7 +115,6 @@ def test_workers_end_with_the_caller_even_if_it_is_killed(tmp_path):
     wait_until(lambda: not any(map(is_alive, workers)), PATIENCE, "no worker is left")
 
 
-@pytest.mark.short
 def test_pl_9_th_10_the_same_line_gives_the_same_digest_in_another_process(tmp_path):
     """Neither the process, nor its hash seed, nor the number of workers changes a run."""
     arguments = ("run", "--seeds", 4, "--duration", "10s", "--json")

@@ -45,7 +45,6 @@ def is_repaired(node: Node) -> bool:
     return bool(page and page["serving"] and page["role"] in ("follower", "leader"))
 
 
-@pytest.mark.short
 @pytest.mark.parametrize("is_found_running", [False, True], ids=["at-restart", "while-running"])
 def test_pl_4_a_flipped_byte_in_the_log_is_repaired_from_peers_under_load(
     tmp_path: Path, *, is_found_running: bool

@@ -56,7 +56,6 @@ def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None
         assert page["zxid"] > 50
 
 
-@pytest.mark.short
 def test_a_lost_majority_is_recovered_from_one_directory(tmp_path: Path) -> None:
     """Two of three are gone: nothing without --force, then a new cluster of one with the data."""
     with SteadyCluster(tmp_path / "old") as old:

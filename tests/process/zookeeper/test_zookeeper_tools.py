@@ -9,7 +9,7 @@ import pytest
 from support.harness import PATIENCE, Node, SteadyCluster, wait_until
 from support.kazoo_client import client
 
-pytestmark = [pytest.mark.process, pytest.mark.short]
+pytestmark = pytest.mark.process
 
 TELEGRAF = re.compile(r"^zk_(\w+)\s+([\w\.\-]+)")
 """How Telegraf reads ``mntr``; it reports nothing for a node with a line that does not match."""

@@ -53,6 +53,7 @@ def explain(lines: list[str]) -> str:
     )
 
 
+@pytest.mark.long
 def test_operations_cost_what_the_baseline_says() -> None:
     """Instructions, calls, messages, syncs and bytes per operation have not grown."""
     program = str(Path(counted_work.__file__))

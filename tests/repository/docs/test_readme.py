@@ -10,6 +10,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,7 @@ def promised_output(python: str) -> list[str]:
     return re.findall(r"^\s*print\(.*\)  +# (.*)$", python, re.MULTILINE)
 
 
+@cache
 def anchors(page: Path) -> set[str]:
     """The link targets that a page's headings define."""
     text = BLOCK.sub("", page.read_text(encoding="utf-8"))

@@ -6,6 +6,8 @@ import re
 import subprocess
 import sys
 
+import pytest
+
 from quorate.fuzzing.trial import Failure, attempt
 from quorate.simulation.scenario import parse_scenario
 from quorate.testing.machines.loading import load_machine_test
@@ -50,6 +52,7 @@ def test_the_scenario_on_the_page_fails_as_it_says() -> None:
     assert not isinstance(verdicts[1], Failure)
 
 
+@pytest.mark.long
 def test_the_failure_on_the_page_is_what_its_command_prints(tmp_path) -> None:
     """Up to the time and the number of events, which any change of the model moves."""
     shown = page()[page().index("VIOLATION in seed") :]

@@ -38,9 +38,7 @@ def blocks_of(part: str) -> list[tuple[str, str]]:
 
 
 @pytest.mark.process
-@pytest.mark.parametrize(
-    "part", [pytest.param("tutorial", marks=pytest.mark.short), *list(VARYING)[1:]]
-)
+@pytest.mark.parametrize("part", VARYING)
 def test_a_reader_sees_what_the_page_shows(part: str, tmp_path: Path) -> None:
     """Each part works in an empty directory; the last needs only the class of the third."""
     reader, blocks = Reader(tmp_path, VARYING[part]), blocks_of(part)

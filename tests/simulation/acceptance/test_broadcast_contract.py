@@ -242,6 +242,7 @@ def succeed(cluster: RaftCluster, old: int, new: int, payload: str) -> None:
     cluster.settle()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("first", "second"), [(2, 3), (3, 2), (2, 1), (3, 1)])
 def test_zb_5_figure_1_of_the_zab_paper_never_delivers_b_without_a(first: int, second: int) -> None:
     """ZB-5: whichever of P1's messages are lost and whoever recovers, B needs A before it."""
@@ -305,6 +306,7 @@ def test_zb_6_order_of_each_client_is_kept_among_many(engine: str, seed: int) ->
 # ---- ZB-7 --------------------------------------------------------------------------------------
 
 
+@pytest.mark.sampled
 @each_engine
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize(("writes", "needs_snapshot"), [(4, False), (200, True)])
@@ -331,6 +333,7 @@ def test_zb_7_a_late_follower_gets_entries_or_a_snapshot(
 # ---- ZB-8 --------------------------------------------------------------------------------------
 
 
+@pytest.mark.sampled
 @each_engine
 @pytest.mark.parametrize("has_snapshot", [False, True], ids=["whole log", "snapshot and tail"])
 def test_zb_8_entries_delivered_again_after_a_restart_count_once(

@@ -69,6 +69,7 @@ def test_zk_3_numbered_writes_survive_every_crash_once_and_in_order(seed):
     assert numbers_below(ensemble, "/q") == list(range(len(asked)))
 
 
+@pytest.mark.long
 def test_ordinary_writes_are_done_at_most_once_and_say_what_they_know(monkeypatch):
     """Without numbers (ZooKeeper) no write is doubled, and success and failure are both true."""
     proofs = []
@@ -124,6 +125,7 @@ def unexplained(events, changes):
     return missing
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("recursive", [False, True])
 def test_zk_7_watches_lose_nothing_in_silence(recursive):
     """Over crashes each change is told, or ``MISSED`` stands where it would have been (ZK-7)."""

@@ -188,6 +188,7 @@ def test_zk_2_histories_hold_everything_that_can_happen() -> None:
     assert sum(o.result is not False for o in conditional) > 20
 
 
+@pytest.mark.long
 def test_zk_2_sync_that_asks_nobody_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     """ZK-2 can fail: when a sync waits for nothing, the checker finds a read of the past."""
 

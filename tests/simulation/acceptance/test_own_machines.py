@@ -8,6 +8,8 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any
+
+import pytest
 from zlib import crc32
 
 NAMES = ("fish", "birds")
@@ -68,6 +70,7 @@ def a_request(rng: Any) -> bytes:
     return rng.pick(words).encode()
 
 
+@pytest.mark.long
 def test_rf_2_an_object_that_echoes_is_replicated(quorate_cluster: Any) -> None:
     """RF-2: three callbacks and a digest are all it takes, under every fault."""
     quorate_cluster.check(Echo, commands=a_word, seeds=4, duration="4s")

@@ -154,6 +154,7 @@ def test_ra_4_story_has_two_elections_and_all_writes() -> None:
     assert run.confirmed > 30
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("keep", [0, 1, 9], ids=["nothing", "one_step", "everything"])
 def test_ra_4_crash_at_every_persistence_point_breaks_no_promise(keep: int) -> None:
     """RA-4, ZB-2: no second vote and no lost commit, whichever confirmation never came."""

@@ -57,12 +57,14 @@ def hears_only_a_follower() -> None:
     assert cluster.nodes[1].state.term == 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_ra_9_isolated_node_returns_without_deposing_the_leader(nodes: int) -> None:
     """RA-9: pre-vote keeps its term where it was, and on return it just catches up."""
     isolated_for_long(nodes)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("story", [half_deaf, hears_only_a_follower])
 def test_ra_9_half_connected_node_does_not_depose_a_leader_that_works(story) -> None:
     """RA-9: voters that hear their leader refuse the pre-vote of a node that does not."""
@@ -81,6 +83,7 @@ def test_ra_9_engine_without_pre_vote_is_caught(monkeypatch: pytest.MonkeyPatch)
         isolated_for_long()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("story", [half_deaf, hears_only_a_follower])
 def test_ra_9_voters_without_loyalty_are_caught(story, monkeypatch: pytest.MonkeyPatch) -> None:
     """RA-9 can fail: when voters forget their live leader it is deposed."""

@@ -347,6 +347,7 @@ def test_ra_8_no_read_by_lease_is_stale(story: Callable[[], None]) -> None:
     story()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_transfer", [True, False])
 def test_sp_8_leases_are_disjoint(is_transfer: bool) -> None:
     """After no message or millisecond of a transfer or a partition do two nodes hold a lease."""
@@ -526,6 +527,7 @@ def _only_the_checker_looks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(EngineChecker, "leases_end_before_another_leads", lambda *_: None)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("_only_the_checker_looks")
 def test_ra_8_beyond_the_bound_a_read_by_lease_is_stale_and_the_checker_sees_it() -> None:
     """RA-8: the bound is what it rests on: with clocks further apart than it says, it breaks."""

@@ -178,6 +178,7 @@ def test_ra_8_clients_of_a_leader_that_is_cut_off_never_read_the_past(seed: int)
     assert late == 0
 
 
+@pytest.mark.long
 def test_ra_8_leader_that_asks_nobody_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     """RA-8 can fail: without the round the old leader answers from the past."""
     monkeypatch.setattr(reads, "confirmed_round", lambda state, leading: state.round)

@@ -109,6 +109,7 @@ def test_ra_6_receiver_that_loses_power_again_and_again_ends_equal(seed: int) ->
     story.end()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("blow", ["crash", "transfer", "cut"])
 def test_ra_6_leader_change_in_the_middle_of_a_snapshot(seed: int, blow: str) -> None:
@@ -168,6 +169,7 @@ def test_ra_6_log_is_compacted_while_a_snapshot_travels(seed: int) -> None:
     assert first.meta.index in ended, f"{started} were started, only {ended} were sent to the end"
 
 
+@pytest.mark.long
 def test_ra_6_commits_go_on_as_fast_while_a_snapshot_travels() -> None:
     """RA-6: what is sent in a second is bounded, and a write waits for no chunk of it."""
     story = Story(1)
@@ -192,6 +194,7 @@ def test_ra_6_commits_go_on_as_fast_while_a_snapshot_travels() -> None:
     story.end()
 
 
+@pytest.mark.long
 def test_ra_6_without_resuming_the_same_chunks_travel_again(monkeypatch) -> None:
     """The check above can fail: who forgets what is durable is sent all of it again."""
     monkeypatch.setattr(snapshots, "_same_snapshot", lambda *_: None)

@@ -223,6 +223,7 @@ class RememberingWorkload(CellsWorkload):
         return RememberingCells(self.log)
 
 
+@pytest.mark.long
 def test_th_11_replay_of_the_whole_log_is_snapshot_and_tail() -> None:
     """TH-11: nodes restored from snapshots hold what the whole log gives from nothing."""
     restored = 0

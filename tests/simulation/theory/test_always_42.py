@@ -28,6 +28,7 @@ def run(workload, seed, options):
     return Run(draw_scenario(seed, options, workload_named), workload=workload).run()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("options", [CALM, FAULTY], ids=["calm", "faults"])
 def test_always_42_converges_th_13(options):
     """It passes the pure convergence property: all replicas equal, every request answered."""
@@ -36,6 +37,7 @@ def test_always_42_converges_th_13(options):
     assert sum(outcome.figures["acknowledged"] for outcome in outcomes) > 30
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", [CALM, FAULTY], ids=["calm", "faults"])
 def test_always_42_fails_safety_th_13(options):
     """The same system is refused as soon as somebody asks what became of a write."""

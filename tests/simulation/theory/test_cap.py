@@ -122,6 +122,7 @@ LAYOUTS = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("layout", LAYOUTS)
 @pytest.mark.parametrize("seed", [3, 4])
 def test_majority_answers_and_minority_refuses_th_5(layout, seed):
@@ -146,6 +147,7 @@ def test_majority_answers_and_minority_refuses_th_5(layout, seed):
     assert {story.fresh_read(node) for node in majority} == {b"new"}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_deaf", [True, False], ids=["hears nobody", "reaches nobody"])
 @pytest.mark.parametrize("is_leader", [True, False], ids=["leader", "follower"])
 @pytest.mark.parametrize("size", [1, 2])

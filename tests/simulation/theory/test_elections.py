@@ -27,6 +27,7 @@ def median(high_ms, **trial):
     return statistics.median(downtimes_ms(timeout_ms=(150, high_ms), logs_differ=False, **trial))
 
 
+@pytest.mark.long
 def test_equal_timeouts_never_elect_th_1_ra_11():
     """Five equal nodes with equal timeouts split every vote: no leader within the cap."""
     times = downtimes_ms(6, timeout_ms=(150, 150), logs_differ=False, cap_us=20_000_000)
@@ -44,6 +45,7 @@ def test_more_randomness_elects_sooner_th_1_ra_11():
     assert fifty < 220
 
 
+@pytest.mark.long
 def test_recommended_range_elects_within_a_second_th_1_ra_11():
     """With 150 to 300 ms 99 of 100 crashes cost less than a second, whatever the logs."""
     for logs_differ in (True, False):
@@ -65,6 +67,7 @@ def test_a_split_vote_costs_milliseconds_when_lost_rounds_are_retried_early():
     assert hung[-1] < 1000
 
 
+@pytest.mark.long
 def test_shorter_timeouts_elect_sooner_until_the_network_is_too_slow_ra_11():
     """Downtime falls with the timeouts; below the round trip a leader cannot even serve."""
     times = [
@@ -84,6 +87,7 @@ def test_pre_votes_keep_nodes_that_cannot_win_from_splitting_votes():
     assert statistics.median(times) < 1000
 
 
+@pytest.mark.long
 def test_across_a_continent():
     """With 30 to 40 ms one way and 300 to 600 ms, one dead of five costs about half a second."""
     wide = {"timeout_ms": (300, 600), "one_way_us": (30_000, 40_000), "logs_differ": False}

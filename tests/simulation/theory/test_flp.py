@@ -28,6 +28,7 @@ FAIR_LIMIT_MS = 3_000
 # ---- the adversary -----------------------------------------------------------------------------
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("nodes", [3, 5])
 @pytest.mark.parametrize("seed", [1, 2])
 def test_delays_alone_keep_engines_undecided_th_2(nodes, seed):
@@ -44,6 +45,7 @@ def test_delays_alone_keep_engines_undecided_th_2(nodes, seed):
     assert adversary.decide_fairly(limit_ms=FAIR_LIMIT_MS).fair_ticks_ms > 0
 
 
+@pytest.mark.long
 def test_fair_scheduler_decides_within_the_bound_th_2():
     """However long it was hostile before, ten timeouts of fairness are enough for every seed."""
     for seed in range(20):
@@ -133,6 +135,7 @@ def test_every_bivalent_configuration_has_a_bivalent_successor_th_3(graph):
         assert any(graph.valence[following] == BIVALENT for _, following in graph.successors[at])
 
 
+@pytest.mark.long
 def test_duel_is_a_bivalent_run_without_end_th_3(graph):
     """The cycle of the duel stays among bivalent configurations: it may go on for ever."""
     opening, cycle = duel()

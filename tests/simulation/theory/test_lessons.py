@@ -33,6 +33,7 @@ def variants():
             yield pytest.param(story, seed, latency_us, marks=marks, id=f"{story.name}-{seed}")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("story", "seed", "latency_us"), list(variants()))
 def test_story_holds_whatever_the_seed_and_latency(story, seed, latency_us):
     """Ten steps happen in order, and only the mutant violates a property."""
@@ -42,6 +43,7 @@ def test_story_holds_whatever_the_seed_and_latency(story, seed, latency_us):
     assert broken.violation is not None
 
 
+@pytest.mark.sampled
 @each_story
 def test_the_mutants_script_breaks_nothing_in_the_real_code(story):
     """The violation comes from the missing rule, not from the script."""

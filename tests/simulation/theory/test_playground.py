@@ -238,6 +238,7 @@ def test_commands_and_waiting_clients_are_bounded():
 # ---- rules and stories ---------------------------------------------------------------------------
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("rule", "engine"),
     [pytest.param(it, each, id=f"{it.mutant.name}-{each}") for it in RULES for each in it.engines],
@@ -316,6 +317,7 @@ def test_the_menu_names_what_can_be_chosen():
     assert {engine for rule in found["rules"] for engine in rule["engines"]} == {*ENGINES}
 
 
+@pytest.mark.long
 def test_it_needs_nothing_that_a_browser_lacks():
     """It runs without third-party packages, sockets and threads; a story says what it misses."""
     program = """

@@ -20,6 +20,7 @@ from support.store_story import Node, random_step
 STEPS = 60
 
 
+@pytest.mark.long
 def test_th_14_small_runs_find_what_was_planted():
     """Three nodes, two clients, four seconds, ten seeds at most: nine of ten mutants show."""
     (runs,) = SMALL_RUNS.run(lambda _: None).figures

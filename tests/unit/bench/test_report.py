@@ -71,6 +71,7 @@ def test_results_survive_their_file(tmp_path: Path) -> None:
     assert Results.read(path) == results
 
 
+@pytest.mark.long
 def test_the_page_changes_between_its_marks_only(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

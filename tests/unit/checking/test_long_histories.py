@@ -46,6 +46,7 @@ def check_until(history: History, deadline: int) -> tuple[Verdict, int]:
     return verdict, next(model.clock)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_stale", [False, True], ids=["correct", "stale at the end"])
 @pytest.mark.parametrize(("keys", "clients"), [(100, 20), (1, 5)])
 def test_th_7_ten_thousand_operations_cost_a_few_steps_each(

@@ -187,6 +187,7 @@ def histories(draw: st.DrawFn) -> History:
     return History(operations, 0, draw(st.sampled_from(["", "register"])))
 
 
+@pytest.mark.long
 @settings(max_examples=60, deadline=None)
 @given(histories())
 def test_what_is_written_is_read_back(history: History) -> None:

@@ -123,6 +123,7 @@ def test_impossible_options_are_usage_errors(arguments: tuple[str, ...], wrong: 
     assert wrong in str(result.exception)
 
 
+@pytest.mark.long
 def test_a_violation_is_told_written_and_replayed(violated: Path) -> None:
     """Property, claim, seed, the command that shows it again, and a file that replays."""
     seed = violated.stem.removeprefix("quorate-")

@@ -344,6 +344,7 @@ _CHANGES = st.dictionaries(
 )
 
 
+@pytest.mark.long
 @given(
     operation=st.sampled_from(["join", "change", "transfer", "status"]) | _VALUES,
     given=st.dictionaries(_KEYS, _VALUES),

@@ -48,20 +48,20 @@ def elects_on_a_busy_machine(cluster, rng, hints):
 
 
 @pytest.mark.parametrize("size", [3, 5])
-@pytest.mark.parametrize("first", range(0, 250, 50))
+@pytest.mark.parametrize("first", range(0, 250, 5))
 def test_a_cold_start_waits_for_no_timeout(engine, size, first):
     """However the candidates' rounds overlap, one of them leads long before a timeout."""
-    for seed in range(first, first + 50):
+    for seed in range(first, first + 5):
         cluster = RaftCluster(size, seed=seed, settings=PATIENT, engine=engine)
         hints = [(a, PeerOpened(b)) for a in cluster.nodes for b in cluster.nodes if a != b]
         is_led = elects_on_a_busy_machine(cluster, random.Random(seed), hints)
         assert is_led, f"seed {seed}:\n{cluster.describe()}"
 
 
-@pytest.mark.parametrize("first", range(0, 250, 50))
+@pytest.mark.parametrize("first", range(0, 250, 5))
 def test_a_failover_waits_for_no_timeout(engine, first):
     """With four survivors, a winner can be deposed by a node whose vote it did not need."""
-    for seed in range(first, first + 50):
+    for seed in range(first, first + 5):
         cluster = RaftCluster(5, seed=seed, settings=PATIENT, engine=engine)
         cluster.elect(1)
         cluster.crash(1)

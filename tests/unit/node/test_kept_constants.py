@@ -41,6 +41,7 @@ def kept(root: Path, kind: ObjectClass, *, is_program: bool = False) -> ObjectCl
     return found
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_program", [False, True])
 @pytest.mark.parametrize(
     "parts",

@@ -285,6 +285,7 @@ def never(_: object) -> None:
     raise AssertionError("there is space")
 
 
+@pytest.mark.long
 def test_alive_is_reported_only_while_turns_are_taken(
     tmp_path: Path, monkeypatch: Any, logged: Any
 ) -> None:

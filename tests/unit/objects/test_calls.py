@@ -69,6 +69,7 @@ def test_a_refusal_is_undone_without_a_rebuild(level: int) -> None:
     assert before == Stock({"apple": 3})
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("call", "error", "message"),
     [

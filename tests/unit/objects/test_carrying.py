@@ -352,6 +352,7 @@ def test_every_kind_of_parameter_works(make: Make) -> None:
             method.encode(args, kwargs)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("body", [EXACT, b"\x80"])
 @pytest.mark.parametrize("hint", ["Any", "list[Any]", "Iterable[Any]"])
 def test_a_huge_result_is_refused_before_it_is_encoded(make: Make, hint: str, body: bytes) -> None:
@@ -383,6 +384,7 @@ def test_a_huge_number_does_not_hang_the_node(make: Make, hint: str) -> None:
         assert Decimal(text) in (taken if "[" in hint else [taken])
 
 
+@pytest.mark.long
 def test_a_key_with_shared_parts_does_not_hang_the_node(make: Make) -> None:
     """Its hash would take a million steps, also when it is converted from another text."""
     caller = make("Any")

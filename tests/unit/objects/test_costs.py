@@ -110,6 +110,7 @@ def test_refusals_and_queries_neither_save_nor_load(work: Counter[str]) -> None:
     assert work == {"command": 61}
 
 
+@pytest.mark.long
 def test_a_command_that_changes_nothing_tries_no_parked_call(work: Counter[str]) -> None:
     """However many wait."""
     limiter = Members(RateLimiter, size=1)

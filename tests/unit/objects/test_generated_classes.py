@@ -103,6 +103,12 @@ def check(seeds: range, pythons: Sequence[str | Path], directory: Path) -> None:
             assert not found, "\n".join([f"seed {case.seed}, {found}", *case.texts])
 
 
+def test_replicas_of_one_class_do_what_a_plain_instance_does(tmp_path: Path) -> None:
+    """One seed of the sweeps below, which start their replicas once for many."""
+    check(range(1), [sys.executable] * 3, tmp_path)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("first", range(0, 60, 12))
 def test_replicas_do_what_a_plain_instance_does(first: int, tmp_path: Path) -> None:
     """Results, exceptions and states are those of an instance that is copied before each call.
@@ -141,6 +147,7 @@ def _split_shared_values(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Layout, "load", split)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("plant", [_forget_undo, _trust_every_change, _split_shared_values])
 def test_a_planted_fault_is_found(
     plant: Callable[[pytest.MonkeyPatch], None],

@@ -105,6 +105,7 @@ def refusal(name: str, directory: Path, prefix: str) -> str:
     return "\n".join(reasons)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", IDIOMS)
 def test_an_idiom_works_or_is_refused_loudly(name: str, tmp_path: Path) -> None:
     """Answers and states are those of a plain instance, through refusals, restores and replays.

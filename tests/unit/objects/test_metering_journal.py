@@ -127,6 +127,7 @@ def plan_of(seed: int) -> tuple[int, list[Any]]:
     return size, [(*each, draw.randrange(-4, 8), 200 + 2 * n) for n, each in enumerate(chosen)]
 
 
+@pytest.mark.long
 def test_undo_is_exact_and_touched_is_complete() -> None:
     """Seeded changes: they do what they do unmetered, each gain has a pair, and undo restores."""
     undone = 0

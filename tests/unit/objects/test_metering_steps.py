@@ -147,6 +147,7 @@ def test_the_budget_is_exact() -> None:
     assert metered(samples.sample_match, steps=STEPS["match"] - 1)[1].is_spent
 
 
+@pytest.mark.long
 def test_ordinary_work_fits() -> None:
     """Large but reasonable commands use at most two thirds of the budget."""
     work = Work([samples.Point(n) for n in range(15_000)])

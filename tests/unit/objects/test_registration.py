@@ -172,6 +172,7 @@ class Part:
 """
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("members", HARMLESS)
 def test_harmless_idioms_have_no_finding(load: Load, members: str) -> None:
     """Each one resembles something that has."""

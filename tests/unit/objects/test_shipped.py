@@ -161,6 +161,7 @@ def test_a_counter_refuses_to_overflow():
     assert (counter.reset(), counter.get()) == (3, 0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("cls", "fill", "use"),
     [

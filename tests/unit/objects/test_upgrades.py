@@ -119,6 +119,7 @@ def test_a_rollback_is_one_more_switch_and_drops_no_value() -> None:
     assert codec.decode(members.get().data) == {"left": {"apple": 3}}
 
 
+@pytest.mark.long
 def test_many_objects_are_tried_and_converted_in_slices() -> None:
     """No tick and no entry visits all of them."""
     members = Members(StockV2, size=1)

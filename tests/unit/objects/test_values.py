@@ -300,6 +300,7 @@ def test_nesting_ends_at_64_levels(load: Load, wrap: Any) -> None:
             it.it = wrap(it.it)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "value",
     [
@@ -413,6 +414,7 @@ def test_a_defaultdict_under_dict_survives_get_and_set(load: Load) -> None:
     assert picture(layout.from_shown(layout.shown(it))) == picture(it)
 
 
+@pytest.mark.long
 def test_an_entangled_state_can_be_shown_and_set(load: Load) -> None:
     """Written out in full it would be too large."""
     layout, it = holding(
@@ -428,6 +430,7 @@ def test_a_key_with_mutable_parts_can_be_shown_and_set(load: Load) -> None:
     assert picture(layout.from_shown(layout.shown(it))) == picture(it)
 
 
+@pytest.mark.long
 def test_an_argument_cannot_make_hashing_endless(load: Load) -> None:
     """A hash visits a shared part once for every way to it."""
     layout, it = holding(load, None, "functools.reduce(lambda k, _: Key((k, k)), range(20), 0)")

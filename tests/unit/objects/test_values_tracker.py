@@ -112,6 +112,7 @@ class Changes:
             self.touched.append((it, name))
 
 
+@pytest.mark.long
 def test_growth_agrees_with_save(load: Load) -> None:
     """Under random changes, with shared, moved, detached and deeply nested values."""
     layout, rng, seen = load(BOX), Random(7), Counter()

@@ -92,6 +92,7 @@ def live(seed: int) -> tuple[str, VirtualDisk]:
     return "lived", disk
 
 
+@pytest.mark.long
 @settings(max_examples=400, deadline=None)
 @given(st.integers(0, 1 << 32))
 @example(1573504746)  # an unreadable snapshot, an older one in its place, and then conflicts
@@ -145,6 +146,7 @@ def test_a_disk_that_does_not_own_up_to_its_lies_is_caught(monkeypatch):
     assert_caught()
 
 
+@pytest.mark.long
 def test_rot_that_does_not_spare_the_newest_write_is_caught(monkeypatch):
     """The other exception is needed too: damage of the newest group passes for a torn write."""
     monkeypatch.setattr("quorate.simulation.model.inode.Inode.guarded", lambda self: [])

@@ -22,6 +22,7 @@ def test_every_model_has_a_pool() -> None:
     assert list(MODEL_NAMES) == NAMES
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", NAMES)
 @settings(max_examples=150, deadline=None)
 @given(data=st.data())

@@ -152,6 +152,7 @@ def test_rf_4_every_way_is_valid_and_voters_change_through_both(changes: list[Ch
         current = target
 
 
+@pytest.mark.long
 @given(st.lists(CHANGES, max_size=6))
 def test_two_configurations_in_a_row_have_no_disjoint_majorities(changes: list[Change]) -> None:
     """Whoever decides by the one shares a voter with whoever decides by the next."""

@@ -179,6 +179,7 @@ def live() -> None:
                 raise AssertionError(f"seed {seed}: {error}: {' '.join(told)}") from None
 
 
+@pytest.mark.long
 def test_an_id_has_one_directory_in_an_era_and_its_writes_arrive() -> None:
     """Through adding, giving up, removing, restarts and recoveries."""
     live()

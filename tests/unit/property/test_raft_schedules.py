@@ -14,16 +14,15 @@ from support.raft_schedule import Schedule
 SEEDS = 100
 
 
-@pytest.mark.parametrize("block", range(10))
-def test_ra_1_random_schedules_keep_fig_3_and_recover(block: int) -> None:
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_ra_1_random_schedules_keep_fig_3_and_recover(seed: int) -> None:
     """RA-1: no fault schedule breaks Fig. 3, and once faults stop all nodes agree."""
-    for seed in range(block * SEEDS // 10, (block + 1) * SEEDS // 10):
-        schedule = Schedule(seed)
-        try:
-            schedule.run()
-        except AssertionError as error:
-            last = "\n".join(schedule.cluster.events[-15:])
-            raise AssertionError(f"seed {seed}: {error}\n{last}") from error
+    schedule = Schedule(seed)
+    try:
+        schedule.run()
+    except AssertionError as error:
+        last = "\n".join(schedule.cluster.events[-15:])
+        raise AssertionError(f"seed {seed}: {error}\n{last}") from error
 
 
 @pytest.mark.long

@@ -10,6 +10,7 @@ import copy
 import re
 from dataclasses import dataclass, field
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import (
@@ -371,7 +372,7 @@ class QuotasAgainstModel(TreeAgainstModel):
 
 
 TestTreeAgainstModel = TreeAgainstModel.TestCase
-TestQuotasAgainstModel = QuotasAgainstModel.TestCase
+TestQuotasAgainstModel = pytest.mark.long(QuotasAgainstModel.TestCase)
 TestTreeAgainstModel.settings = TestQuotasAgainstModel.settings = settings(
     max_examples=60, stateful_step_count=40, deadline=None, derandomize=True
 )

@@ -108,6 +108,7 @@ def explore(story, draws: int, make_disk=lambda: VirtualDisk(sector_bytes=64)) -
             recover_and_go_on(twin, random.Random(operations * 1000 + number).randrange)
 
 
+@pytest.mark.long
 def test_a_crash_at_every_operation_loses_nothing_acknowledged_ra_4_rf_5():
     """Whatever the crash leaves of un-synced bytes and names, acknowledged state comes back."""
     explore(full_story, draws=6)
@@ -165,6 +166,7 @@ def test_mutant_without_directory_sync_of_the_log_is_caught(monkeypatch):
     assert_caught()
 
 
+@pytest.mark.long
 def test_mutant_renaming_before_fsync_is_caught(monkeypatch):
     """A snapshot that gets its name before its bytes are durable shows up damaged."""
 
@@ -194,6 +196,7 @@ def test_mutant_dropping_segments_before_the_log_says_so_is_caught(monkeypatch):
     assert_caught()
 
 
+@pytest.mark.long
 def test_mutant_keeping_a_conflicting_log_beside_a_snapshot_is_caught(monkeypatch):
     """Known bug 45: a crash between the snapshot's rename and the log's reset leaves both."""
     monkeypatch.setattr("quorate.storage.store._contradicts", lambda image, snapshot: False)

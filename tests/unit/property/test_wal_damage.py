@@ -81,6 +81,7 @@ def assert_is_prefix(recovered: Recovered, last: int) -> None:
         assert entry.payload == bytes([65 + (entry.index - 1) // 2]) * 20
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("mask", [0x01, 0x80, 0xFF])
 def test_a_flip_anywhere_is_refused_or_harmless_or_cuts_only_the_last_group(mask):
     """RF-5: every byte of every segment of a log that ended in a crash."""
@@ -114,6 +115,7 @@ def test_a_flip_anywhere_is_refused_or_harmless_or_cuts_only_the_last_group(mask
     assert all(outcomes.values()), outcomes
 
 
+@pytest.mark.long
 def test_after_a_clean_close_a_flip_never_costs_an_entry():
     """The closing group vouches for the last entries: nothing acknowledged is ever cut."""
     pristine, lasts = small_log(is_sealed=True)
@@ -326,6 +328,7 @@ def test_a_flip_anywhere_in_one_identity_is_repaired_and_in_both_refused():
 # ---- mutants -------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 def test_mutant_that_cuts_at_any_bad_record_is_caught(monkeypatch):
     """Without the look-out for later groups, damage in the middle passes for a torn tail."""
     monkeypatch.setattr("quorate.storage.recovery.find_later_group", lambda *a, **k: -1)

@@ -38,6 +38,7 @@ RUNS = st.lists(
 )
 
 
+@pytest.mark.long
 @given(RUNS)
 def test_what_was_encoded_is_read_back(runs):
     """Every run comes back as it was, in order."""

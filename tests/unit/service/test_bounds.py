@@ -159,6 +159,7 @@ FRAME_LIKE = st.builds(
 )
 
 
+@pytest.mark.long
 @settings(max_examples=150, deadline=None)
 @given(
     chunks=st.lists(st.binary(max_size=80) | FRAME_LIKE, max_size=12),

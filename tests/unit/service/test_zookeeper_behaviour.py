@@ -81,6 +81,7 @@ def test_a_persistent_and_a_recursive_watch_on_one_path_both_stay(cluster, frame
     assert events(client.ask(frames.create(2, b"/a"))) == [(1, b"/a"), (4, b"/")]
 
 
+@pytest.mark.long
 def test_very_many_watches_are_kept_and_later_removed_in_slices(cluster, frames):
     """Meanwhile the closed connection gets no events."""
     client, watches = cluster.connected(), cluster.service().watches

@@ -101,6 +101,7 @@ def arguments(text):
     return method.take(asked.partition(b" ")[2])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "name", ["records", "values", "anything", "unions", "containers", "abstract", "leaves", "zones"]
 )
@@ -226,6 +227,7 @@ def test_a_parked_call_that_is_due_runs_before_the_next_command():
     assert machine.apply(b"count()", ApplyContext(time_ms=100)) == 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("name", "calls"),
     [

@@ -66,6 +66,7 @@ def broken(test, **options):
     return failure.broken.name, failure.detail
 
 
+@pytest.mark.long
 def test_a_good_machine_passes():
     """No property is violated, and commands were carried out."""
     outcomes = tried(MachineTest(Counters, a_word, invariant=lambda machine: True))

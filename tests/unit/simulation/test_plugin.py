@@ -105,6 +105,7 @@ def test_the_example_finds_its_bug(run):
     assert "transfer" in output_of(result)
 
 
+@pytest.mark.long
 def test_a_failure_is_short_and_says_what_to_do(run, pytester):
     """Property, what was seen, a small scenario, its story, two ways back; none of our insides."""
     result = run(failing(duration="3s", seeds=5))
@@ -139,6 +140,7 @@ def test_options_choose_seeds(run):
     assert Path("kept/test_it-0.scenario").exists()
 
 
+@pytest.mark.long
 def test_a_saved_scenario_replays(run):
     """It fails as before, and passes once the bug is gone."""
     run(failing(duration="3s"), "--quorate-out", "kept").assert_outcomes(failed=1)
@@ -157,6 +159,7 @@ def test_a_saved_scenario_replays(run):
     assert "what happens:" in output_of(result)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("call", "wrong"),
     [

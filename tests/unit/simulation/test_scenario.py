@@ -138,6 +138,7 @@ def test_a_plot_that_is_asked_for_is_in_every_run_and_the_only_one():
         assert len(both) > len(crashes)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", PLOT_KINDS)
 def test_every_plot_can_be_told_by_every_cluster(kind):
     """Also by one node, and by two: actions that read back equal, none after the end."""
@@ -192,6 +193,7 @@ def test_wrong_wall_clocks_leave_the_other_draws_alone():
     assert max(jump_us for _, jump_us, *_ in clocks) == 400 * 86_400 * 1_000_000
 
 
+@pytest.mark.long
 def test_stories_of_repair_leave_the_other_draws_alone_and_keep_the_budget():
     """A seed's other faults are the same with and without them, and no more disks are harmed."""
     others = ("crash", "damage")

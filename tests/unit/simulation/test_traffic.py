@@ -120,6 +120,7 @@ def test_without_costs_nothing_takes_time():
     assert not isinstance(attempt(Scenario(1, "cells", duration_us=SECOND)), Failure)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("seed", "seconds"), [(47, 15), (4759, 20)], ids=["rejected", "relinked"])
 def test_rejected_probes_and_new_links_are_reasons_to_repeat(seed, seconds):
     """A leader goes back several terms; a paused node finds that its link broke twice."""

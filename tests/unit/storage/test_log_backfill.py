@@ -75,6 +75,7 @@ def start(disk: VirtualDisk) -> Recovered:
     return open_store(disk, may_repair=False)[1]
 
 
+@pytest.mark.long
 def test_pl_4_a_flip_anywhere_in_the_log_is_backfilled_or_left_to_the_other_way() -> None:
     """Every third byte of each file: what is backfilled is nearly always what was there."""
     pristine = a_log()

@@ -53,6 +53,7 @@ def entries(node: Node, count: int, size: int) -> Persist:
     )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [0, 1, 100, 3_000, 5_000])
 @pytest.mark.parametrize("count", [1, 2, 9])
 def test_steps_that_have_room_never_meet_a_full_disk(count: int, size: int) -> None:

@@ -81,6 +81,7 @@ def random_frame(draw):
     return (wire.Part(OpCode.CLOSE_SESSION, b"") if draw.random() < 0.01 else part).frame(1)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("audit", ["acls", "data"])
 def test_replies_and_state_are_those_of_a_node_without_an_audit_log(audit):
     """Nodes with and without an audit log are replicas of each other, also under bad input."""

@@ -2,6 +2,8 @@
 
 from itertools import combinations
 
+import pytest
+
 from quorate.protocol import zookeeper_client as zk
 from quorate.protocol.groups import TransactionId
 from quorate.protocol.jute import INT, encode_buffer
@@ -91,6 +93,7 @@ def forgotten_outcome_not_kept(patches):
     patches.put(Armed, "note_forgotten", lambda *_: None)
 
 
+@pytest.mark.long
 @catches(mark_does_not_void, forgotten_outcome_not_kept)
 def test_a_transaction_is_whole_however_late_a_cut_or_a_snapshot_comes():
     """No timing is assumed."""

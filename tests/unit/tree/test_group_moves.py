@@ -101,6 +101,7 @@ def test_everything_of_a_znode_is_carried() -> None:
     assert list(within(source.tree)) == [b"/p"]
 
 
+@pytest.mark.long
 @catches("no-tail")
 def test_a_move_ends_although_writes_outrun_it() -> None:
     """Subtrees come and go between any two requests, and the target ends with the last state."""

@@ -3,6 +3,8 @@
 import sys
 import time
 
+import pytest
+
 from quorate.protocol.zookeeper_client import create, delete
 from quorate.tree.sessions import Owner
 from quorate.tree.tree import Tree
@@ -44,6 +46,7 @@ def cost_of(tree, writer, parent):
     return calls, min(seconds)
 
 
+@pytest.mark.long
 def test_a_create_costs_the_same_in_a_full_directory_and_in_an_empty_one():
     """The same calls; and no copy hides in one of them, which would take far longer."""
     tree = Tree()
