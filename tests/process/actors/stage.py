@@ -12,18 +12,21 @@ from collections import defaultdict
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from contextvars import ContextVar
-from functools import wraps
+from functools import partial, wraps
 from itertools import count
+from types import SimpleNamespace
 from typing import Any
 
 import quorate
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import Actor, folder_of, name_of, partition_of
 from quorate.testing import QuorateServer
+from support.behaviour import Tasks, Threads, as_tests
+from support.behaviour_site import Site
+from support.configurations import EVERYWHERE, Clusters, Configuration
 from support.harness import PATIENCE
 
 _STAGE: ContextVar[Stage] = ContextVar("stage")
-_ROOTS = count()
 
 
 def stage() -> Stage:
@@ -32,21 +35,57 @@ def stage() -> Stage:
 
 
 def staged(test: Callable[..., Any]) -> Callable[..., None]:
-    """Run a coroutine test, whose first argument is a stage on the fixture ``server``."""
+    """Run a coroutine test, whose first argument is a stage on the shared ``QuorateServer``."""
 
     @wraps(test)
-    def run(server: QuorateServer, **fixtures: Any) -> None:
-        async def main() -> None:
-            async with asyncio.timeout(PATIENCE), AsyncExitStack() as stack:
-                _STAGE.set(it := Stage(server, stack))
-                it.client = await it.connect()
-                await test(it, **fixtures)
-
-        asyncio.run(main())
+    def run(clusters: Clusters, **fixtures: Any) -> None:
+        asyncio.run(_play(test, clusters["relayed"], "asyncio", fixtures))
 
     first, *others = inspect.signature(test).parameters.values()
-    run.__signature__ = inspect.Signature([first.replace(name="server"), *others])
+    run.__signature__ = inspect.Signature([first.replace(name="clusters"), *others])
     return run
+
+
+def staged_behaviour(short: str = "") -> Callable[..., Any]:
+    """The same as ``@behaviour()``, for such a test. Workers always have the asyncio client."""
+    return lambda test: as_tests(
+        test, lambda *case: asyncio.run(_play(test, *case)), EVERYWHERE, short
+    )
+
+
+async def _play(
+    test: Callable[..., Any], cluster: Configuration, kind: str, fixtures: dict
+) -> None:
+    async with asyncio.timeout(PATIENCE), AsyncExitStack() as stack:
+        _STAGE.set(it := Stage(cluster, stack))
+        it.client = await it.connect()
+        if kind == "blocking":
+            it.client = _BlockingCalls(
+                it.client, stack.enter_context(quorate.connect_sync(it.hosts))
+            )
+        await it.play(test, fixtures)
+
+
+async def _in_thread(call: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
+    return await asyncio.wrap_future(Threads.start(partial(call, *arguments, **named)))
+
+
+class _BlockingCalls:
+    """An asyncio client whose calls and messages to actors are made by a blocking one."""
+
+    def __init__(self, client: quorate.Client, blocking: quorate.SyncClient) -> None:
+        self._client, self._blocking = client, blocking
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._client, name)
+
+    def actor(self, key: str, cls: type, **options: Any) -> SimpleNamespace:
+        handle = self._blocking.actor(key, cls, **options)
+        names = handle._interface.methods
+        return SimpleNamespace(**{it: partial(_in_thread, getattr(handle, it)) for it in names})
+
+    async def send(self, method: partial, /, *arguments: Any, **named: Any) -> None:
+        await _in_thread(self._blocking.send, *method.args, *arguments, **named)
 
 
 async def until(condition: Callable[[], Any]) -> Any:
@@ -58,7 +97,7 @@ async def until(condition: Callable[[], Any]) -> Any:
         await asyncio.sleep(0.005)
 
 
-class Stage:
+class Stage(Site):
     """What one test has started.
 
     Attributes:
@@ -70,21 +109,24 @@ class Stage:
 
     client: quorate.Client
 
-    def __init__(self, server: QuorateServer, stack: AsyncExitStack) -> None:
-        self.server, self.hosts, self._stack = server, f"{server.hosts}/s{next(_ROOTS)}", stack
+    def __init__(self, cluster: Configuration, stack: AsyncExitStack) -> None:
+        super().__init__(cluster, Tasks(stack))
+        self.hosts, self._stack = cluster.hosts(self.root), stack
         self.partitions = 4
         self.notes: defaultdict[str, list[Any]] = defaultdict(list)
         self.broken: set[str] = set()
         self._gates: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
 
-    async def connect(self, **settings: Any) -> quorate.Client:
-        """Another client."""
-        return await self._stack.enter_async_context(quorate.connect(self.hosts, **settings))
+    @property
+    def server(self) -> QuorateServer:
+        """For the faults of a ``staged`` test."""
+        return self.cluster.server
 
     async def worker(
         self, *classes: type, client: quorate.Client | None = None, **settings: Any
     ) -> quorate.Worker:
         """Start a worker, by default with a client of its own."""
+        settings.setdefault("tls", self.cluster.worker_tls)
         worker = quorate.worker(client or await self.connect(), classes, **settings)
         worker._settings = worker._settings._replace(partitions=self.partitions, quiet_ms=50)
         await worker.open()
@@ -125,6 +167,7 @@ class Stage:
 
     async def place(self, cls: type, key: str) -> Actor:
         """An actor with its partition."""
+        await self.client.sync()  # its node may lag behind a worker's
         partitions = int((await self.client.get(f"/actors/{cls.__name__}")).data)
         return Actor(cls.__name__, partition_of(key, partitions), key)
 

@@ -1,7 +1,6 @@
 """Who may call actors: the secret, ACLs and TLS; and what a worker does with bad frames."""
 
 import asyncio
-import os
 import ssl
 from dataclasses import dataclass
 
@@ -19,7 +18,7 @@ from support.certificates import client_context
 from support.harness import PATIENCE
 from support.ports import HOST, free_ports
 
-pytestmark = [pytest.mark.process, pytest.mark.short]
+pytestmark = pytest.mark.process
 
 ANN = ("ann", "her password")
 
@@ -32,17 +31,6 @@ class Safe:
     async def add(self) -> int:
         self.coins += 1
         return self.coins
-
-
-@pytest.fixture(scope="module")
-def server():
-    with QuorateServer() as server:
-        yield server
-
-
-@pytest.fixture
-def hosts(server):
-    return f"{server.hosts}/{os.urandom(4).hex()}"
 
 
 def run(main):
@@ -81,6 +69,7 @@ async def is_closed_after(address, data, secret=None, proven=None):
         writer.close()
 
 
+@pytest.mark.short
 def test_only_who_knows_the_secret_is_served(hosts):
     """A well-formed call runs after a right proof, and after nothing else."""
 

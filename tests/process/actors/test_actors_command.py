@@ -37,7 +37,6 @@ def run(quorate_server):
     return run
 
 
-@pytest.mark.short
 @pytest.mark.parametrize(
     "groups", [pytest.param(n, marks=pytest.mark.quorate_server(groups=n)) for n in (1, 2)]
 )
@@ -67,6 +66,7 @@ async def test_a_refused_message_is_listed_retried_and_dropped(quorate_actors, r
         assert "nothing is set aside" in await run("failed")
 
 
+@pytest.mark.short
 async def test_dropping_a_stuck_message_frees_those_behind_it(quorate_actors, run):
     """Its key, arguments and reason cannot act on the terminal."""
     async with quorate_actors([Till]) as actors:

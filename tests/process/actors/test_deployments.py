@@ -6,11 +6,10 @@ from dataclasses import dataclass, field
 import pytest
 
 import quorate
-from quorate.testing import QuorateServer
 from support.harness import PATIENCE
 from support.ports import HOST, free_ports
 
-pytestmark = [pytest.mark.process, pytest.mark.short]
+pytestmark = pytest.mark.process
 
 
 @dataclass
@@ -51,17 +50,6 @@ class CartV2:
         return self.halves
 
 
-@pytest.fixture(scope="module")
-def server():
-    with QuorateServer() as server:
-        yield server
-
-
-@pytest.fixture
-def hosts(server, request):
-    return f"{server.hosts}/{request.node.name}"
-
-
 def run(main):
     return asyncio.run(asyncio.wait_for(main, PATIENCE))
 
@@ -70,6 +58,7 @@ def worker(client, cls):
     return quorate.worker(client, [cls], listen=f"{HOST}:{free_ports(1)[0]}")
 
 
+@pytest.mark.short
 def test_a_rollback_loses_no_field_and_no_message(hosts):
     """A call that the old code lacks fails; a message waits for the new code."""
 

@@ -9,7 +9,6 @@ import pytest
 import quorate
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import PARTITIONS, folder_of, partition_of
-from quorate.testing import QuorateServer
 from support.harness import PATIENCE, wait_until
 from support.worker_processes import WorkerProcesses
 
@@ -72,7 +71,7 @@ class Parser:
 
 
 class Stage:
-    """Four workers of ``Parser``, which nobody restarts, and a blocking client."""
+    """By default four workers of ``Parser``, which nobody restarts, and a blocking client."""
 
     def __init__(self, client, workers, cls):
         self.client, self.workers, self.cls = client, workers, cls
@@ -91,7 +90,7 @@ class Stage:
 
 
 @pytest.fixture
-def stage(tmp_path, monkeypatch):
+def stage(hosts, tmp_path, monkeypatch, request):
     file = tmp_path / "parsers.py"
     file.write_text(SOURCE)
     spec = importlib.util.spec_from_file_location("parsers", file)
@@ -99,17 +98,15 @@ def stage(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "parsers", module)
     spec.loader.exec_module(module)
     with (
-        QuorateServer() as server,
-        quorate.connect_sync(server.hosts) as client,
-        WorkerProcesses(tmp_path, f"{file}:Parser", server.hosts) as workers,
+        quorate.connect_sync(hosts) as client,
+        WorkerProcesses(tmp_path, f"{file}:Parser", hosts) as workers,
     ):
-        for _ in range(4):
+        for _ in range(getattr(request, "param", 4)):
             workers.start()
         workers.wait_settled(client)
         yield Stage(client, workers, module.Parser)
 
 
-@pytest.mark.short
 def test_a_fatal_message_is_set_aside_and_its_neighbours_run_once(stage):
     """They are in the same batch, and keep their order."""
     for text in ["a", "b", "fatal", "c", "d"]:
@@ -148,17 +145,16 @@ def test_a_fatal_query_is_not_sent_for_ever(stage):
     assert (stage.deaths, stage.failed()) == (3, [])
 
 
+@pytest.mark.parametrize("stage", [10], indirect=True)
 def test_a_command_whose_callee_is_fatal_is_set_aside(stage):
     """The two may share a worker or not, as the ports decide; each attempt counts anew."""
-    for _ in range(6):
-        stage.workers.start()
-    stage.workers.wait_settled(stage.client)
     with pytest.raises(quorate.OutcomeUnknown, match="set aside"):
         stage.actor("x").relay("y")
     assert [records.method_of(each.asked) for each in stage.failed()] == ["relay"]
     assert stage.deaths <= 3 * 3
 
 
+@pytest.mark.parametrize("stage", [1], indirect=True)
 def test_slow_messages_beside_a_fatal_one_are_neither_blamed_nor_run_in_turn(stage):
     """One worker runs them all, and is restarted. In turn they would take four minutes."""
     workers, keys = stage.workers, [f"slow-{number}" for number in range(60)]
@@ -180,6 +176,7 @@ def test_slow_messages_beside_a_fatal_one_are_neither_blamed_nor_run_in_turn(sta
     assert stage.deaths <= 4
 
 
+@pytest.mark.parametrize("stage", [1], indirect=True)
 def test_a_method_can_terminate_its_child_process(stage):
     """The child must not inherit the handler that drains the worker."""
     assert stage.actor("x").end_a_child() == -15

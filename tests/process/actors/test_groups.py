@@ -1,6 +1,7 @@
 """Actors on several groups, of one real node each."""
 
 import asyncio
+from contextlib import ExitStack
 from dataclasses import dataclass
 
 import pytest
@@ -8,15 +9,16 @@ import pytest
 import quorate
 from process.actors.stage import stage, staged, until
 from quorate.protocol.actor_layout import FOLDERS
-from quorate.testing import QuorateServer
+from support.configurations import Relayed
 
 pytestmark = pytest.mark.process
 
 
 @pytest.fixture(scope="module")
-def server():
-    with QuorateServer(groups=2) as server:
-        yield server
+def clusters(tmp_path_factory):
+    """In place of the shared node."""
+    with ExitStack() as stack:
+        yield {"relayed": Relayed(tmp_path_factory.mktemp("groups"), stack, groups=2)}
 
 
 @dataclass

@@ -10,16 +10,9 @@ import pytest
 import quorate
 from process.actors.stage import stage, staged, until
 from quorate.protocol.actor_layout import partition_of
-from quorate.testing import QuorateServer
 from support.harness import environment
 
 pytestmark = pytest.mark.process
-
-
-@pytest.fixture(scope="module")
-def server():
-    with QuorateServer() as server:
-        yield server
 
 
 @dataclass
@@ -65,6 +58,7 @@ class Meter:
         return self.count, self._seen
 
 
+@pytest.mark.short
 @staged
 async def test_gr_5_an_idle_actor_leaves_memory_and_comes_back(on):
     """Its fields are as saved; attributes with an underscore were not undone, and begin anew."""

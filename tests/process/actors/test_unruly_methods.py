@@ -16,28 +16,25 @@ from quorate.objects.interface import interface_of, raised
 from quorate.objects.raising import error_in
 from quorate.protocol.actor_layout import Actor, partition_of
 from quorate.protocol.actor_records import Letter, encode
-from quorate.testing import QuorateServer
 from support.harness import PATIENCE
 from support.ports import HOST, free_ports
 
-pytestmark = [pytest.mark.process, pytest.mark.short]
+pytestmark = pytest.mark.process
 
-
-@pytest.fixture(scope="module")
-def server():
-    with QuorateServer() as server:
-        yield server
+PARTITIONS = 4
+"""Few, so that a worker starts quickly."""
 
 
 @pytest.fixture
-def run(server, request):
+def run(hosts):
     """Runs ``main(client)`` beside a worker of one class."""
 
     @asynccontextmanager
     async def serving(cls, options):
-        client = quorate.connect(f"{server.hosts}/{quorate.escape(request.node.name)}")
+        client = quorate.connect(hosts)
         listen = f"{HOST}:{free_ports(1)[0]}"
         worker = quorate.worker(client, [cls], listen=listen, **options)
+        worker._settings = worker._settings._replace(partitions=PARTITIONS)
         async with asyncio.timeout(PATIENCE), client, worker:
             yield client
 
@@ -123,6 +120,7 @@ def test_the_other_branch_of_a_failed_gather_changes_nothing(run, method):
     run(Purse, main)
 
 
+@pytest.mark.short
 def test_a_plain_refusal_keeps_the_activation(run):
     """It has left no task."""
 
@@ -155,7 +153,10 @@ def test_a_dropped_message_that_was_read_ahead_does_not_run(run):
     """Its I/O would happen, although its save is refused."""
 
     async def main(client):
-        ann, actor = client.actor("ann", Purse), Actor("Purse", partition_of("ann", 64), "ann")
+        ann, actor = (
+            client.actor("ann", Purse),
+            Actor("Purse", partition_of("ann", PARTITIONS), "ann"),
+        )
         busy = asyncio.ensure_future(ann.add(0, 0.3))
         await asyncio.sleep(0.1)
         await client.send(ann.add, 1, 0.5)
@@ -186,7 +187,10 @@ def test_a_callee_whose_record_was_set_loads_it_and_keeps_its_id(run):
     """The transaction runs again, and the callee's idempotency key is the same."""
 
     async def main(client):
-        ann, path = client.actor("ann", Purse), Actor("Purse", partition_of("bob", 64), "bob")
+        ann, path = (
+            client.actor("ann", Purse),
+            Actor("Purse", partition_of("bob", PARTITIONS), "bob"),
+        )
         await ann.pay("bob")
         await client.set(path.path("state"), (await client.get(path.path("state"))).data)
         first, second = await ann.name_twice("bob")
@@ -329,7 +333,10 @@ def test_a_message_that_was_copied_with_a_high_number_hides_no_other(run):
     """Its number is ahead of the inbox's counter."""
 
     async def main(client):
-        ann, actor = client.actor("ann", Purse), Actor("Purse", partition_of("ann", 64), "ann")
+        ann, actor = (
+            client.actor("ann", Purse),
+            Actor("Purse", partition_of("ann", PARTITIONS), "ann"),
+        )
         letter = Letter("copied", b"add " + encode({"coins": 1}), 0)
         await client.create(actor.path("inbox") + "-0000000042", encode(letter))
         for coins in (101, 103):
@@ -369,11 +376,11 @@ class Curious:
     async def ping(self) -> None: ...
 
 
-def test_a_drain_does_not_wait_for_a_query_that_no_worker_answers(server):
+def test_a_drain_does_not_wait_for_a_query_that_no_worker_answers(hosts):
     """The only worker has released that actor's partition already."""
 
     async def main():
-        async with quorate.connect(f"{server.hosts}/curious") as client:
+        async with quorate.connect(hosts) as client:
             listen = f"{HOST}:{free_ports(1)[0]}"
             worker = await quorate.worker(client, [Curious], listen=listen, drain_ms=600_000).open()
             await client.actor("ann", Curious).ping()

@@ -14,7 +14,6 @@ from quorate.cli.worker import _is_loopback
 from quorate.client import AclEntry, NoAuth, Permission
 from support import ROOT, certificates
 from support.harness import PATIENCE, environment, quorate_command, run_quorate, wait_until
-from support.local_cluster import logged_server
 from support.ports import HOST, free_ports
 from support.till import Till
 
@@ -22,17 +21,6 @@ pytestmark = pytest.mark.process
 
 FILE = ROOT / "tests" / "support" / "till.py"
 TILL = f"{FILE}:Till"
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    with logged_server(tmp_path_factory.mktemp("server")) as node:
-        yield node
-
-
-@pytest.fixture
-def hosts(server, tmp_path):
-    return f"{server.hosts}/{tmp_path.name}"
 
 
 @pytest.fixture
@@ -59,7 +47,6 @@ def start(hosts):
         process.communicate()
 
 
-@pytest.mark.short
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_a_signal_drains(start, client, number):
     """The running command is saved and answered, and the exit code is 0."""
@@ -126,6 +113,7 @@ def test_metrics_and_warnings(start, client):
     assert [name for name in names if f"`{name}`" not in manual] == []
 
 
+@pytest.mark.short
 def test_private_actors_need_the_login(start, hosts, client):
     """Others cannot read the secret."""
     start("--private", "--auth", "ann:pw")

@@ -24,15 +24,8 @@ from quorate.client.clock import now_ms
 from quorate.client.sync.lane import Lane
 from quorate.client.sync.loop_thread import LoopThread
 from support.harness import PATIENCE, wait_until
-from support.local_cluster import logged_server
 
 pytestmark = pytest.mark.process
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    with logged_server(tmp_path_factory.mktemp("server")) as node:
-        yield node
 
 
 @pytest.fixture
@@ -121,7 +114,6 @@ def test_a_lone_caller_does_not_post_to_the_clients_thread(client, posts):
     assert len(posts) < 100
 
 
-@pytest.mark.short
 def test_a_handler_may_raise_at_every_instruction_of_a_write(client):
     """The exception arrives, the write happens at most once, and the connection stays usable."""
     client.create("/raised")
@@ -184,7 +176,6 @@ def warm(client):
     return lock
 
 
-@pytest.mark.short
 def test_a_free_lock_does_not_post_to_the_clients_thread(client, posts):
     """Nor do the calls in its block, except when the machine stalls."""
     lock, fence = warm(client), 0

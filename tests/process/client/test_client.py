@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -12,17 +11,11 @@ import pytest
 import quorate
 from quorate.cli.dev_authority import DevAuthority
 from quorate.client import (
-    CREATOR_ACL,
-    READ_ACL,
     AclEntry,
     AuthFailed,
-    BadVersion,
     Client,
     EventKind,
     NoAuth,
-    NodeExists,
-    NoNode,
-    NotEmpty,
     OutcomeUnknown,
     Permission,
     Sasl,
@@ -32,136 +25,11 @@ from quorate.client import (
 from support.certificates import client_context
 from support.harness import PATIENCE, Cluster
 from support.ports import HOST, free_ports
-from support.services import STABLE_LEADER_VARIABLES, SYSTEMS, Ensemble, needs_zookeeper
+from support.services import Ensemble, needs_zookeeper
 
 pytestmark = pytest.mark.process
 
 
-@pytest.fixture(scope="module", params=SYSTEMS)
-def ensemble(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Ensemble]:
-    directory = tmp_path_factory.mktemp(request.param)
-    with Ensemble(request.param, directory, **STABLE_LEADER_VARIABLES) as servers:
-        yield servers
-
-
-@pytest.mark.short
-def test_zk_1_every_operation(ensemble: Ensemble) -> None:
-    """Each call does what it says, and each refusal is an exception of its own (ZK-1)."""
-
-    async def scenario() -> None:
-        async with quorate.connect(f"{ensemble.hosts}/every") as client:
-            await client.ensure("/")
-            await write_and_read(client)
-            await delete_in_every_way(client)
-            await change_together(client)
-            await guard_access(client)
-            assert client.exactly_once is (ensemble.system == "quorate")
-
-    asyncio.run(scenario())
-
-
-async def write_and_read(client: Client) -> None:
-    created = await client.create("/a", b"one")
-    assert created == "/a"
-    assert created.fence == created.stat.czxid > 0
-    data, stat = await client.get("/a")
-    assert (data, stat) == (b"one", created.stat)
-    changed = await client.set("/a", b"two", version=stat.version)
-    assert changed.version == 1
-    assert await client.exists("/a") == changed
-    assert await client.exists("/b") is None
-    with pytest.raises(BadVersion):
-        await client.set("/a", b"three", version=0)
-    with pytest.raises(NodeExists, match="create /a"):
-        await client.create("/a")
-    with pytest.raises(NoNode):
-        await client.create("/b/c")
-    with pytest.raises(NoNode):
-        await client.get("/b")
-    await client.sync()
-    assert await client.count("/") == 1
-
-
-async def delete_in_every_way(client: Client) -> None:
-    first = await client.create("/q/deep/n-", sequential=True, make_parents=True)
-    second = await client.create("/q/deep/n-", ephemeral=True, sequential=True)
-    assert second.stat.ephemeral_owner == client.session.id
-    assert await client.ephemerals("/q") == [second]
-    assert first < second
-    assert await client.children("/q/deep") == [path.rpartition("/")[2] for path in (first, second)]
-    assert await client.descendants("/q") == ["/q/deep", first, second]
-    with pytest.raises(NotEmpty):
-        await client.delete("/q")
-    await client.delete("/q", recursive=True)
-    await client.delete("/q", missing_ok=True)
-    with pytest.raises(NoNode):
-        await client.delete("/q")
-    await client.create("/container", container=True)
-    await client.delete("/container")
-
-
-async def change_together(client: Client) -> None:
-    async with client.transaction() as together:
-        together.check("/a", version=1)
-        path = together.create("/t-", b"x", sequential=True)
-        stat = together.set("/a", b"three")
-        together.delete("/a", version=2)
-    assert path.value.startswith("/t-0")
-    assert stat.value.version == 2
-    assert await client.exists("/a") is None
-    with pytest.raises(NoNode) as refused:
-        async with client.transaction() as together:
-            together.create("/a")
-            together.set("/b", b"")
-            together.create("/c")
-    assert (refused.value.part, refused.value.path) == (1, "/b")
-    assert await client.exists("/a") is None
-    await client.delete(path.value)
-
-
-async def guard_access(client: Client) -> None:
-    await client.create("/public", acl=READ_ACL)
-    with pytest.raises(NoAuth):
-        await client.set("/public", b"")
-    await client.authenticate("digest", "ann:secret")
-    assert ("digest", "ann") in [(scheme, id_[:3]) for scheme, id_ in await client.whoami()]
-    await client.create("/mine", acl=CREATOR_ACL)
-    entries, stat = await client.get_acl("/mine")
-    assert entries == (AclEntry.digest("ann", "secret"),)
-    await client.set_acl("/mine", [*entries, *READ_ACL], version=stat.aversion)
-    with pytest.raises(BadVersion):
-        await client.set_acl("/mine", entries, version=stat.aversion)
-
-
-@pytest.mark.short
-def test_watches_report_everything_in_order(ensemble: Ensemble) -> None:
-    """A znode's watch and a subtree's, side by side on one path (ZK-7)."""
-
-    async def scenario() -> None:
-        async with quorate.connect(f"{ensemble.hosts}/watched") as client:
-            await client.ensure("/w")
-            znode, tree = client.watch("/w"), client.watch("/w", recursive=True)
-            async with znode, tree:
-                await client.create("/w/a")
-                await client.set("/w/a", b"1")
-                await client.set("/w", b"2")
-                await client.delete("/w/a")
-                await client.delete("/w")
-                seen = [await anext(znode) for _ in range(4)]
-                below = [await anext(tree) for _ in range(5)]
-            assert [(event.kind.value, event.path) for event in below] == [
-                ("created", "/w/a"), ("changed", "/w/a"), ("changed", "/w"),
-                ("deleted", "/w/a"), ("deleted", "/w"),
-            ]  # fmt: skip
-            kinds = [event.kind.value for event in seen]
-            assert kinds == ["children", "changed", "children", "deleted"]
-
-    asyncio.run(scenario())
-
-
-@pytest.mark.short
 @pytest.mark.parametrize("victim", ["its own node", "the leader"])
 def test_zk_6_no_write_is_lost_or_doubled_over_kills(ensemble: Ensemble, victim: str) -> None:
     """Every success is there once, every other write at most once, and no change goes untold.
@@ -285,28 +153,6 @@ def test_uvloop_runs_the_client_too(ensemble: Ensemble) -> None:
     uvloop.run(scenario())
 
 
-def test_closing_a_watch_ends_who_waits_for_it(ensemble: Ensemble) -> None:
-    """A task in ``async for`` is not left behind when another one closes the watch."""
-
-    async def scenario() -> None:
-        async with quorate.connect(ensemble.hosts) as client:
-            watch = await client.watch("/nothing-here").open()
-            waiting = asyncio.create_task(drain_all(watch))
-            await asyncio.sleep(0)  # the task begins to wait
-            await watch.close()
-            assert await waiting == []
-            unopened = client.watch("/nothing-here")
-            await unopened.close()
-            assert await drain_all(unopened) == []
-
-    asyncio.run(asyncio.wait_for(scenario(), PATIENCE))
-
-
-async def drain_all(watch: quorate.client.Watch) -> list[quorate.Event]:
-    return [event async for event in watch]
-
-
-@pytest.mark.short
 def test_one_session_for_threads(ensemble: Ensemble) -> None:
     """The blocking client: the same calls, from many threads, and a clean end."""
     hosts = ensemble.hosts.replace("127.0.0.1", "localhost")  # a name with two addresses
@@ -326,7 +172,6 @@ def test_one_session_for_threads(ensemble: Ensemble) -> None:
         client.get("/a")
 
 
-@pytest.mark.short
 def test_tls_with_certificates_on_both_sides(tmp_path: Path) -> None:
     """A context of Python's own is all it takes; without a certificate the reason is told."""
     authority = DevAuthority(tmp_path / "certs")

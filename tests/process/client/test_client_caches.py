@@ -1,4 +1,4 @@
-"""Caches and ``PARENT_ACL`` in ordinary programs, on real nodes."""
+"""Caches among forks, outages and blocked loops, on real nodes."""
 
 from __future__ import annotations
 
@@ -13,22 +13,20 @@ from contextlib import suppress
 import pytest
 
 import quorate
-from quorate import CREATOR_ACL, PARENT_ACL, READ_ACL, AclEntry
+from quorate import CREATOR_ACL
 from quorate.client.core.cache import LOCKS, lock_of
 from quorate.client.sync.transaction import Transaction
 from support.groups import Groups
 from support.harness import PATIENCE, Cluster, environment, wait_until
-from support.services import SYSTEMS, Ensemble
 
 pytestmark = pytest.mark.process
 
 ANN = ("ann", "secret")
 
 
-@pytest.fixture(scope="module", params=SYSTEMS)
-def hosts(request, tmp_path_factory):
-    with Ensemble(request.param, tmp_path_factory.mktemp(request.param)) as servers:
-        yield servers.hosts
+@pytest.fixture
+def hosts(ensemble):
+    return ensemble.hosts
 
 
 @pytest.fixture
@@ -94,7 +92,6 @@ def race(writing, caches, between=lambda _: None):
         reader.result()
 
 
-@pytest.mark.short
 def test_ch_7_a_znode_and_its_absence_are_served_from_memory(single):
     """Even without a node, but only for the lease."""
     with quorate.connect_sync(single.servers, session_timeout_ms=3_000, hangup_timeout_ms=0) as ann:
@@ -107,15 +104,6 @@ def test_ch_7_a_znode_and_its_absence_are_served_from_memory(single):
             wait_until(lambda: not here.get(timeout_ms=50), PATIENCE, "the end of the lease")
         with pytest.raises(quorate.Unreachable, match="/a was not written"):
             here.set(b"2", timeout_ms=50)
-
-
-def test_threads_chroots_and_caches_of_one_client_agree(hosts, ann, bob, path):
-    """A lock beside them stays held."""
-    with quorate.connect_sync(hosts + path) as inside, ann.lock(path + "-lock"):
-        own = ann.cache(path)
-        race(inside.cache("/"), [own, bob.cache(path)])
-        race(own, [own, ann.cache(path), inside.cache("/")])
-        assert ann.children(path) == []
 
 
 def test_caches_follow_their_znode_and_their_lock_between_groups(tmp_path):
@@ -139,24 +127,6 @@ def test_caches_follow_their_znode_and_their_lock_between_groups(tmp_path):
                     from_memory(cache)
                     ann.cache(path).set(b"new")
                     assert cache.get().data == b"new"
-
-
-def test_conditions_errors_and_plain_writes(ann, bob, path):
-    """A refused write changes nothing, and a plain one arrives by the watch."""
-    cache = ann.cache(path)
-    cache.delete(missing_ok=True)
-    with pytest.raises(quorate.NoNode):
-        cache.set(b"", version=0)
-    with pytest.raises(quorate.UsageError, match="bytes"):
-        cache.set("text")
-    assert cache.set(b"1", version=cache.set(b"0").version).version == 1
-    with pytest.raises(quorate.BadVersion):
-        cache.delete(version=0)
-    assert from_memory(cache).data == b"1"
-    ann.set(path, b"own")
-    assert cache.get().data == b"own"
-    bob.delete(path)
-    wait_until(lambda: cache.get() is None, PATIENCE, "the event")
 
 
 def test_a_writer_that_has_lost_its_turn_queues_again(ann, bob, path, monkeypatch):
@@ -211,23 +181,6 @@ def test_a_cancelled_write_leaves_nothing_stale_and_nothing_behind(hosts, bob, p
     asyncio.run(main())
 
 
-def test_a_closed_or_dropped_cache_lets_go(ann, path):
-    """After its own end or its client's, it serves nothing."""
-    with ann.cache(path) as closed:
-        from_memory(closed)
-        assert len(holds(ann, path)) == 1
-    ann.cache(path).get()
-    wait_until(lambda: not holds(ann, path), PATIENCE, "no hold")
-    with pytest.raises(quorate.ClientClosed):
-        closed.get()
-    with ann.cache(path) as cache:
-        from_memory(cache)
-        ann.close()
-        for call in (cache.get, cache.delete):
-            with pytest.raises(quorate.ClientClosed):
-                call()
-
-
 def test_closing_the_client_ends_the_calls_that_wait(single):
     """They wait for a node."""
 
@@ -253,11 +206,11 @@ with quorate.connect_sync(sys.argv[1], session_timeout_ms=2_000) as client:
 """
 
 
-def test_a_write_outwaits_a_stopped_process_and_a_dead_one(single):
+def test_a_write_outwaits_a_stopped_process_and_a_dead_one(server):
     """Also beyond its request timeout. The first read after the stop is not stale."""
-    command, pipe = [sys.executable, "-c", READING, single.servers], subprocess.PIPE
+    command, pipe = [sys.executable, "-c", READING, server.hosts], subprocess.PIPE
     with (
-        quorate.connect_sync(single.servers, request_timeout_ms=1_000) as ann,
+        quorate.connect_sync(server.hosts, request_timeout_ms=1_000) as ann,
         subprocess.Popen(command, env=environment(), stdin=pipe, stdout=pipe, bufsize=0) as reader,
     ):
         cache = ann.cache("/a")
@@ -340,29 +293,17 @@ print(os.wait()[1])
 """
 
 
-def test_a_fork_while_the_client_first_lends_its_socket_leaves_no_lock(single):
+def test_a_fork_while_the_client_first_lends_its_socket_leaves_no_lock(server):
     """The child's thread would wait for it for ever."""
-    command = [sys.executable, "-c", FORKING_EARLY, single.servers]
+    command = [sys.executable, "-c", FORKING_EARLY, server.hosts]
     assert subprocess.check_output(command, env=environment(), timeout=PATIENCE) == b"0\n"
 
 
-def test_a_cache_gives_only_the_rights_of_the_acl(ann, bob, path):
-    """READ is enough to keep a copy."""
-    ann.cache(path, acl=[*READ_ACL, *CREATOR_ACL]).set(b"1")
-    cache = bob.cache(path)
-    assert from_memory(cache).data == b"1"
-    with pytest.raises(quorate.NoAuth):
-        cache.set(b"2")
-    ann.set_acl(path, CREATOR_ACL)
-    with pytest.raises(quorate.NoAuth):
-        cache.get()
-
-
-def test_a_client_that_is_shut_out_of_the_locks_reads_without_a_copy(single, caplog):
+def test_a_client_that_is_shut_out_of_the_locks_reads_without_a_copy(server, caplog):
     """It is told once, and cannot write past the other caches."""
     with (
-        quorate.connect_sync(single.servers, auth=ANN) as ann,
-        quorate.connect_sync(single.servers) as bob,
+        quorate.connect_sync(server.hosts, auth=ANN) as ann,
+        quorate.connect_sync(server.hosts) as bob,
     ):
         ann.create(LOCKS, acl=CREATOR_ACL)
         cache = bob.cache("/a")
@@ -371,40 +312,3 @@ def test_a_client_that_is_shut_out_of_the_locks_reads_without_a_copy(single, cap
         with pytest.raises(quorate.NoAuth, match=r"/a was not written.*caches\.md"):
             cache.delete()
     assert caplog.text.count("asks the service at each read") == 1
-
-
-def test_ch_12_an_acl_is_inherited_at_creation(hosts, ann, path):
-    """Also through missing parents and a chroot; a later change of the parent's is not."""
-    ann.create(path, acl=CREATOR_ACL, make_parents=True)
-    with quorate.connect_sync(f"{hosts}{path}/root", auth=ANN) as client:
-        client.create("/a/b", acl=PARENT_ACL, make_parents=True)
-        client.create("/a/", acl=PARENT_ACL, sequential=True)
-        client.counter("/c/d", acl=PARENT_ACL).add()
-        client.cache("/e/f", acl=PARENT_ACL).set(b"")
-        client.set_acl(client.create("/g"), PARENT_ACL)
-    own, below = AclEntry.digest(*ANN), ann.descendants(path)
-    wider = ann.create(f"{path}/wider", acl=[*PARENT_ACL, *READ_ACL])
-    ann.set_acl(path, READ_ACL)
-    assert [ann.get_acl(each).entries for each in below] == [(own,)] * 9
-    assert set(ann.get_acl(wider).entries) == {own, *READ_ACL}
-
-
-def test_ch_12_what_cannot_inherit_is_refused(ann, bob, path):
-    """Hidden digests, a missing parent, and the calls that cannot read first."""
-    world = AclEntry(quorate.Permission.READ | quorate.Permission.CREATE, "world", "anyone")
-    ann.create(path, acl=[*CREATOR_ACL, world], make_parents=True)
-    with pytest.raises(quorate.NoAuth, match="ADMIN"):
-        bob.create(f"{path}/a", acl=PARENT_ACL)
-    with pytest.raises(quorate.NoNode):
-        ann.create(f"{path}/a/b", acl=PARENT_ACL)
-    for call in (
-        lambda: ann.transaction().create(path, acl=PARENT_ACL),
-        lambda: ann.lock(path, acl=PARENT_ACL),
-        lambda: ann.barrier(path, 2, acl=PARENT_ACL).wait(),
-        lambda: ann.members(path, acl=PARENT_ACL).join().open(),
-        lambda: ann.job(path, print, every_ms=1_000, acl=PARENT_ACL).open(),
-        lambda: ann.object(path, dict, acl=PARENT_ACL),
-    ):
-        with pytest.raises(quorate.UsageError, match="PARENT_ACL works in"):
-            call()
-    assert ann.children(path) == []

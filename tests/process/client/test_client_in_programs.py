@@ -22,12 +22,6 @@ from support.local_cluster import logged_server
 pytestmark = pytest.mark.process
 
 
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    with logged_server(tmp_path_factory.mktemp("server")) as node:
-        yield node
-
-
 @pytest.fixture
 def client(server):
     with quorate.connect_sync(server.hosts, session_timeout_ms=40_000) as opened:
@@ -77,7 +71,6 @@ def test_a_forked_child_is_told_and_leaves_its_parent_alone(server):
     assert run(server, program) == ["True", "False", "None", "True", "True"]
 
 
-@pytest.mark.short
 def test_only_a_session_with_recipes_ends_with_its_process(server, client):
     """Even if a forked child lives on; other sessions last for their timeout."""
     program = """
@@ -128,7 +121,6 @@ def test_a_signal_handler_may_use_and_close_the_client(server):
     assert run(server, program) == ["400"]
 
 
-@pytest.mark.short
 def test_ctrl_c_during_a_wait_leaves_no_contender(server):
     """The client goes on working."""
     program = """
@@ -146,7 +138,6 @@ def test_ctrl_c_during_a_wait_leaves_no_contender(server):
     assert run(server, program) == ["1"]
 
 
-@pytest.mark.short
 @pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
 def test_blocking_clients_work_under_gevent(server):
     """Several at once, and a greenlet that waits for a lock lets the holder run."""
@@ -209,6 +200,7 @@ def test_a_blocked_event_loop_knows_that_its_hold_is_over(server):
     asyncio.run(scenario())
 
 
+@pytest.mark.short
 def test_recipes_go_on_in_the_next_session(server, caplog):
     """A leader stands again and a member returns; a party is told. The log shows both."""
     caplog.set_level(logging.INFO, "quorate.client")

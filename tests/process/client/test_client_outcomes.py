@@ -14,30 +14,12 @@ from contextlib import AsyncExitStack
 import pytest
 
 import quorate
-from process.client.test_client_recipes import queued
+from process.behaviour.test_calls import NO_DELETE
 from quorate.client import driver
 from quorate.client.core import session
 from support.harness import PATIENCE, wait_until
-from support.local_cluster import logged_server
-from support.services import SYSTEMS, Ensemble
 
 pytestmark = pytest.mark.process
-
-NO_DELETE = [
-    quorate.AclEntry(quorate.Permission.ALL & ~quorate.Permission.DELETE, "world", "anyone")
-]
-
-
-@pytest.fixture(scope="module", params=SYSTEMS)
-def ensemble(request, tmp_path_factory):
-    with Ensemble(request.param, tmp_path_factory.mktemp(request.param)) as servers:
-        yield servers
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    with logged_server(tmp_path_factory.mktemp("server")) as node:
-        yield node
 
 
 @pytest.fixture
@@ -56,6 +38,16 @@ def play(hosts, scenario):
             await scenario(*[await stack.enter_async_context(each) for each in clients])
 
     asyncio.run(run())
+
+
+async def queued(client, path, count):
+    """Wait until a path has this many children."""
+    while True:
+        await client.sync()
+        stat = await client.exists(path)
+        if (stat.num_children if stat else 0) == count:
+            return
+        await asyncio.sleep(0.01)
 
 
 def go_deaf(client):
@@ -243,23 +235,6 @@ def test_a_join_whose_create_was_sent_may_have_happened(server):
             await ann.members("/web").join(b"ann").open()
 
     play(server.hosts, scenario)
-
-
-def test_a_recursive_delete_that_fails_halfway_says_so(ensemble):
-    """In a note on the refusal. The next attempt deletes nothing, and has none."""
-
-    async def scenario(ann, _bob):
-        await ann.create("/tree/free", make_parents=True)
-        await ann.create("/tree/kept", acl=NO_DELETE)
-        await ann.create("/tree/kept/child")
-        with pytest.raises(quorate.NoAuth, match="a part of /tree"):
-            await ann.delete("/tree", recursive=True)
-        assert await ann.children("/tree") == ["kept"]
-        with pytest.raises(quorate.NoAuth) as again:
-            await ann.delete("/tree", recursive=True)
-        assert not hasattr(again.value, "__notes__")
-
-    play(ensemble.hosts, scenario)
 
 
 def test_a_recursive_delete_that_times_out_halfway_may_have_happened(server, monkeypatch):

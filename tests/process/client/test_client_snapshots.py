@@ -1,156 +1,20 @@
-"""``client.snapshot()`` on real nodes: a single cluster, and groups."""
+"""``client.snapshot()`` where only groups have something to show."""
 
-import asyncio
-import random
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import quorate
-from support import shop
 from support.groups import Groups
 from support.harness import PATIENCE, SteadyCluster, run_quorate, wait_until
-from support.shop import Stock
 
 pytestmark = pytest.mark.process
 
-OBJECTS = ["--objects", f"{shop.__file__}:Stock"]
-ACCOUNTS = [f"/bank/{number}" for number in range(12)]
 
-
-@pytest.fixture(scope="module")
-def groups(tmp_path_factory):
-    with Groups(tmp_path_factory.mktemp("groups"), 3, options=OBJECTS) as started:
-        started.start()
-        yield started
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    with SteadyCluster(tmp_path_factory.mktemp("cluster"), 1, OBJECTS) as started:
-        started.start()
-        yield started
-
-
-@pytest.fixture(params=["cluster", "groups"])
-def hosts(request):
-    """With a chroot, below which /bank is spread and filled."""
-    hosts = f"{request.getfixturevalue(request.param).servers}/{request.node.originalname}"
-    with quorate.connect_sync(hosts) as client:
-        client.spread("/bank")
-        for path in ACCOUNTS:
-            client.create(path, b"100")
-    return hosts
-
-
-def total(znodes):
-    return sum(int(znode.data) for znode in znodes.values())
-
-
-@pytest.mark.short
-def test_every_read_answers_as_it_would_have_at_the_cut(hosts):
-    """Later sets, creates, deletes, ACLs and a new shard change no answer."""
-
-    def everything(reader):
-        reads = (reader.get, reader.children, reader.children_data, reader.descendants)
-        reads += (reader.count, reader.get_acl, reader.exists)
-        answers = [read(path) for read in reads for path in ("/", "/bank", "/bank/1", "/late")]
-        return [*answers, reader.exists("/bank/new")]
-
-    with quorate.connect_sync(hosts) as client:
-        client.create("/late", b"early")
-        before = everything(client)
-        with client.snapshot() as then:
-            client.set("/bank/2", b"0")
-            client.delete("/bank/1")
-            client.create("/bank/new/below", make_parents=True)
-            client.set_acl("/bank", quorate.READ_ACL)
-            client.place("/late", group=2)
-            client.set("/late", b"late")
-            assert everything(then) == before
-            with pytest.raises(quorate.NoNode, match="get /bank/new"):
-                then.get("/bank/new")
-
-
-def test_an_object_answers_queries_as_of_the_cut_and_takes_no_command(hosts):
-    """Its later commands are not seen."""
-    with quorate.connect_sync(hosts) as client:
-        stock = client.object("/bank/stock", Stock)
-        stock.put("apple", 3)
-        with client.snapshot() as then:
-            stock.put("apple", 4)
-            assert (then.object("/bank/stock", Stock).total(), stock.total()) == (3, 7)
-            with pytest.raises(quorate.UsageError, match="runs no command"):
-                then.object("/bank/stock", Stock).put("pear", 1)
-
-
-def test_a_snapshot_is_read_only_in_its_block(hosts):
-    """Before and after it, and with bad arguments, the error says what to do."""
-    with quorate.connect_sync(hosts) as client:
-        then = client.snapshot()
-        with pytest.raises(quorate.UsageError, match="only inside `with client"):
-            then.get("/bank")
-        with then:
-            then.get("/bank")
-        with pytest.raises(quorate.UsageError, match="only inside"):
-            then.children_data("/bank")
-        with pytest.raises(quorate.UsageError, match="used before"), then:
-            pass
-        with pytest.raises(quorate.UsageError, match="max_age_ms"):
-            client.snapshot(max_age_ms=-1)
-
-
-def test_sp_7_audits_of_many_tasks_and_clients_keep_the_sum_during_transfers(hosts):
-    """Each also sees the write that its own task has just made."""
-
-    async def transfer(change):
-        for path, step in zip(random.sample(ACCOUNTS, 2), (-7, 7), strict=True):
-            change.set(path, b"%d" % (int((await change.get(path)).data) + step))
-
-    async def keep_transferring(client, is_over):
-        while not is_over.is_set():
-            await client.transact(transfer)
-
-    async def audit(client, name):
-        seen = []
-        for _ in range(2):
-            own = await client.create(f"/own-{name}-", sequential=True)
-            async with client.snapshot() as then:
-                assert await then.exists(own)
-                znodes = await then.children_data("/bank")
-            assert total(znodes) == 100 * len(ACCOUNTS)
-            seen.append(sum(znode.version for znode in znodes.values()))
-        return seen
-
-    async def main():
-        async with (
-            quorate.connect(hosts, wait=False) as one,
-            quorate.connect(hosts) as two,
-            asyncio.TaskGroup() as tasks,
-        ):
-            is_over = asyncio.Event()
-            tasks.create_task(keep_transferring(two, is_over))
-            seen = await asyncio.gather(*(audit((one, two)[n % 2], n) for n in range(40)))
-            is_over.set()
-        return seen
-
-    seen = asyncio.run(main())
-    assert all(first <= second for first, second in seen)
-    assert max(map(max, seen)) > 0
-
-
-def test_threads_take_snapshots_and_share_one(hosts):
-    """Both at once, on one client."""
-    with quorate.connect_sync(hosts) as client, client.snapshot() as shared:
-
-        def audit(_number):
-            with client.snapshot() as own:
-                return total(own.children_data("/bank")), total(shared.children_data("/bank"))
-
-        client.set("/bank/0", b"101")
-        with ThreadPoolExecutor(8) as pool:
-            assert set(pool.map(audit, range(16))) == {(1_201, 1_200)}
+@pytest.fixture
+def groups(clusters):
+    return clusters["three_groups"].groups
 
 
 def test_max_age_accepts_an_older_cut_also_of_another_client(groups):

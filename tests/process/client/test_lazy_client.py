@@ -11,20 +11,11 @@ import pytest
 
 import quorate
 from process.client.test_client_in_programs import run
-from support.local_cluster import logged_server
 
 pytestmark = pytest.mark.process
 
 GEVENT = "import gevent.monkey; gevent.monkey.patch_all()"
 needs_gevent = pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    with logged_server(
-        tmp_path_factory.mktemp("server"), objects="quorate.objects.shipped:Counter"
-    ) as node:
-        yield node
 
 
 def test_it_opens_once_at_first_use_and_stays_closed(server):
@@ -73,7 +64,7 @@ def test_first_calls_in_an_outage_fail_as_later_ones_do(server):
 
 @pytest.mark.parametrize(
     "patch",
-    [pytest.param("", marks=pytest.mark.short), pytest.param(GEVENT, marks=needs_gevent)],
+    ["", pytest.param(GEVENT, marks=needs_gevent)],
     ids=["threads", "gevent"],
 )
 def test_a_forked_child_has_its_own_session_and_leaves_the_parents_alone(server, patch):

@@ -1,92 +1,50 @@
-"""Every call, watch, recipe, job and object of both clients, on real groups.
+"""Both clients on a tree that lies in several groups at once.
 
 The clients enter through group 3. Their chroot is in group 1, ``/far`` is placed in group 2, and
-``/wide`` is spread. Each scenario is written for asyncio, and translated for the blocking client.
+``/wide`` is spread.
 """
 
 from __future__ import annotations
 
 import asyncio
-import inspect
 import os
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
-import sync_twin
 
 import quorate
 from faults.nemesis import pause
 from quorate import EventKind, State
 from quorate.objects.shipped import Counter, Queue
-from support.groups import Groups
-from support.harness import PATIENCE
+from support.behaviour import behaviour
+from support.behaviour_site import WAIT_MS
 
 pytestmark = pytest.mark.process
 
-WAIT_MS = PATIENCE * 1000
 NAMES = [f"name-{number:02}" for number in range(20)]
 
-
-@pytest.fixture(scope="module")
-def groups(tmp_path_factory):
-    options = ["--objects", "quorate.objects.shipped:Counter,quorate.objects.shipped:Queue"]
-    with Groups(tmp_path_factory.mktemp("groups"), count=3, options=options) as started:
-        started.start()
-        yield started
+in_both_clients = behaviour(under=["three_groups"])
 
 
 @pytest.fixture
-def hosts(groups, request):
-    hosts = f"{groups[3].servers}/{request.node.name}"
-    with quorate.connect_sync(hosts) as client:
+def groups(clusters):
+    return clusters["three_groups"].groups
+
+
+@pytest.fixture(autouse=True)
+def hosts(clusters, monkeypatch):
+    """Lays out the chroot that the test's site gets too."""
+    cluster = clusters["three_groups"]
+    root = cluster.new_root()
+    monkeypatch.setattr(cluster, "new_root", lambda: root)
+    with quorate.connect_sync(cluster.hosts(root)) as client:
         client.place("/far", group=2)
         client.spread("/wide")
-    return hosts
-
-
-async def together(*calls):
-    return await asyncio.gather(*(call() for call in calls))
-
-
-def together_in_threads(*calls):
-    with ThreadPoolExecutor(len(calls)) as pool:
-        return [each.result() for each in [pool.submit(call) for call in calls]]
-
-
-def in_both_clients(scenario):
-    """Turn ``async def scenario(ann, bob)`` into a test; ``bob`` learns of groups late."""
-
-    async def with_asyncio(hosts):
-        async with (
-            asyncio.timeout(2 * PATIENCE),
-            quorate.connect(hosts) as ann,
-            quorate.connect(hosts, wait=False) as bob,
-        ):
-            await scenario(ann, bob)
-
-    def blocking(hosts):
-        source = inspect.getsource(scenario).partition("@in_both_clients\n")[2]
-        blank = "\n" * inspect.getsourcelines(scenario)[1]
-        names = globals() | {"together": together_in_threads}
-        exec(compile(blank + sync_twin.translate(source), __file__, "exec"), names)
-        bob = quorate.connect_sync(hosts, lazy=True)
-        try:
-            with quorate.connect_sync(hosts) as ann:
-                names[scenario.__name__](ann, bob)
-        finally:
-            bob.close()
-
-    @pytest.mark.parametrize("kind", ["asyncio", "blocking"])
-    def test(hosts, kind):
-        return blocking(hosts) if kind == "blocking" else asyncio.run(with_asyncio(hosts))
-
-    test.__doc__ = scenario.__doc__
-    return test
+    return cluster.hosts(root)
 
 
 @in_both_clients
-async def test_the_layout_is_shown_within_the_chroot(ann, bob):
+async def test_the_layout_is_shown_within_the_chroot(site, ann, bob):
     """Placing and spreading are idempotent, and what cannot be done is refused in words."""
     assert [await bob.group_of(path) for path in ("/", "/far", "/far/missing")] == [1, 2, 2]
     before = await ann.groups()
@@ -108,7 +66,7 @@ async def test_the_layout_is_shown_within_the_chroot(ann, bob):
 
 
 @in_both_clients
-async def test_plain_calls_find_their_group(ann, bob):
+async def test_plain_calls_find_their_group(site, ann, bob):
     """One tree is read and written, whichever group owns a path."""
     made = await bob.create("/far/a/b", b"1", make_parents=True)
     paths = [await bob.create(f"/wide/{name}", name.encode()) for name in NAMES]
@@ -130,7 +88,7 @@ async def test_plain_calls_find_their_group(ann, bob):
 
 
 @in_both_clients
-async def test_identities_and_ephemerals_hold_in_all_groups(ann, bob):
+async def test_identities_and_ephemerals_hold_in_all_groups(site, ann, bob):
     """They also reach groups that the client uses later, and end with the client."""
     await bob.authenticate("digest", "bob:secret")
     assert ("digest", "bob") in await bob.whoami()
@@ -152,7 +110,7 @@ async def test_identities_and_ephemerals_hold_in_all_groups(ann, bob):
 
 
 @in_both_clients
-async def test_watches_report_from_all_groups(ann, bob):
+async def test_watches_report_from_all_groups(site, ann, bob):
     """Each change is reported once, also below a path that is placed while it is watched."""
     paths = ["/far/a", "/near", *(f"/wide/{name}" for name in NAMES)]
     async with bob.watch("/", recursive=True) as everything, bob.watch("/wide") as listing:
@@ -170,28 +128,10 @@ async def test_watches_report_from_all_groups(ann, bob):
         assert await value.next(timeout_ms=WAIT_MS) == await value.get() == 7
 
 
-@pytest.mark.short
 @in_both_clients
-async def test_transfers_across_groups_keep_the_sum(ann, bob):
-    """Functions that read run again after a conflict, and an audit sees no half of a transfer."""
-    paths = [await bob.create(path, b"0") for path in ("/far/a", "/near", "/wide/a", "/wide/b")]
-
-    async def pay(change):
-        for path, amount in zip(paths, (-3, 1, 1, 1), strict=True):
-            change.set(path, b"%d" % (int((await change.get(path)).data) + amount))
-
-    async def audit(change):
-        wide = [f"/wide/{name}" for name in await change.children("/wide")]
-        amounts = [int((await change.get(path)).data) for path in (*paths[:2], *wide)]
-        return sum(amounts)
-
-    calls = [lambda: ann.transact(pay), lambda: bob.transact(pay), lambda: bob.transact(audit)]
-    assert await together(*calls * 3) == [None, None, 0] * 3
-    assert (await ann.transact(lambda change: change.get("/far/a"))).data == b"-18"
-
-
-@in_both_clients
-async def test_a_transaction_across_groups_has_the_results_and_errors_of_one_cluster(ann, bob):
+async def test_a_transaction_across_groups_has_the_results_and_errors_of_one_cluster(
+    site, ann, bob
+):
     """Each new znode has its own group's zxid, and a refused part has the caller's number."""
     async with bob.lock("/wide/lock") as hold:
         async with bob.transaction(under=hold) as change:
@@ -215,7 +155,7 @@ async def test_a_transaction_across_groups_has_the_results_and_errors_of_one_clu
 
 
 @in_both_clients
-async def test_locks_exclude_in_any_group(ann, bob):
+async def test_locks_exclude_in_any_group(site, ann, bob):
     """A holder sees what the last one wrote in another group, and fences rise."""
     async with bob.lock("/far/lock", note="bob") as hold:
         assert hold.is_sure
@@ -230,7 +170,7 @@ async def test_locks_exclude_in_any_group(ann, bob):
             await client.set("/near", b"%d" % (int((await client.get("/near")).data) + 1))
             fences.append(own.fence)
 
-    await together(*[lambda: add(ann), lambda: add(bob)] * 4)
+    await site.together(*[lambda: add(ann), lambda: add(bob)] * 4)
     assert fences == sorted(set(fences))
     assert (await ann.get("/near")).data == b"8"
     async with ann.semaphore("/far/two", 2), bob.semaphore("/far/two", 2) as hold:
@@ -243,7 +183,7 @@ async def test_locks_exclude_in_any_group(ann, bob):
 
 
 @in_both_clients
-async def test_closing_within_a_block_frees_the_locks_of_all_groups(ann, bob):
+async def test_closing_within_a_block_frees_the_locks_of_all_groups(site, ann, bob):
     """The block of a lock in another group than the entry ends, and then all sessions do."""
     states = bob.states()
     await bob.lock("/near").acquire()
@@ -257,7 +197,7 @@ async def test_closing_within_a_block_frees_the_locks_of_all_groups(ann, bob):
 
 
 @in_both_clients
-async def test_the_other_recipes_work_in_any_group(ann, bob):
+async def test_the_other_recipes_work_in_any_group(site, ann, bob):
     """Members, elections, barriers and counters."""
     async with bob.members("/far/web").join(b"bob"), ann.members("/far/web").changes() as seen:
         assert await seen.next() == [b"bob"]
@@ -267,13 +207,13 @@ async def test_the_other_recipes_work_in_any_group(ann, bob):
 
     leader, fence = await bob.election("/far/leader", note="bob").run(lead)
     assert leader == (b"bob", fence)
-    await together(*[each.barrier("/far/both", parties=2).wait for each in (ann, bob)])
-    added = await together(*[each.counter("/wide/n").add for each in (ann, bob)] * 4)
+    await site.together(*[each.barrier("/far/both", parties=2).wait for each in (ann, bob)])
+    added = await site.together(*[each.counter("/wide/n").add for each in (ann, bob)] * 4)
     assert sorted(added) == list(range(1, 9))
 
 
 @in_both_clients
-async def test_a_job_runs_in_any_group(ann, bob):
+async def test_a_job_runs_in_any_group(site, ann, bob):
     """Its work writes to another group under the job's hold."""
 
     async def work(run):
@@ -288,18 +228,18 @@ async def test_a_job_runs_in_any_group(ann, bob):
 
 
 @in_both_clients
-async def test_objects_answer_in_any_group(ann, bob):
+async def test_objects_answer_in_any_group(site, ann, bob):
     """Commands, queries, and a call that is parked until another client's command."""
     for name in NAMES[:6]:
         assert await bob.object(f"/wide/{name}", Counter).add(2) == 2
         assert await ann.object(f"/wide/{name}", Counter).get() == 2
     theirs, ours = (each.object("/far/below/queue", Queue) for each in (ann, bob))
-    job, _ = await together(ours.take, lambda: theirs.put(b"work"))
+    job, _ = await site.together(ours.take, lambda: theirs.put(b"work"))
     assert job.data == b"work"
 
 
 @in_both_clients
-async def test_a_setting_shows_its_clients_own_commit(ann, bob):
+async def test_a_setting_shows_its_clients_own_commit(site, ann, bob):
     """The event comes through another session than the commit's answer."""
     await bob.create("/near")
     await bob.create("/far/limit", b"0")
@@ -312,7 +252,7 @@ async def test_a_setting_shows_its_clients_own_commit(ann, bob):
 
 
 @in_both_clients
-async def test_a_recursive_delete_above_a_shard_deletes_nothing(ann, bob):
+async def test_a_recursive_delete_above_a_shard_deletes_nothing(site, ann, bob):
     """It could not delete the shard's top."""
     await ann.create("/far/kept")
     with pytest.raises(quorate.UsageError, match="/far is placed or spread"):

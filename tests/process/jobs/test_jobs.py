@@ -1,8 +1,6 @@
-"""``client.job`` in both clients, on a real node. The simulator has the faults of its core."""
+"""``client.job`` among threads, forks and outages. The simulator has the faults of its core."""
 
 import asyncio
-import contextvars
-import logging
 import queue
 import subprocess
 import sys
@@ -10,25 +8,19 @@ import threading
 import time
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from itertools import count, pairwise
+from itertools import count
 
 import pytest
 
 import quorate
+from process.behaviour.test_jobs import Gate
 from quorate.protocol import job_record
 from quorate.protocol.job_record import JobRecord
-from quorate.testing import QuorateServer
 from support.harness import PATIENCE, wait_until
 
 pytestmark = pytest.mark.process
 
 PATHS = (f"/jobs/{number}" for number in count())
-
-
-@pytest.fixture(scope="module")
-def server():
-    with QuorateServer() as server:
-        yield server
 
 
 @pytest.fixture
@@ -52,43 +44,6 @@ def on_loop(server, program):
             return await program(client)
 
     return asyncio.run(main())
-
-
-class Gate:
-    """Work in a thread that goes on until the test lets it end."""
-
-    def __init__(self):
-        self.runs, self.may_end = queue.Queue(), threading.Event()
-
-    def __call__(self, run):
-        self.runs.put(run)
-        assert self.may_end.wait(PATIENCE)
-
-    def next(self):
-        return self.runs.get(timeout=PATIENCE)
-
-
-@pytest.mark.short
-def test_processes_share_the_occurrences_across_takeovers(server, client, path):
-    """With ``missed="all"`` each occurrence runs once, in order, whoever leads."""
-    dues = []
-    with quorate.connect_sync(server.hosts) as other:
-        jobs = [
-            each.job(path, lambda run: dues.append(run.due), every_ms=20, missed="all")
-            for each in (client, other)
-        ]
-        for job in jobs:
-            job.open()
-        for turn in range(4):
-            wait_until(lambda seen=len(dues) + 2: len(dues) > seen, PATIENCE, "three more runs")  # noqa: B008
-            jobs[turn % 2].close()
-            jobs[turn % 2].open()
-        for job in jobs:
-            job.close()
-    wait_until(lambda: client.children(path) == ["__job__"], PATIENCE, "an empty queue")
-    assert {b - a for a, b in pairwise(dues)} == {timedelta(milliseconds=20)}
-    record = record_of(client, path)
-    assert (record.last.outcome, record.missed, record.error) == ("ok", 0, None)
 
 
 def kinds_of_work(seen):
@@ -128,50 +83,6 @@ def test_both_clients_take_every_kind_of_work(server, client, path, kind):
 
     _, is_over, thread = on_loop(server, program)
     assert (is_over, thread) == (False, "quorate-job" if kind == "function" else "MainThread")
-
-
-def test_a_run_writes_under_its_hold_and_sees_the_context(server, client, path):
-    """``run.hold`` guards a transaction during the run, and refuses one afterwards."""
-    tenant = contextvars.ContextVar("tenant")
-
-    async def program(client):
-        runs = asyncio.Queue()
-
-        async def work(run):
-            async with client.transaction(under=run.hold) as change:
-                change.set(path, tenant.get())
-            runs.put_nowait(run)
-
-        tenant.set(b"ann")
-        async with client.job(path, work, cron="* * * * * *"):
-            first, _ = await runs.get(), await runs.get()
-            with pytest.raises(quorate.HoldLostBefore):
-                await work(first)
-
-    on_loop(server, program)
-    assert client.get(path).data == b"ann"
-
-
-@pytest.mark.parametrize("error", [KeyError(1), SystemExit(3), asyncio.CancelledError()], ids=repr)
-def test_an_exception_is_logged_and_the_next_occurrence_runs(server, client, path, caplog, error):
-    """Whatever the work raises ends only that run."""
-
-    async def program(client):
-        calls, again = count(), asyncio.Event()
-
-        async def work(_run):
-            if not next(calls):
-                raise error
-            again.set()
-
-        async with client.job(path, work, every_ms=20):
-            await again.wait()
-
-    on_loop(server, program)
-    (logged,) = [each for each in caplog.records if each.levelno == logging.ERROR]
-    assert (logged.name, logged.exc_info[1]) == ("quorate.work", error)
-    record = record_of(client, path)
-    assert (record.last.outcome, type(error).__name__ in record.error.text) == ("ok", True)
 
 
 def test_a_cancelled_block_waits_for_the_run(server, client, path):
@@ -252,6 +163,7 @@ def test_the_work_can_close_its_own_job(client, path):
     assert len(runs) == 1
 
 
+@pytest.mark.usefixtures("short_log")
 def test_opening_does_not_wait_for_an_outage_to_end(server, client, path):
     """The job begins when the node is back."""
     gate = Gate()
@@ -278,17 +190,6 @@ def test_a_missing_right_is_raised_at_the_start(client, path, below, monkeypatch
 NO_CREATE = [
     quorate.AclEntry(quorate.Permission.READ | quorate.Permission.DELETE, "world", "anyone")
 ]
-
-
-def test_the_job_outlives_its_znodes(client, path, caplog):
-    """It goes on after its whole path was deleted, and says that the record was."""
-    gate = Gate()
-    with client.job(path, gate, every_ms=20):
-        first = gate.next()
-        client.delete(path, recursive=True)
-        gate.may_end.set()
-        assert gate.next().due > first.due
-    assert "its record was deleted" in caplog.text
 
 
 def test_a_clock_that_is_a_year_ahead_is_overruled(client, path, caplog, monkeypatch):
@@ -391,18 +292,6 @@ def test_work_that_closes_its_client_does_not_wait_for_itself(server, path):
     client.close()
 
 
-def test_the_record_is_as_protected_as_its_path(server, client, path):
-    """Whoever could write it could repeat or skip runs."""
-    with quorate.connect_sync(server.hosts, auth=("ann", "secret")) as ann:
-        ann.ensure("/jobs")
-        ann.create(path, acl=[*quorate.CREATOR_ACL, *quorate.READ_ACL])
-        with ann.job(path, print, every_ms=3_600_000):
-            wait_until(lambda: client.exists(f"{path}/__job__"), PATIENCE, "a record")
-    assert record_of(client, path).schedule == "every 1h"
-    with pytest.raises(quorate.NoAuth):
-        client.set(f"{path}/__job__", b"")
-
-
 def test_the_runs_of_the_repeated_hour_differ(client, path):
     """``run.due`` is meant as a key, and Python compares times of one zone without their offset."""
     first_ms = int(datetime(2024, 10, 27, 0, tzinfo=UTC).timestamp()) * 1000
@@ -414,6 +303,14 @@ def test_the_runs_of_the_repeated_hour_differ(client, path):
     assert [due.hour for due in dues] == [2, 2]
     assert len(set(dues)) == 2
     assert dues[1] - dues[0] == timedelta(hours=1)
+
+
+def test_a_cron_line_runs_again_and_again(client, path):
+    """Here at each full second."""
+    runs = queue.Queue()
+    with client.job(path, runs.put, cron="* * * * * *"):
+        first, second = (runs.get(timeout=PATIENCE).due for _ in range(2))
+    assert (first < second, first.microsecond, second.microsecond) == (True, 0, 0)
 
 
 def test_a_long_period_refuses_a_zone(client, path):

@@ -12,22 +12,10 @@ import quorate
 from quorate.cli.main import cli
 from quorate.protocol.job_record import Failure, JobRecord, Occurrence, encode
 from support.harness import PATIENCE, run_quorate, wait_until
-from support.local_cluster import logged_server
 
 pytestmark = pytest.mark.process
 
 NEW = encode(JobRecord("every 1h"))
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    with logged_server(tmp_path_factory.mktemp("server")) as node:
-        yield node
-
-
-@pytest.fixture
-def hosts(server, request):
-    return f"{server.hosts}/{request.node.name}"
 
 
 @pytest.fixture

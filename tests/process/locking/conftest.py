@@ -1,4 +1,4 @@
-"""A node, a client, and processes of ``quorate lock`` and ``quorate lead`` on the path ``/a``."""
+"""A client, and processes of ``quorate lock`` and ``quorate lead`` on the path ``/a``."""
 
 import subprocess
 from contextlib import ExitStack
@@ -7,14 +7,7 @@ import pytest
 
 import quorate
 from support.harness import PATIENCE, environment, quorate_command, wait_until
-from support.local_cluster import logged_server
 from support.lock_commands import sessions
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    with logged_server(tmp_path_factory.mktemp("server")) as server:
-        yield server
 
 
 @pytest.fixture

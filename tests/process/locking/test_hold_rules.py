@@ -13,15 +13,8 @@ from quorate.client.caller import Interruption
 from quorate.client.core.draft import Draft
 from quorate.client.recipes import election
 from quorate.client.recipes.lock import Lock
-from quorate.testing import QuorateServer
 
-pytestmark = [pytest.mark.process, pytest.mark.short]
-
-
-@pytest.fixture(scope="module")
-def hosts():
-    with QuorateServer() as server:
-        yield server.hosts
+pytestmark = pytest.mark.process
 
 
 async def depose(client, hold):
@@ -107,6 +100,7 @@ RULES = [
 ]
 
 
+@pytest.mark.short
 @pytest.mark.parametrize(("scenario", "mutant"), RULES, ids=[rule[1].__name__ for rule in RULES])
 def test_each_rule_is_needed(hosts, monkeypatch, scenario, mutant):
     """What the scenario's name claims is true with the rule, and false without it."""

@@ -32,7 +32,7 @@ BEFORE = (sys.executable, "-c", ODD_PARENT, str(SOURCE))
 @pytest.mark.parametrize(
     "command",
     [
-        pytest.param(["cat", "/proc/self/environ", "/proc/self/limits"], marks=pytest.mark.short),
+        ["cat", "/proc/self/environ", "/proc/self/limits"],
         ["grep", "-E", "^(Sig(Ign|Blk)|Umask)", "/proc/self/status"],
         ["ls", "/proc/self/fd"],
         ["printf", "[%s]", "", "--", "-h", "-c", "a\nb", os.fsdecode(b"\xff")],

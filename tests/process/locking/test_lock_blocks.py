@@ -2,9 +2,6 @@
 
 import asyncio
 import logging
-import os
-import pickle
-import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -14,16 +11,9 @@ from fastapi.concurrency import run_in_threadpool
 
 import quorate
 from quorate.client import clock
-from quorate.testing import QuorateServer
 from support.harness import PATIENCE, wait_until
 
-pytestmark = [pytest.mark.process, pytest.mark.short]
-
-
-@pytest.fixture(scope="module")
-def server():
-    with QuorateServer() as server:
-        yield server
+pytestmark = pytest.mark.process
 
 
 @pytest.fixture
@@ -63,6 +53,7 @@ def run(main):
 # ---- shutdown ----------------------------------------------------------------------------------
 
 
+@pytest.mark.short
 def test_closing_waits_for_a_leader_in_another_thread(server, other, path):
     """The work is told at once and its calls are refused, but its term is not passed on."""
     leads = threading.Event()
@@ -257,55 +248,6 @@ def test_the_halves_of_a_dependency_may_run_in_any_threads(other, path):
 # ---- decorators, skipping, keys ----------------------------------------------------------------
 
 
-def test_a_lock_decorates_a_function(other, path):
-    """The function keeps its name, arguments and result, and runs under the lock."""
-    lock = other.lock(path)
-
-    @lock
-    def bill(amount, *, again=False):
-        return bill(amount) if again else (amount, [each.note for each in lock.contenders()])
-
-    assert bill.__name__ == "bill"
-    assert bill(5) == (5, [f"{socket.gethostname()}:{os.getpid()}".encode()])
-    with pytest.raises(quorate.UsageError, match="not reentrant"):
-        bill(5, again=True)
-    assert lock.contenders() == []
-
-
-def test_work_is_skipped_while_the_lock_is_held(server, other, path):
-    """As a block and as a decorator, also in the asyncio client."""
-
-    async def main():
-        async with quorate.connect(server.hosts) as client:
-            lock = client.lock(path)
-
-            @lock.if_free()
-            async def report():
-                assert await report() is None
-                return len(await lock.contenders())
-
-            with other.lock(path).if_free() as hold:
-                assert hold.is_sure
-                assert await report() is None
-                async with lock.if_free() as none:
-                    assert none is None
-                assert hold.is_sure
-            assert await report() == 1
-            assert await lock.contenders() == []
-
-    run(main())
-
-
-def test_any_text_names_a_lock(other, path):
-    """All are held at once, so no two share a znode, and none blocks the lock on their parent."""
-    keys = ["", ".", "..", "a/b", "a%2Fb", "/", "\0\n", "ü😀", "\udc80", "x" * 9_999, "x" * 9_998]
-    keys += ["a__lock__0000000000", "_c_a-lock-0000000000.delay9999"]
-    holds = [other.lock(path, key=key).try_acquire() for key in keys]
-    assert all(holds)
-    assert other.lock(path).try_acquire()
-    assert not any(other.lock(f"{path}/{quorate.escape(key)}").try_acquire() for key in keys)
-
-
 def test_a_stray_child_does_not_change_a_contenders_name(other, path):
     """Behind a real contender of Curator it takes that label, which kazoo does not know."""
     other.create(f"{path}/row-lock-", sequential=True, make_parents=True)
@@ -316,21 +258,11 @@ def test_a_stray_child_does_not_change_a_contenders_name(other, path):
 # ---- errors ------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("timeout_ms", [0, 300])
-def test_a_busy_lock_names_its_holders(other, path, timeout_ms):
-    """All holders of a semaphore, and not the caller itself."""
-    holds = [other.semaphore(path, 2, note=note).acquire() for note in ("web-3", b"web-4")]
-    with pytest.raises(quorate.LockBusy, match="held by 'web-3', 'web-4'") as caught:
-        other.semaphore(path, 2).acquire(timeout_ms=timeout_ms)
-    assert not isinstance(caught.value, quorate.Unreachable)
-    holders = pickle.loads(pickle.dumps(caught.value)).holders
-    assert [each.fence for each in holders] == [hold.fence for hold in holds]
-
-
 @pytest.mark.parametrize("fault", ["cut", "stop"])
-def test_an_outage_is_not_a_busy_lock(quorate_server, fault):
+@pytest.mark.usefixtures("short_log")
+def test_an_outage_is_not_a_busy_lock(server, fault):
     """Whether the node refuses connections or only falls silent; and it is no reason to skip."""
-    with quorate.connect_sync(quorate_server.hosts) as client, getattr(quorate_server, fault)():
+    with quorate.connect_sync(server.hosts) as client, getattr(server, fault)():
         lock = client.lock("/l", timeout_ms=200)
         with pytest.raises(quorate.TimedOutUnreachable):
             lock.acquire()

@@ -28,7 +28,6 @@ while kill -0 $daemon; do sleep 1 & wait; done
 """
 
 
-@pytest.mark.short
 def test_commands_take_turns_with_rising_fences(start, tmp_path):
     """No two run at once."""
     script = "echo $FENCE >> log; sleep 0.2; echo $FENCE >> log"
@@ -139,6 +138,7 @@ def test_an_outage_is_no_conflict(start, server, client):
             assert finish(process)[:2] == (125, "")
 
 
+@pytest.mark.usefixtures("short_log")
 def test_the_start_without_a_service(start, server, tmp_path):
     """``lead`` and a long ``--wait`` outlast it; a cron job and a wrong certificate fail."""
     authority, (port,) = DevAuthority(tmp_path / "certs"), free_ports(1)

@@ -33,7 +33,6 @@ def move_last_run(client, by_ms):
     client.set(RECORD, job_record.encode(old._replace(last=last)))
 
 
-@pytest.mark.short
 def test_one_of_several_runs_the_command(start, client):
     """The others exit with 0 and without output, during its run and afterwards."""
     processes = [start(f"{ONCE} --note web-{number}", HOLD) for number in range(3)]
@@ -82,6 +81,7 @@ def test_a_run_that_lasts_into_the_next_period(start, client):
     assert finish(waiter) == (0, "ran\n", "")
 
 
+@pytest.mark.short
 def test_a_holder_that_does_not_run_the_command_is_no_reason_to_skip(start, client):
     """It may be another start that dies before it claims the period."""
     with client.lock("/a"):

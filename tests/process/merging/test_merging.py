@@ -1,4 +1,4 @@
-"""``client.merging`` in both clients, on real nodes. The simulator has the faults of its core."""
+"""``client.merging`` among threads, forks and outages. The simulator has the faults of its core."""
 
 import asyncio
 import subprocess
@@ -7,12 +7,13 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, make_dataclass
+from dataclasses import make_dataclass
 from itertools import count
 
 import pytest
 
 import quorate
+from process.behaviour.test_merging import Usage
 from quorate import merging
 from quorate.testing import QuorateServer
 from support.harness import PATIENCE, Cluster, environment, wait_until
@@ -21,19 +22,6 @@ pytestmark = pytest.mark.process
 
 PATHS = (f"/usage/{number}" for number in count())
 WAIT = {"timeout_ms": PATIENCE * 1_000}
-
-
-@dataclass
-class Usage:
-    total: merging.Count
-    visitors: merging.Set[str]
-    carts: merging.Map[str, merging.Versioned[list[str]]]
-
-
-@pytest.fixture(scope="module")
-def server():
-    with QuorateServer() as server:
-        yield server
 
 
 @pytest.fixture
@@ -57,7 +45,6 @@ def total_at(client, path):
     return client.merging(path, Usage).settled().total.so_far()
 
 
-@pytest.mark.short
 def test_a_seal_has_exactly_the_updates_that_did_not_raise(server, client, path):
     """Threads add without pause, while an asyncio client waits for a threshold and seals."""
     made = [0] * 3
@@ -110,6 +97,7 @@ def test_the_value_does_not_grow_with_its_replicas(client, path):
     assert (sizes[-1], client.children(path)) == (sizes[10], [])
 
 
+@pytest.mark.usefixtures("short_log")
 def test_bl_9_concurrent_writes_are_siblings_until_one_replaces_them(server, client, other, path):
     """A map of vector clocks converges, after a replica was cut off and its session expired."""
     with client.merging(path, Usage) as one, other.merging(path, Usage) as two:
@@ -169,49 +157,6 @@ def test_a_full_value_returns_what_did_not_fit_and_goes_on_counting(client, path
     assert saved.total.so_far() == 3
 
 
-def test_a_deleted_value_begins_again(client, path, caplog):
-    """The replica says so, and shows what a new one would."""
-    with client.merging(path, Usage) as usage:
-        usage.state.total.add(7)
-        usage.state.visitors.add("ada")
-        usage.flush()
-        client.delete(path, recursive=True)
-        wait_until(lambda: "has gone back" in caplog.text, PATIENCE, "the warning")
-        usage.state.total.add()
-        assert usage.settled() == usage.state
-        assert (usage.state.total.so_far(), len(usage.state.visitors)) == (1, 0)
-
-
-def test_a_flush_after_a_reset_has_stored_its_updates(client, path):
-    """Also one that the old value had, and when the replica may not delete its old znode."""
-    no_delete = quorate.Permission.ALL & ~quorate.Permission.DELETE
-    with client.merging(path, Usage, every_ms=1e6) as usage:
-        usage.state.visitors.add("ada")
-        usage.flush()
-        client.set_acl(path, [quorate.AclEntry(no_delete, "world", "anyone")])
-        client.set(path, b"")
-        usage.state.visitors.add("ada")
-        with pytest.raises(quorate.OutcomeUnknown, match="deleted or restored"):
-            usage.flush()
-        usage.take_unsaved()
-        usage.state.total.add(5)
-        assert usage.settled().total.so_far() == 5
-        client.set_acl(path, quorate.OPEN_ACL)
-
-
-def test_rows_out_of_order_are_refused_until_they_are_restored(client, path):
-    """The node would not find them."""
-    with client.merging(path, Usage) as usage:
-        good = client.get(path).data
-        client.set(path, good + b"field a\tCount\n")
-        usage.state.total.add()
-        for call in (usage.flush, client.merging(path, Usage).open):
-            with pytest.raises(quorate.UsageError, match="was edited"):
-                call()
-        client.set(path, good)
-    assert total_at(client, path) == 1
-
-
 def test_a_large_value_passes_a_small_request_max():
     """An item that cannot is returned. A replica opens with all rows, over several turns."""
     with QuorateServer(request_max="16KiB") as server, quorate.connect_sync(server.hosts) as client:
@@ -225,43 +170,6 @@ def test_a_large_value_passes_a_small_request_max():
             assert len(usage.take_unsaved().visitors) == 1
         with client.merging("/u", Usage) as usage:
             assert (len(usage.state.visitors), usage.state.total.so_far()) == (3_000, 1)
-
-
-def test_what_does_not_fit_the_path_is_refused(client, path):
-    """Other data stays, and a changed lattice is named; a new field is welcome."""
-
-    @dataclass
-    class Changed:
-        total: merging.Max[int]
-
-    @dataclass
-    class Wider(Usage):
-        is_over: merging.Flag
-
-    client.create(f"{path}-text", b"precious", make_parents=True)
-    with pytest.raises(quorate.UsageError, match="no merging value"):
-        client.merging(f"{path}-text", Usage).open()
-    assert client.get(f"{path}-text").data == b"precious"
-    with client.merging(path, Usage) as old, client.merging(path, Wider) as new:
-        with pytest.raises(quorate.InvalidClass, match=r"Changed\.total is a Max"):
-            client.merging(path, Changed).open()
-        new.state.is_over.set()
-        new.state.total.add()
-        old.when(lambda u: u.total.at_least(1), **WAIT)
-
-
-def test_refused_updates_wait_for_the_permission(client, path):
-    """Without WRITE nothing is added or sealed, and nothing is lost."""
-    no_write = quorate.Permission.ALL & ~quorate.Permission.WRITE
-    with client.merging(path, Usage) as usage:
-        client.set_acl(path, [quorate.AclEntry(no_write, "world", "anyone")])
-        usage.state.total.add()
-        for call in (usage.flush, usage.seal, client.merging(path, Usage).open):
-            with pytest.raises(quorate.NoAuth):
-                call()
-        assert total_at(client, path) == 0
-        client.set_acl(path, quorate.OPEN_ACL)
-    assert total_at(client, path) == 1
 
 
 def test_a_seal_in_an_outage_has_its_callers_updates(server, other, path):
@@ -428,18 +336,6 @@ def test_the_replica_of_a_client_begins_again_after_a_close(server, client, path
     client.sync()
     usage.state.total.add()
     assert total_at(client, path) == 2
-
-
-def test_a_replica_follows_its_path_to_another_group():
-    """It keeps its number and its znode there."""
-    with QuorateServer(groups=2) as server, quorate.connect_sync(server.hosts) as client:
-        with client.merging("/a/b", Usage, every_ms=5) as usage:
-            for group in (2, 1, 2):
-                usage.state.total.add()
-                client.move("/a", group=group)
-                usage.state.total.add()
-            assert client.merging("/a/b", Usage).seal(**WAIT).total.so_far() == 6
-        assert client.group_of("/a/b") == 2
 
 
 def test_bl_2_a_threshold_fires_in_a_minority(tmp_path):

@@ -7,7 +7,6 @@ import pytest
 import quorate
 from quorate.client.rules import Peer
 from quorate.merging.rules import Channel, Program, Scratch, Table
-from support.local_cluster import local_cluster
 
 pytestmark = pytest.mark.process
 READERS = ("east", "../wést")
@@ -26,16 +25,16 @@ class Diary(Program):
         yield len(heard), wire.text.upper()
 
 
-def on_cluster(directory, program):
+def on_cluster(hosts, program):
     async def main():
-        async with asyncio.timeout(120), quorate.connect(f"127.0.0.1:{port}") as client:
+        async with asyncio.timeout(120), quorate.connect(hosts) as client:
             await program(client, lambda address: Peer(client, "/diary", Diary, address))
 
-    with local_cluster(directory) as port:
-        asyncio.run(main())
+    asyncio.run(main())
 
 
-def test_bl_7_peers_get_ordered_messages_once_and_in_one_order(tmp_path):
+@pytest.mark.short
+def test_bl_7_peers_get_ordered_messages_once_and_in_one_order(hosts):
     """With concurrent senders, and several waiting receivers for each address."""
 
     async def program(client, peer):
@@ -45,10 +44,10 @@ def test_bl_7_peers_get_ordered_messages_once_and_in_one_order(tmp_path):
         assert east == west
         assert sorted(row.text for row in east) == list("AABCDE")
 
-    on_cluster(tmp_path, program)
+    on_cluster(hosts, program)
 
 
-def test_bl_10_tables_and_messages_outlive_peers_and_nodes(tmp_path):
+def test_bl_10_tables_and_messages_outlive_peers_and_nodes(quorate_server):
     """A turn that fails or is too large changes nothing, and its message stays."""
 
     async def before(client, peer):
@@ -66,5 +65,6 @@ def test_bl_10_tables_and_messages_outlive_peers_and_nodes(tmp_path):
         assert await peer("east").rows("heard") == [(0, "A"), (1, "B")]
         assert await client.children("/diary/inbox-east") == []
 
-    on_cluster(tmp_path, before)
-    on_cluster(tmp_path, after)
+    on_cluster(quorate_server.hosts, before)
+    quorate_server.restart()
+    on_cluster(quorate_server.hosts, after)

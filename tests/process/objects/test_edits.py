@@ -6,8 +6,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from process.operation.test_up import SECONDS, Up, running
+from quorate.cli.main import cli
 from support.harness import run_quorate
 from support.ports import HOST, free_base_port
 
@@ -41,8 +43,8 @@ class Site:
             up.process.wait(SECONDS)
 
     def shell(self, *arguments: str) -> str:
-        done = run_quorate("shell", *self.servers, *arguments, seconds=SECONDS)
-        assert done.returncode == 0, done.stderr
+        done = CliRunner().invoke(cli, ["shell", *self.servers, *arguments], catch_exceptions=False)
+        assert done.exit_code == 0, done.output
         return done.stdout.strip()
 
 

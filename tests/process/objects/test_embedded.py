@@ -103,7 +103,6 @@ def test_three_members_share_objects_and_outlive_their_leader(tmp_path):
     asyncio.run(main())
 
 
-@pytest.mark.short
 def test_a_member_joins_nodes_of_quorate_serve(tmp_path):
     """It has caught up when its block begins."""
     with Cluster(tmp_path, 1, ["--objects", "quorate.objects.shipped:Counter"]) as cluster:
@@ -132,7 +131,6 @@ def process_state():
     )
 
 
-@pytest.mark.short
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
 def test_or_1_a_plain_counter_survives_its_members(tmp_path, monkeypatch, caplog, loop):
     """OR-1, embedded. Members leave the process as it was, and log through its handlers."""

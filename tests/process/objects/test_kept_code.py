@@ -136,7 +136,6 @@ def sell_after(shop: Shop, command: tuple[str, ...]) -> int:
     return shop.call("sell")
 
 
-@pytest.mark.short
 def test_an_edit_takes_effect_when_all_nodes_have_it(tmp_path: Path) -> None:
     """After a rolling restart, and after a crash of all, here a rollback. No result changes."""
     with Shop(tmp_path, 3) as shop:
@@ -234,6 +233,7 @@ def test_a_program_with_its_class_in_main_is_edited_after_a_crash(tmp_path: Path
         assert run.stdout == f"started\n{total}\n", run.stderr
 
 
+@pytest.mark.short
 def test_a_setting_is_changed_after_a_crash(tmp_path: Path) -> None:
     """The replay has the value that the commands had, and then the new one takes effect."""
     with Shop(tmp_path, 1) as shop:

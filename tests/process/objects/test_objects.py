@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
 import json
 import signal
 import threading
@@ -19,8 +18,7 @@ from quorate.objects import blocking
 from quorate.objects.shipped import Semaphore
 from support import plain_counter, shop
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, run_quorate, wait_until
-from support.plain_counter import Counter, Tables, TenCounter
-from support.shop import Awkward, SharedStock, SoldOut, Stock, StockV2
+from support.shop import Awkward, SharedStock, Stock, StockV2
 
 pytestmark = pytest.mark.process
 
@@ -98,59 +96,6 @@ def counting(servers: str, path: str) -> Iterator[list[int]]:
         assert [*seen, stock.put("apple")] == list(range(1, len(seen) + 2))
 
 
-@pytest.mark.short
-def test_or_1_an_unmodified_class_is_served_by_three_processes(client: quorate.SyncClient) -> None:
-    """Its handle has the same methods with the same signatures."""
-    one, ten = client.object("/counters/one", Counter), client.object("/counters/ten", TenCounter)
-    for counter in (one, ten):
-        counter.increment()
-        counter.call(Counter.increment)
-        counter.decrement()
-    assert (one.getvalue(), ten.getvalue()) == (1, 19)
-    assert inspect.signature(client.object("/t", Tables).put) == inspect.signature(Tables().put)
-    with pytest.raises(AttributeError, match="with a query"):
-        _ = one.value
-    with pytest.raises(AttributeError, match="only a command"):
-        one.value = 5
-    with pytest.raises(quorate.CallFailed, match="is a Counter"):
-        client.object("/counters/one", Stock).put("apple")
-    with pytest.raises(quorate.CallFailed, match="add it to --objects"):
-        client.object("/other", type("Other", (Counter,), {})).increment()
-
-
-def test_awaited_calls_wait_time_out_and_are_cancelled(cluster: Cluster) -> None:
-    """Below a chroot; a call that its caller gave up never happens."""
-
-    async def main() -> None:
-        async with quorate.connect(cluster.servers + "/root") as client:
-            stock = client.object("/stock", SharedStock)
-            async with client.watch("/stock") as events:
-                await stock.put("apple", 0)
-                kinds = [(await events.next(timeout_ms=30_000)).kind for _ in range(2)]
-                assert kinds == [quorate.EventKind.CREATED, quorate.EventKind.CHANGED]
-            with pytest.raises(SoldOut):
-                await stock.take("pear")
-            with pytest.raises(quorate.TimedOut):
-                await client.object("/stock", SharedStock, timeout_ms=300).take("apple")
-            for seconds in (0, 0.001, 0.2):  # before it is sent, in flight, parked
-                with pytest.raises(TimeoutError):
-                    await asyncio.wait_for(stock.take("apple"), seconds)
-            await client.sync()
-            takers = asyncio.gather(*(stock.take("apple") for _ in range(3)))
-            while len(await client.children("/stock")) < 3:
-                await asyncio.sleep(0.01)
-            await stock.put("apple", 10)
-            assert (await takers, await stock.total()) == ([9, 8, 7], 7)
-            awkward = client.object("/awkward", Awkward)
-            due_ms = (await awkward.call(Awkward.draw))[2] + 300
-            assert await awkward.call(Awkward.until, due_ms) >= due_ms
-            blobs = await asyncio.gather(*(awkward.blob(60_000) for _ in range(30)))
-            assert blobs == [bytes(60_000)] * 30  # more than the session may keep at once
-            assert await client.children("/stock") == []
-
-    asyncio.run(main())
-
-
 def test_a_cancelled_call_that_has_happened_keeps_its_result(
     cluster: Cluster, client: quorate.SyncClient
 ) -> None:
@@ -178,7 +123,6 @@ def test_a_cancelled_call_that_has_happened_keeps_its_result(
     assert taken == [0, 0]
 
 
-@pytest.mark.short
 def test_or_3_blocked_callers_are_released_after_their_node_and_leader_died(
     cluster: Cluster, client: quorate.SyncClient
 ) -> None:
@@ -226,7 +170,6 @@ def test_or_3_blocked_callers_are_released_after_their_node_and_leader_died(
         bounded.release()
 
 
-@pytest.mark.short
 def test_or_8_any_replica_answers_local_queries_without_the_log(cluster: Cluster) -> None:
     """Even while the other two are frozen."""
     for node in cluster.nodes.values():
@@ -234,22 +177,6 @@ def test_or_8_any_replica_answers_local_queries_without_the_log(cluster: Cluster
             total = client.object("/local", Stock).put("apple")
             with frozen(*(other for other in cluster.nodes.values() if other is not node)):
                 assert client.object("/local", Stock, reads="local").total() == total
-
-
-@pytest.mark.short
-def test_or_9_a_caller_without_the_objects_credentials_is_refused(
-    cluster: Cluster, client: quorate.SyncClient
-) -> None:
-    """Commands need WRITE, and queries READ."""
-    with quorate.connect_sync(cluster.servers, auth=("shop", "token")) as owner:
-        owner.object("/guarded", Stock, acl=quorate.CREATOR_ACL).put("apple")
-        stranger = client.object("/guarded", Stock)
-        with pytest.raises(quorate.NoAuth):
-            stranger.total()
-        owner.set_acl("/guarded", [*quorate.CREATOR_ACL, *quorate.READ_ACL])
-        with pytest.raises(quorate.NoAuth):
-            stranger.take("apple")
-        assert stranger.total() == 1
 
 
 def test_or_10_or_2_crash_comeback_isolation_and_timeout(cluster: Cluster) -> None:
@@ -306,7 +233,6 @@ def test_or_5_or_7_rf_8_the_log_is_compacted_and_every_node_replaced(tmp_path: P
             assert client.object("/early", Stock).total() == total > 0
 
 
-@pytest.mark.short
 def test_a_rolling_upgrade_switches_at_the_end(tmp_path: Path) -> None:
     """Old clients go on calling, and a parked call is served by the new version.
 
