@@ -15,7 +15,6 @@ from kazoo.client import KazooClient
 import quorate
 from quorate.cli import regroup
 from quorate.protocol.shards import range_of
-from support import ROOT
 from support.groups import Groups
 from support.harness import (
     PATIENCE,
@@ -26,6 +25,7 @@ from support.harness import (
     started,
     wait_until,
 )
+from support.releases import release_environ
 
 pytestmark = pytest.mark.process
 
@@ -48,19 +48,6 @@ def newcomer(exits, groups, directory, number, first):
     cluster = exits.enter_context(SteadyCluster(directory, 1, flags))
     cluster.start()
     return cluster
-
-
-def release_in(directory):
-    """The sources of the last release without groups, from the repository's history."""
-    command = ["git", "archive", "7f81bcd", "src"]
-    archive = subprocess.run(
-        command, cwd=ROOT, capture_output=True, check=False
-    )
-    if archive.returncode:
-        pytest.skip("this checkout has no history")
-    directory.mkdir()
-    subprocess.run(["tar", "-x"], cwd=directory, input=archive.stdout, check=True)
-    return directory / "src"
 
 
 def test_a_group_joins_takes_data_and_leaves(tmp_path):
@@ -255,9 +242,8 @@ def test_a_cluster_in_use_becomes_the_first_of_two_groups(tmp_path):
     """Nodes of 7f81bcd are upgraded in turn; writes go on, locks stay, and the client routes."""
     with Groups(tmp_path, count=1, size=3) as groups, ExitStack() as exits:
         cluster, first = groups[1], f"{groups.servers};"
-        released = release_in(tmp_path / "released")
         for node in cluster.nodes.values():
-            node.options, node.environ = [], {"PYTHONPATH": str(released)}
+            node.options, node.environ = [], release_environ("7f81bcd")
         cluster.start()
         client = exits.enter_context(quorate.connect_sync(groups.servers))
         client.create("/count/child", make_parents=True)

@@ -1,0 +1,40 @@
+"""The sources of earlier releases, from the repository's history."""
+
+from __future__ import annotations
+
+import compileall
+import re
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from support import ROOT
+
+_KEPT = ROOT / "build" / "releases"
+_RARELY_RUN = re.compile(
+    r"/src/quorate/(checking|fuzzing|learn|mutants|runpage|simulation|testing)/"
+)
+
+
+def release_environ(commit: str) -> dict[str, str]:
+    """The variables with which a process runs this release; skips the test without history.
+
+    A commit never changes, so all runs and workers share one copy. It has bytecode, since under
+    ``PYTHONDONTWRITEBYTECODE`` each process would compile the sources again.
+    """
+    if not (_KEPT / commit).exists():
+        command = ["git", "archive", commit, "src"]
+        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+        if archive.returncode:
+            pytest.skip(f"the history of this checkout lacks {commit}")
+        _KEPT.mkdir(parents=True, exist_ok=True)
+        with TemporaryDirectory(dir=_KEPT) as place:
+            subprocess.run(["tar", "-x"], cwd=place, input=archive.stdout, check=True)
+            compileall.compile_dir(place, rx=_RARELY_RUN, quiet=1)
+            with suppress(OSError):  # another worker was faster
+                Path(place, "src").rename(_KEPT / commit)
+    assert (_KEPT / commit / "quorate").is_dir()  # or the installed one would run in its place
+    return {"PYTHONPATH": str(_KEPT / commit)}
