@@ -15,14 +15,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
-
-import click
-from click.testing import CliRunner, Result
 
 import quorate
-from quorate.cli.main import main
 from quorate.objects.shipped import Counter
+from released.commands import run
 from released.offered import Facts
 from support.harness import PATIENCE, Cluster, Node, wait_until
 from support.ports import HOST, free_ports
@@ -137,7 +133,7 @@ def _of_commands(cluster: Cluster, directory: Path) -> dict[str, Facts]:
     for name, text in {"history": _HISTORY, "violation": _VIOLATION, "scenario": _SCENARIO}.items():
         places[name] = directory / name
         places[name].write_text(text)
-    saved = _run(f"snapshot save {places['backup']}", environ)
+    saved = run(f"snapshot save {places['backup']}", environ)
     assert saved.exit_code == 0, saved.output
     # Stopped, so that its directory and its recording are whole while commands read them.
     first = cluster.nodes[1]
@@ -162,7 +158,7 @@ def _of_commands(cluster: Cluster, directory: Path) -> dict[str, Facts]:
             objects[0]["outcome"].pop("figures", None)  # its keys say what happened in this run
         found[f"quorate {command} --json"] = {"keys": shape(objects)}
     for command in _FAILING:
-        found[f"quorate {command}"] = {"code": _run(command.format(**fields), environ).exit_code}
+        found[f"quorate {command}"] = {"code": run(command.format(**fields), environ).exit_code}
     return found
 
 
@@ -217,23 +213,17 @@ def _ask_once(node: Node, path: str, content: object) -> tuple[int, str, str]:
         connection.close()
 
 
-def _run(command: str, environ: dict[str, str]) -> Result:
-    """Through ``main``, which turns errors into exit codes; in this process, to be quick."""
-    with patch("sys.argv", ["quorate", *command.split()]):
-        return CliRunner().invoke(click.Command("main", callback=main), env=environ)
-
-
 def _succeeded(command: str, environ: dict[str, str], code: int) -> str:
     """What a command prints. Those about members are refused during a transfer of leadership."""
     if not command.startswith(("cluster ", "status ")):
-        done = _run(command, environ)
+        done = run(command, environ)
         assert done.exit_code == code, f"{command}: {done.output} {done.exception}"
         return done.stdout
     results = []
 
     def is_done() -> bool:
-        _run("cluster wait --timeout 30s", environ)
-        results.append(_run(command, environ))
+        run("cluster wait --timeout 30s", environ)
+        results.append(run(command, environ))
         return results[-1].exit_code == code
 
     with suppress(TimeoutError):

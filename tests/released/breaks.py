@@ -22,6 +22,7 @@ _REMEDIES = {
     "events": "keep the event's name and fields, or name it in CHANGELOG.md (docs/events.md)",
     "models": "keep the name in the catalogue of models",
     "faults": "keep the name: users store scenario files that contain it",
+    "lessons": "accept the old name of the lesson as well",
     "answers": "keep the old keys beside the new ones: programs ignore keys they do not know",
 }
 _SAME = ("code", "default", "same_as", "type", "unpacks", "value", "variable")

@@ -9,6 +9,7 @@
     events      the tables of docs/events.md, likewise
     models      what ``quorate check --models`` lists
     faults      what ``quorate simulate faults`` lists: kinds, plots, actions of scenario files
+    lessons     what ``quorate learn`` lists
 
 ``answers.py`` adds what only running nodes can answer, ``breaks.py`` compares two releases. Each
 kind maps a name to facts about it. Defaults that programs rely on are facts: words, addresses and
@@ -38,6 +39,7 @@ from quorate import pytest_plugin
 from quorate.cli.main import cli
 from quorate.cli.shell.group import COMMANDS as SHELL_COMMANDS
 from quorate.errors import SettingsError
+from quorate.learn.catalogue import LESSONS
 from quorate.node.settings.sources import load_settings
 from support import ROOT
 
@@ -54,12 +56,27 @@ _MODULES = {
     "quorate.simulation.workloads.machines": ["MachineTest"],
     "quorate.simulation.world": ["Dice", "Rng"],
     "quorate.objects.shipped": None,
-    "quorate.objects.blocking": ["Lock", "RLock", "BoundedSemaphore", "Condition", "Barrier"],
+    "quorate.objects.blocking": [
+        *("Lock", "RLock", "BoundedSemaphore", "Condition", "Barrier", "NotAcquired"),
+    ],
     "quorate.testing": None,
     "quorate.checking.recorder": ["Recorder"],
     "quorate.errors": ["NoQuorum"],  # docs/embedded.md
+    "quorate.embedded": ["MemberStart"],
+    "quorate.merging": None,
+    "quorate.merging.calm": ["analyse", "checked"],
+    "quorate.merging.rules": ["Program", "Collection", "Table", "Scratch", "Output", "Channel"],
+    "quorate.client.rules": ["Peer"],
+    "quorate.simulation.rules": ["Peers"],
+    "quorate.testing.actors": ["QuorateActors", "Actors"],
+    "quorate.testing.campaigns": None,
+    "quorate.checking.reading": ["read_history"],
+    "quorate.checking.models": ["model_named"],
+    "quorate.checking.linearizability": ["check"],
+    "quorate.checking.verdict": ["Verdict", "Answer"],
+    "quorate.checking.model": ["Model"],
 }
-_MADE_BY_USERS = {"NotYet", "QuorateServer", "Recorder"}
+_MADE_BY_USERS = {"NotYet", "QuorateServer", "Recorder", "Table", "Channel", "Peer", "Peers"}
 """Classes whose constructors are documented, beside tuples and dataclasses."""
 
 _PROTOCOLS = {
@@ -93,6 +110,7 @@ def offered() -> dict[str, dict[str, Facts]]:
         },
         "models": dict(_models()),
         "faults": dict(_faults()),
+        "lessons": {lesson.name: {} for lesson in LESSONS},
     }
 
 

@@ -71,7 +71,7 @@ class OpenedNode:
 
     def state(self) -> dict[str, Any]:
         """The same as ``stored.py`` records with a client."""
-        digest = f"{self.server.service.tree.digest():016x}"
+        digest = f"{self.server.service.tree.digest():x}"  # as the word `hash` shows it
         state: dict[str, Any] = {"zxid": self.server.status()["zxid"], "digest": digest}
         for path, znode in self.server.service.tree.znodes.items():
             acl = (znode.acl if isinstance(znode, Znode) else OPEN_ACL).entries

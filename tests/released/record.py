@@ -7,16 +7,18 @@ writes ``tests/released/COMMIT/``; COMMIT is the commit that is checked out. Run
 release, and after a format has changed. An existing record is never written again, because users
 have programs and data like it.
 
-    promises.json       what programs rely on (offered.py, answers.py)
-    samples.json        messages between nodes and stored forms, hex by name (samples.py)
+    promises.json       what programs rely on (offered.py, answers.py, group_answers.py)
+    samples.json        messages between nodes and stored forms, hex by name (samples.py, forms.py)
     *.zip               data directories, and a backup (stored.py)
     stored.json         what must be found in them
     objects/            the same for replicated objects (stored_objects.py)
+    application/        the same for groups, actors, jobs and merging values (stored_application.py)
 """
 
 from __future__ import annotations
 
 import json
+import logging
 import os
 import re
 import sys
@@ -28,27 +30,35 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 os.environ["QUORATE_PURE"] = "1"  # compiled functions have no signatures
 
 from released.answers import answers
+from released.group_answers import group_answers
 from released.offered import offered
 from released.samples import encoded_samples
 from released.stored import store
+from released.stored_application import store_application
 from released.stored_objects import store_objects
 
 _INTERNAL = re.compile(
     r"Hold\.(engine|contender)$|\.atexit$|Member\.node_id$|QuorateServer\.port$"
     r"|MachineTest\.(advice|for_replay|why_invalid|processes|show)$"
     r"|Recorder\.(invoke|ok|fail|unknown|history)$"
+    r"|rules\.\w+\.operators$|ScenarioOptions\.(leases|once|append_bytes_max|is_aimed)$"
+    r"|campaigns\.(Failure|Outcome)\.(?!seed$|digest$)"
 )
 """Members without an underscore that the manual does not show, and that may therefore change."""
 
 _SHOWN_FIELDS = re.compile(r"Counter\.value$|Item\.\w+$|Job\.(id|data|attempt|receipt)$")
 """Of the classes in ``quorate.objects``; their other fields are not promised."""
 
+_NO_CONSTRUCTOR = re.compile(r"\.(Run|ThisCall|Verdict|campaigns\.[A-Z]\w+)$")
+"""Records whose fields the manual names, but not in an order."""
+
 
 def promises() -> dict[str, Any]:
     """What this release offers to programs."""
     found = offered()
-    with TemporaryDirectory() as name:
-        return found | {"names": documented(found["names"]), "answers": answers(Path(name))}
+    with TemporaryDirectory() as one, TemporaryDirectory() as other:
+        found["answers"] = answers(Path(one)) | group_answers(Path(other))
+    return found | {"names": documented(found["names"])}
 
 
 def documented(names: dict[str, Any]) -> dict[str, Any]:
@@ -60,6 +70,8 @@ def documented(names: dict[str, Any]) -> dict[str, Any]:
             return bool(_SHOWN_FIELDS.search(path))
         return not _INTERNAL.search(path)
 
+    for path in filter(_NO_CONSTRUCTOR.search, names):
+        names[path].pop("call", None)
     return {path: facts for path, facts in names.items() if is_promised(path)}
 
 
@@ -74,6 +86,7 @@ def write(path: Path, found: dict[str, Any]) -> None:
 
 def main() -> None:
     """Record the release named on the command line."""
+    logging.disable()  # some of the stored work fails on purpose
     (name,) = sys.argv[1:]
     directory = Path(__file__).parent / name
     if (directory / "promises.json").exists():
@@ -85,6 +98,8 @@ def main() -> None:
     write(directory / "stored.json", store(directory))
     (directory / "objects").mkdir()
     write(directory / "objects" / "expected.json", store_objects(directory / "objects"))
+    (directory / "application").mkdir()
+    store_application(directory / "application")
 
 
 if __name__ == "__main__":

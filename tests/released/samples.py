@@ -19,11 +19,15 @@ from quorate.replication.batch import encode_entry, encode_sub_batch, iterate_su
 from quorate.service.batch import (
     AddIdentities,
     Attach,
+    BackupCut,
     Expire,
+    Found,
     Frames,
     Open,
     Reap,
     SilentSession,
+    Switch,
+    Wake,
     encode_run,
     read_run,
 )
@@ -40,6 +44,8 @@ from quorate.storage.record import (
     segment_key,
 )
 from quorate.storage.repair import Marker
+from quorate.tree.audits import Audit
+from released.forms import AGREED, FORMS
 
 _ME = ("digest", "me:hash")
 _ENTRIES = [
@@ -74,6 +80,12 @@ RUNS: dict[str, Any] = {
     "run identities": AddIdentities(0x11, 6, (_ME, ("world", "anyone"))),
     "run expire": Expire(1_700_000_000_000, (SilentSession(0x11, 2, 3, 6),), epoch=8),
     "run reap": Reap((b"/container",)),
+    "run switch": Switch(8, 2, 3, 4, 5, b"Stock"),
+    "run switch with a lineage": Switch(8, 2, 3, 4, 5, b"Stock", b"lineage"),
+    "run wake": Wake(b"/stock"),
+    "run audit": Audit(1, 77, (b"/a", b"/b"), b"data"),
+    "run found": Found(2, 3, b"namespace"),
+    "run backup": BackupCut(9),
 }
 HELLO = Hello("c1" * 16, 2, "d2" * 16, 3, 0x0102030405060708, version=2, version_min=2)
 VERDICTS = {
@@ -110,7 +122,7 @@ def encoded_samples() -> dict[str, bytes]:
     samples["segment header"], chain = encode_segment_header(_STAMP, SEGMENT)
     parts, _ = encode_group(RECORDS, key=_KEY, sequence=9, chain=chain)
     samples["group"] = b"".join(parts)
-    return samples
+    return samples | {name: form.encode(form.value) for name, form in FORMS.items()} | AGREED
 
 
 def check_decoded(name: str, data: bytes) -> None:
@@ -119,6 +131,8 @@ def check_decoded(name: str, data: bytes) -> None:
         assert decode(data) == RAFT[name]
     elif name in RUNS:
         assert read_run(data, 0) == (RUNS[name], len(data))
+    elif name in FORMS:
+        assert FORMS[name].decode(data) == FORMS[name].value
     elif name in VERDICTS:
         assert decode_verdict(data) == VERDICTS[name]
     elif name == "sub-batch":
@@ -147,4 +161,4 @@ def check_decoded(name: str, data: bytes) -> None:
         assert group is not None
         assert group.records == RECORDS
     else:
-        assert name == "entry payload", f"no sample is named {name}"
+        assert name in ("entry payload", *AGREED), f"no sample is named {name}"

@@ -20,18 +20,20 @@ from hashlib import sha256
 from pathlib import Path
 from shutil import rmtree
 from tempfile import TemporaryDirectory
+from time import monotonic
 from typing import Any
 from zipfile import ZIP_DEFLATED, ZipFile
 
 from kazoo.client import KazooClient
 
 from quorate.client import CREATOR_ACL, READ_ACL, AclEntry, Permission, sync
-from support.harness import Cluster, Node, run_quorate, started, wait_until
+from support.harness import PATIENCE, SOURCE, Cluster, Node, run_quorate, started, wait_until
 from support.ports import HOST, free_ports
 
 SUPER = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="  # the password is test: docs/access.md
 OPTIONS = ["--super-digest", SUPER, "--client-address", "none", "--segment-size", "16KiB"]
 SESSION_MS = 40_000
+_AUDIT_SECONDS = 2
 _TTL_MS = 1_000_000_000_000  # 30 years
 
 Listing = dict[str, list[Any]]
@@ -218,6 +220,20 @@ def _state(cluster: Cluster) -> dict[str, Any]:
     return {"zxid": int(zxid, 16), "digest": digest.strip(), **znodes}
 
 
+def wait_audited(node: Node) -> None:
+    """Wait until the log has stood still for longer than an audit of objects takes.
+
+    Without an audit after the last call, the directory would open only under this Python.
+    """
+    seen: dict[int, float] = {}
+
+    def is_still() -> bool:
+        now = monotonic()
+        return now - seen.setdefault(node.status()["last_index"], now) > _AUDIT_SECONDS
+
+    wait_until(is_still, PATIENCE, "the log stands still")
+
+
 def save(node: Node, path: Path) -> None:
     """Have this node take a snapshot, and fetch it."""
     _run("snapshot", "save", str(path), "--admin", f"{HOST}:{node.admin_port}")
@@ -233,5 +249,12 @@ def pack(directory: Path, archive: Path, *further: str) -> None:
     with ZipFile(archive, "w", ZIP_DEFLATED) as packed:
         for path in sorted(directory.rglob("*.q")):  # LOCK is left out: it contains a process id
             packed.write(path, path.relative_to(directory))
+        for path in sorted(directory.rglob("code/*")):
+            data = path.read_bytes()
+            if path.suffix == ".json":  # it says where the classes were on the recording machine
+                data = data.replace(bytes(directory), b"/srv/app").replace(
+                    bytes(SOURCE), b"/srv/lib"
+                )
+            packed.writestr(str(path.relative_to(directory)), data)
         for name in further:
             packed.write(directory / name, name)

@@ -9,7 +9,8 @@ the time of their snapshots, and the classes. ``objects/expected.json`` has:
     cluster     the same at the end
     afterwards  for both, calls of ``quorate shell`` and what they must answer
 
-An object below 512 bytes is stored without calls, so all but the counter and the lock are larger.
+At feature level 1 an object below 512 bytes is stored without calls, so all but the counter and the
+lock are larger. From level 2 on, only the log has calls.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from click.testing import CliRunner
 import quorate
 from quorate.cli.main import cli
 from quorate.objects import blocking, shipped
-from released.stored import StoredCluster, pack, save
+from released.stored import StoredCluster, pack, save, wait_audited
 from support.harness import wait_until
 
 CLASSES = "depot.py"
@@ -119,6 +120,7 @@ def store_objects(directory: Path) -> dict[str, Any]:
                     save(node, place / "backup.q")
                 _write_second_half(client, own, park)
                 after = values(cluster.servers, _PATHS)
+                wait_audited(cluster.leader())
                 cluster.wait_quiet_log()
                 cluster.kill_all()
             finally:

@@ -23,6 +23,7 @@ HERE = Path(__file__).parent
 ARCHIVES = sorted(HERE.glob("*/*.zip"))
 NAMES = [f"{path.parent.name}-{path.stem}" for path in ARCHIVES]
 BACKUPS = [path for path in ARCHIVES if path.stem == "restored"]
+SHORT = HERE / "d4f4c14a" / "single.zip"
 CONFIG = "/zookeeper/config"
 MEMBER = re.compile(r"server\.(\d+)=.*:([a-z]+)")
 
@@ -66,9 +67,12 @@ def test_a_backup_of_a_release_can_be_restored(archive: Path, tmp_path: Path) ->
     opened.close()
 
 
-@pytest.mark.short
 @pytest.mark.process
-@pytest.mark.parametrize("archive", ARCHIVES, ids=NAMES)
+@pytest.mark.parametrize(
+    "archive",
+    [pytest.param(it, marks=[pytest.mark.short] if it == SHORT else []) for it in ARCHIVES],
+    ids=NAMES,
+)
 def test_real_nodes_go_on_in_directories_of_a_release(archive: Path, tmp_path: Path) -> None:
     """Clients find every znode, ephemerals included, and sequential names go on."""
     ZipFile(archive).extractall(tmp_path)

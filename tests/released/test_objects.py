@@ -25,6 +25,7 @@ from released.stored_objects import shell, values
 RELEASES = sorted(path.parent for path in Path(__file__).parent.glob("*/objects"))
 each_release = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
 CALL_HEAD_BYTES = 24  # log time, date and seed
+RECORD_MARK = b"\xff" * 4
 METHOD = re.compile(rb"[a-z_]{3,20}")
 
 
@@ -63,7 +64,7 @@ def first_methods(snapshot: bytes, class_name: str) -> Iterator[bytes]:
 
 @each_release
 def test_calls_lie_in_the_snapshot_and_in_the_log_after_it(release: Path, tmp_path: Path) -> None:
-    """On every node, each large object has calls in both places, and so a restart runs both."""
+    """On every node, each large object is in both places, and so a restart reads both."""
     calls = unpack(release, tmp_path)["calls"]
     directories = sorted(tmp_path.glob("node-*/data"))
     assert len(directories) == 3
@@ -74,12 +75,14 @@ def test_calls_lie_in_the_snapshot_and_in_the_log_after_it(release: Path, tmp_pa
         store.close()
         disk.close()
         for path, (class_name, method) in calls.items():
-            assert any(map(METHOD.fullmatch, first_methods(snapshot, class_name))), path
+            if release.name == "7f81bcd":
+                assert any(map(METHOD.fullmatch, first_methods(snapshot, class_name))), path
+            else:  # from feature level 2 on, a snapshot has the state and no calls
+                assert path.encode() + RECORD_MARK in snapshot, path
             asked = f"{class_name}{method} ".encode()
             assert any(sized(path.encode()) in entry and asked in entry for entry in log), path
 
 
-@pytest.mark.short
 @pytest.mark.process
 @each_release
 def test_nodes_go_on_with_the_objects_of_a_release(release: Path, tmp_path: Path) -> None:

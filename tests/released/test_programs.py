@@ -81,7 +81,6 @@ def base_port() -> str:
     return str(free_ports(30)[0])
 
 
-@pytest.mark.short
 @named("*.py")
 def test_clients_work_with_a_cluster(program: Path, cluster: Cluster, tmp_path: Path) -> None:
     """A program with a client, asyncio or not, gets from real nodes what its pages promised."""
@@ -101,7 +100,6 @@ def test_operators_scripts_run(program: Path, tmp_path: Path) -> None:
     run(program, tmp_path, "sh", program.name, str(tmp_path), BASE=base_port())
 
 
-@pytest.mark.short
 @named("*/main.py")
 def test_programs_with_replicated_objects_run(program: Path, tmp_path: Path) -> None:
     """Hosted objects and embedded members keep what was acknowledged, also when a node dies."""

@@ -10,7 +10,6 @@ few in ``offered.py`` that clients rely on), the words of messages, the order of
 from __future__ import annotations
 
 import json
-from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
@@ -18,11 +17,12 @@ import pytest
 
 from released.answers import answers
 from released.breaks import breaks
+from released.group_answers import group_answers
 from released.offered import offered
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.parent.name for path in HERE.glob("*/promises.json"))
-NEWEST = "7f81bcd"  # it has every kind of promise
+NEWEST = "d4f4c14a"  # it has every kind of promise
 
 
 def promised(release: str) -> Any:
@@ -41,11 +41,11 @@ def test_what_a_release_offered_is_offered_now(release: str, present: Any) -> No
     assert list(breaks(promised(release), present, changelog)) == []
 
 
-@pytest.mark.short
 @pytest.mark.process
-def test_nodes_and_commands_answer_as_they_did(tmp_path: Path) -> None:
-    """Three nodes give every page, every key of what is JSON, and every code of a failure."""
-    now = {"answers": answers(tmp_path)}
+def test_nodes_and_commands_answer_as_they_did(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """A cluster, groups and a machine give every page, key of JSON and code of a failure."""
+    mktemp = tmp_path_factory.mktemp
+    now = {"answers": answers(mktemp("cluster")) | group_answers(mktemp("groups"))}
     assert [message for release in RELEASES for message in breaks(promised(release), now)] == []
 
 
@@ -56,7 +56,7 @@ KINDS = sorted(promised(NEWEST))
 def test_a_name_that_is_gone_is_found(kind: str) -> None:
     """In each kind, and nothing else is reported; the changelog excuses events alone."""
     then = promised(NEWEST)
-    now = deepcopy(then)
+    now = then | {kind: dict(then[kind])}
     lost = sorted(then[kind])[len(then[kind]) // 2]
     del now[kind][lost]
     (message,) = breaks(then, now)

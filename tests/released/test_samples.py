@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import get_args
+from typing import Any, get_args
 
 import pytest
 
+from quorate.client.core.actors.wire import Frame
 from quorate.consensus.raft.messages import RaftMessage
+from quorate.service.batch import Run
 from released import samples
+from released.forms import FORMS
 
 RELEASES = sorted(Path(__file__).parent.glob("*/samples.json"))
 
@@ -17,6 +20,18 @@ RELEASES = sorted(Path(__file__).parent.glob("*/samples.json"))
 def recorded(release: Path) -> dict[str, bytes]:
     found = json.loads(release.read_text(encoding="utf-8"))
     return {name: bytes.fromhex(text) for name, text in found.items()}
+
+
+def fits(name: str, then: bytes, now: bytes) -> bool:
+    if name in FORMS and FORMS[name].may_grow:
+        return is_within(json.loads(then), json.loads(now))
+    return now == then
+
+
+def is_within(then: Any, now: Any) -> bool:
+    if isinstance(then, dict) and isinstance(now, dict):
+        return all(key in now and is_within(then[key], now[key]) for key in then)
+    return now == then
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.parent.name)
@@ -30,10 +45,12 @@ def test_what_a_release_sent_or_stored_means_the_same(release: Path) -> None:
 def test_a_release_understands_what_this_one_sends_and_stores(release: Path) -> None:
     """The same values are encoded to the same bytes, as both releases may be in one cluster."""
     now = samples.encoded_samples()
-    changed = [name for name, data in recorded(release).items() if now[name] != data]
+    changed = [name for name, data in recorded(release).items() if not fits(name, data, now[name])]
     assert changed == []
 
 
-def test_every_message_of_the_engine_has_a_sample() -> None:
+def test_every_message_has_a_sample() -> None:
     """A new kind of message is recorded with the next release."""
     assert {type(sample) for sample in samples.RAFT.values()} == set(get_args(RaftMessage))
+    assert {type(sample) for sample in samples.RUNS.values()} == set(get_args(Run))
+    assert {type(form.value) for form in FORMS.values()} >= set(get_args(Frame))

@@ -1,0 +1,79 @@
+"""An unchanged class gives the same answers after an upgrade as under the release that hosted it.
+
+A real node of each release answers the calls of ``compared_calls.py``. Then this release takes over
+its directory and answers them too, for new objects and for objects that the old one has stored.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from quorate.replication.log_state import LEVEL_MAX
+from released.compared_calls import CALLS, OWN, SHIPPED
+from support.harness import PATIENCE, Node, SteadyCluster, environment, wait_until
+from support.releases import release_environ
+
+pytestmark = pytest.mark.process
+HERE = Path(__file__).parent
+RELEASES = sorted(path.parent.name for path in HERE.glob("*/objects"))
+OBJECTS = (
+    f"{HERE / 'compared_classes.py'}:{','.join(OWN)},quorate.objects.shipped:{','.join(SHIPPED)}"
+)
+BROKEN = {
+    ("7f81bcd", "Guarded"): "__post_init__ no longer checks the state that a command leaves",
+    ("7f81bcd", "Converted"): "a field's value is no longer converted to its annotated type",
+    ("7f81bcd", "Rounded"): "a call no longer sees the decimal context that its module has set",
+    ("7f81bcd", "Lengthy"): "a call of a few milliseconds exceeds the budget of steps",
+}
+
+
+def ask(node: Node, *paths: str) -> list[dict[str, list[str]]]:
+    """With the client of the node's release."""
+    command = [sys.executable, str(HERE / "compared_calls.py"), node.server, *paths]
+    output = subprocess.check_output(command, env=environment() | node.environ, timeout=PATIENCE)
+    return [json.loads(line) for line in output.splitlines()]
+
+
+def is_upgraded(node: Node) -> bool:
+    page = node.status()
+    return page["feature_level"] == LEVEL_MAX and not any(it["waiting"] for it in page["objects"])
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def release(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def answers(release: str, tmp_path_factory: pytest.TempPathFactory) -> Any:
+    """Before the upgrade and after it: those of a new object, and of one that was used once."""
+    with SteadyCluster(tmp_path_factory.mktemp(release), 1, ["--objects", OBJECTS]) as cluster:
+        node = cluster.nodes[1]
+        node.environ = release_environ(release)
+        cluster.start()
+        first, second, stored = ask(node, "/old", "/old", "/stored")
+        assert stored == first
+        assert node.terminate() == 0
+        node.environ = {}
+        cluster.start()
+        wait_until(lambda: is_upgraded(node), PATIENCE, "the level and the classes have followed")
+        cluster.wait_quiet_log()
+        return [first, second], ask(node, "/new", "/stored")
+
+
+@pytest.mark.parametrize("name", CALLS)
+def test_a_class_answers_as_it_did(
+    release: str, answers: Any, name: str, request: pytest.FixtureRequest
+) -> None:
+    """Results have the same values and types, and the same calls raise the same errors."""
+    then, now = ([each[name] for each in rounds] for rounds in answers)
+    assert " = " in then[0][0]  # the old release has really run the class
+    if reason := BROKEN.get((release, name)):
+        request.applymarker(pytest.mark.xfail(reason=reason, strict=True))
+    assert now == then
