@@ -7,6 +7,7 @@ from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import FORMAT, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
+from support.mutants import catches
 
 SEEDS_MAX = 200
 RARE_SEEDS = [54]
@@ -56,6 +57,7 @@ def test_seeds_reach_every_outcome_of_start_up(faults):
     assert not missing
 
 
+@catches("never-gives-up-a-backfill")
 def test_a_node_that_reaches_no_peer_gives_up_its_backfill_and_is_repaired_later():
     """Drawn plans rarely cut a node off for that long; the run checks the repair."""
     writes = [f"client 1 at {number * 50}ms write a {number}" for number in range(1, 30)]

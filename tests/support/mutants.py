@@ -3,6 +3,8 @@
 A mutant of ``quorate.mutants`` is given by its name. A rule that no seed reaches has no place in
 that catalogue, whose mutants ``quorate simulate mutants`` must all catch. Its patch stands beside
 its test, and has the same form: a function that takes ``Patches``.
+
+For a mutant that few seeds catch, ``tests/simulation/mutants/caught.txt`` may name such a test.
 """
 
 from __future__ import annotations

@@ -12,6 +12,7 @@ from quorate.runpage.page import write_page
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Outcome, Run
+from quorate.simulation.scenario import FORMAT, Scenario, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named, workload_names
 
 
@@ -22,6 +23,13 @@ def run_seed(seed: int, options: ScenarioOptions) -> Outcome:
         return Run(scenario).run()
     except Violation as error:
         raise AssertionError(f"seed {seed}, {scenario.summary()}: {error}") from error
+
+
+def scripted(script: str, seed: int) -> Scenario:
+    """Read lines joined by "; ", where ``2 1s get a`` is a step of client 2. Default: one node."""
+    # A semicolon between spaces belongs to a pipeline of the workload ``tree``.
+    text = re.sub(r"(?<! ); ", "\n", f"{FORMAT}; seed {seed}; nodes 1; {script}")
+    return parse_scenario(re.sub(r"(?m)^(\d+) ", r"client \1 at ", text), "script")
 
 
 def add_page(error: BaseException, folder: Path, test: str) -> None:

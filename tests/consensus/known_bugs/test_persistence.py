@@ -64,7 +64,7 @@ def vote_request(term: int) -> VoteRequest:
     return VoteRequest(term, 0, 0, is_pre_vote=False, is_forced=False)
 
 
-@catches("loses-the-vote-on-restart")
+@catches("forgets-whom-it-voted-for", "loses-the-vote-on-restart")
 def test_kb_21_term_vote_and_data_survive_a_restart_of_all() -> None:
     """After all nodes stop at once terms go on, votes stay given, nothing committed is lost."""
     cluster = RaftCluster(3)
@@ -196,7 +196,7 @@ def forgets_its_vote_when_stepping_down(patches: Patches) -> None:
     patches.put(RaftState, "become_follower", forget)
 
 
-@catches(forgets_its_vote_when_stepping_down)
+@catches("counts-answers-to-other-votes", forgets_its_vote_when_stepping_down)
 def test_kb_27_a_vote_stays_given_while_its_term_lasts() -> None:
     """Stepping down within a term, to a leader or by a lost vote, gives no second vote."""
     cluster = RaftCluster(3)

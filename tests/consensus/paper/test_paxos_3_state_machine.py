@@ -9,6 +9,7 @@ from quorate.consensus.study.paxos.engine import WINDOW
 from quorate.consensus.study.paxos.messages import Accept
 from quorate.consensus.study.paxos.synod import Proposal
 from quorate.mutants.catalogue import mutant_named
+from support.mutants import catches
 from support.study_cluster import kinds, led_by_1, propose_to, take_over
 
 
@@ -46,6 +47,7 @@ def test_px_8_3_at_most_alpha_commands_are_unchosen():
     assert cluster.nodes[3].applied == commands
 
 
+@catches("paxos-reports-the-first-ballot")
 def test_3_an_old_value_is_chosen_by_a_new_ballot_and_stays_chosen():
     """In the run of Raft's Fig. 8, the old entry commits without a new one, and survives."""
     cluster = led_by_1("paxos", append_bytes_max=1)

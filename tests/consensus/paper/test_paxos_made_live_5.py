@@ -5,10 +5,12 @@ import pytest
 from quorate.consensus.settings import EngineSettings
 from quorate.consensus.study.paxos.engine import WINDOW, PaxosEngine
 from quorate.consensus.study.paxos.messages import Prepare
+from support.mutants import catches
 from support.raft_cluster import RaftCluster
 from support.study_cluster import answers, led_by_1, propose_to
 
 
+@catches("paxos-promises-during-a-lease")
 def test_pl_2_5_2_the_master_reads_locally_while_no_other_can_be_elected():
     """Heartbeats renew the lease; it ends before the acceptors promise another ballot."""
     cluster = RaftCluster(engine="paxos", settings=EngineSettings(lease_reads=True))

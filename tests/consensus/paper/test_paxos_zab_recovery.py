@@ -166,7 +166,7 @@ def goes_on_before_the_adopted_log_is_durable(patches: Patches) -> None:
     patches.put(StudyEngine, "_advance_campaign", hasty)
 
 
-@catches(goes_on_before_the_adopted_log_is_durable, match=LOST)
+@catches("zab-ranks-by-epoch-alone", goes_on_before_the_adopted_log_is_durable, match=LOST)
 def test_zab_a_candidate_stores_the_history_before_it_accepts_the_epoch():
     """A delivered entry survives although a candidate's disk has room for f.a alone."""
     cluster = led_by_1("zab")

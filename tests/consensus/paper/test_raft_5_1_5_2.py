@@ -15,6 +15,7 @@ from quorate.consensus.raft.messages import (
 )
 from quorate.consensus.raft.state import Role
 from quorate.errors import InvariantBroken
+from support.mutants import catches
 from support.raft_cluster import RaftCluster
 
 
@@ -36,6 +37,7 @@ def test_5_1_a_newer_term_makes_a_leader_follow() -> None:
 
 
 @pytest.mark.parametrize("message", [Append(1, 0, 0, 0, []), Heartbeat(1, 0, 1)])
+@catches("obeys-leaders-of-older-terms")
 def test_5_1_an_older_term_is_answered_with_the_newer(message: Append | Heartbeat) -> None:
     """§5.1: a request of an older term is refused, and its sender learns the newer term."""
     cluster = RaftCluster(3)

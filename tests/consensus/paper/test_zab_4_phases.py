@@ -6,6 +6,7 @@ from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.raft.messages import TermNotice
 from quorate.consensus.study.zab.engine import ZabEngine
 from quorate.consensus.study.zab.messages import AckEpoch, AckNewLeader, Diff, NewEpoch, NewLeader
+from support.mutants import catches
 from support.raft_cluster import RaftCluster
 from support.study_cluster import answers, kinds, led_by_1, propose_to, restart, sent, take_over
 
@@ -47,6 +48,7 @@ def test_zb_2_f_2_1_history_then_accepted_epoch_then_ack(writes):
     assert found == [([], 0, False), ([2], 0, False), ([2], 5, True)][writes]
 
 
+@catches("zab-ranks-by-zxid-alone")
 def test_zb_3_l_1_2_a_later_accepted_epoch_beats_a_later_zxid():
     """A prospective leader drops its own longer history for one with a later f.a."""
     cluster = led_by_1("zab")

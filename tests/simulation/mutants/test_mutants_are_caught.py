@@ -1,55 +1,133 @@
-"""TH-8, PL-11: with any one rule taken out of the real code, an ordinary run breaks a property.
+"""TH-8, PL-11: with any one rule taken out of the real code, a run breaks a property.
 
-``caught.txt`` names a seed that showed each mutant (``quorate simulate mutants``). Exactly that run
-is made here, with the rule missing and with it; the others of a hunt are not repeated.
-A mutant that no run of the hunt showed stands there with a dash: its rule has a test of its own
-among the traces and the known bugs, and random runs are too weak for it.
+``caught.txt`` has a row for each mutant. Most fall to random runs with the options of ``quorate
+simulate mutants``. A rare one has a scenario in ``scripts.py``, or its row names a scripted test.
 """
 
+import ast
+import re
+from functools import cache
 from pathlib import Path
 
 import pytest
 
+from quorate.fuzzing.trial import Failure, Verdict, attempt
 from quorate.mutants.catalogue import mutant_named, mutants
-from quorate.mutants.hunt import Caught, Survived, hunt
-from quorate.simulation.properties import catalogue
+from quorate.mutants.mutant import Mutant
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.properties import Violation, catalogue
+from quorate.simulation.run import Run
+from quorate.simulation.scenario import Scenario
+from quorate.simulation.workloads.catalogue import workload_named
+from support import ROOT, hints
+from support.seeded_runs import scripted
 
-DURATION_US = 20_000_000
-LINES = (Path(__file__).parent / "caught.txt").read_text().splitlines()
-TABLE = [line.split(maxsplit=2) for line in LINES if line and not line.startswith("#")]
-SHOWN = [(name, int(seed), broken) for name, seed, broken in TABLE if seed != "-"]
-RUNS = [  # as with sweeps of seeds, the short tier has a fifth
-    pytest.param(*row, id=row[0], marks=[pytest.mark.long] if number % 5 else [])
-    for number, row in enumerate(SHOWN)
-]
+from .scripts import SCRIPTS
+
+DURATION_US = 6_000_000
+TABLE = hints.read_hints(Path(__file__).with_name("caught.txt"))
+SEEDED = [name for name, row in TABLE.items() if row.seed is not None]
+SHORT = (
+    "commits-with-less-than-a-majority",
+    "writes-the-log-without-fsync",
+    "ignores-versions",
+    "keeps-half-a-command",
+    "saves-without-the-hold",
+    "forgets-with-its-record",
+    "abort-not-recorded",
+)
+"""Nearly every seed catches these, so stale hints do not slow the short tier down."""
+UNEXPECTED = "nothing unexpected happens"
+EXCEPTIONS = {"AssertionError", "InvariantBroken", "IndexError", "KeyError"}
+"""What a row may name instead: a patch that no longer fits raises something unexpected too."""
 
 
-@pytest.mark.parametrize(("name", "seed", "broken"), RUNS)
-def test_th_8_pl_11_mutant_is_caught(name, seed, broken):
-    """Without this rule the run breaks a property."""
-    mutant = mutant_named(name)
-    found = hunt(mutant, mutant.scenario_options(DURATION_US), seed, 1)
-    assert isinstance(found, Caught), f"seed {seed} does not show it any more: hunt again"
-    assert found.property == broken
+def symptom(verdict: Verdict) -> str | None:
+    if not isinstance(verdict, Failure):
+        return None
+    if verdict.broken.name == UNEXPECTED:
+        return re.sub(r"^in group \d+: ", "", verdict.detail).partition(":")[0]
+    return verdict.broken.name
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("seed", sorted({row[1] for row in SHOWN})[:20])
-def test_th_8_the_code_as_it_is_passes(seed):
-    """With all rules in place the same seeds break nothing."""
-    mutant = mutants()[0]
-    assert hunt(None, mutant.scenario_options(DURATION_US), seed, 1) == Survived("none", 1)
+def scenario_of(source: str | ScenarioOptions, seed: int) -> Scenario:
+    if isinstance(source, str):
+        return scripted(source, seed)
+    return draw_scenario(seed, source, workload_named)
 
 
-@pytest.mark.parametrize("mutant", mutants(), ids=lambda mutant: mutant.name)
-def test_every_mutant_finds_the_code_that_it_changes(mutant):
+@cache
+def must_pass(source: str | ScenarioOptions, seed: int) -> None:
+    print(f"seed {seed} without the mutant")
+    Run(scenario_of(source, seed)).run()
+
+
+def catch(mutant: Mutant) -> None:
+    row = TABLE[mutant.name]
+    source = SCRIPTS.get(mutant.name) or mutant.scenario_options(DURATION_US)
+
+    def is_caught(seed: int) -> tuple[bool, int]:
+        with mutant.applied():
+            verdict = attempt(scenario_of(source, seed))
+        if isinstance(verdict, Failure):
+            print(f"seed {seed}: {symptom(verdict)}: {verdict.detail[:200]}")
+        return symptom(verdict) in row.remark.split(" | "), verdict.events
+
+    must_pass(source, row.search(is_caught))
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=() if name in SHORT else pytest.mark.long) for name in SEEDED]
+)
+def test_th_8_pl_11_mutant_is_caught(name):
+    """Without this rule a run breaks a property of its row, and with the rule it passes."""
+    catch(mutant_named(name))
+
+
+def test_a_patch_that_only_crashes_is_not_taken_for_a_catch(monkeypatch):
+    """Not even for a mutant that an assertion of the code reports."""
+    monkeypatch.setattr(hints, "EVENTS_MAX", 2_000)
+    mutant = mutant_named("names-snapshots-after-the-next-entry")
+    with pytest.raises(AssertionError, match="none of 2 seeds"):
+        catch(mutant._replace(patch=lambda patches: patches.put(Run, "_next_step", None)))
+
+
+def test_a_run_that_fails_without_the_mutant_is_not_taken_for_a_catch():
+    """Its violation fails the test."""
+    mutant = mutant_named("ignores-versions")._replace(clients=3)  # options that are in no cache
+    with mutant.applied(), pytest.raises(Violation):
+        catch(mutant._replace(patch=lambda _patches: None))
+
+
+def test_every_mutant_finds_the_code_that_it_changes():
     """Says within a second what was renamed or moved, without a run."""
-    with mutant.applied():
-        pass
+    for mutant in mutants():
+        with mutant.applied():
+            pass
 
 
 def test_every_mutant_is_in_the_table():
     """The table names each mutant once, and properties that exist."""
-    assert sorted(row[0] for row in TABLE) == sorted(mutant.name for mutant in mutants())
-    known = {declared.name for declared in catalogue()}
-    assert {row[2] for row in SHOWN} <= known
+    assert sorted(TABLE) == sorted(mutant.name for mutant in mutants())
+    assert {*SCRIPTS, *SHORT} <= set(SEEDED)
+    known = {declared.name for declared in catalogue()} - {UNEXPECTED} | EXCEPTIONS
+    assert {each for name in SEEDED for each in TABLE[name].remark.split(" | ")} <= known
+
+
+@cache
+def definitions(path: str) -> dict[str, ast.stmt]:
+    """The functions and constants of a module of tests."""
+    body = ast.parse((ROOT / "tests" / path).read_text("utf-8")).body
+    functions = {each.name: each for each in body if isinstance(each, ast.FunctionDef)}
+    return functions | {ast.unparse(it.targets[0]): it for it in body if isinstance(it, ast.Assign)}
+
+
+def test_every_mutant_without_a_seed_has_a_scripted_test():
+    """The test in its row applies mutants, and it or its table of cases names this one."""
+    for name in sorted(TABLE.keys() - SEEDED):
+        path, test = TABLE[name].remark.split("::")
+        module = definitions(path)
+        used = {each.id for each in ast.walk(module[test]) if isinstance(each, ast.Name)}
+        text = "\n".join(ast.unparse(module[each]) for each in {test, *used} & module.keys())
+        assert re.search(r"(catches|must_fail|\.applied)\(", text), name
+        assert f"'{name}'" in text or f".{name.replace('-', '_')}" in text, name

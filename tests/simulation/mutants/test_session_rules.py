@@ -4,17 +4,24 @@ A run stops at its first violation, so some properties are never the first in th
 of them must report a mutant too.
 """
 
+from pathlib import Path
+
 import pytest
 
 from quorate.errors import InvariantBroken
+from quorate.fuzzing.trial import Failure, attempt
 from quorate.mutants.catalogue import mutant_named
 from quorate.simulation.checks.client_guarantees import SessionChecker
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
+from support.hints import read_hints
+from support.seeded_runs import scripted
 
-SEEDS = 60
+from .scripts import SCRIPTS
+
+HINTS = read_hints(Path(__file__).with_name("session_rules.txt"))
 DURATION_US = 12_000_000
 
 QUIET = """quorate scenario 1
@@ -52,35 +59,33 @@ def cut_off():
     return parse_scenario(QUIET.format(nodes=3) + "\n".join(lines), "cut off")
 
 
-def is_reported(name, mutant, first_seed, faults=None):
-    """Whether this property reports the mutant in one of ``SEEDS`` runs."""
-    options = ScenarioOptions(workload="tree", duration_us=DURATION_US, faults=faults)
-    with mutant_named(mutant).applied():
-        for seed in range(first_seed, first_seed + SEEDS):
-            try:
-                Run(draw_scenario(seed, options, workload_named)).run()
-            except InvariantBroken as error:
-                if str(error).startswith(name):
-                    return True
-    return False
+def must_report(mutant, script=None):
+    """Find a run in which the property of the mutant's row is the first to report it."""
+    options = ScenarioOptions(workload="tree", duration_us=DURATION_US)
+
+    def scenario(seed):
+        return scripted(script, seed) if script else draw_scenario(seed, options, workload_named)
+
+    def reports(seed):
+        with mutant_named(mutant).applied():
+            verdict = attempt(scenario(seed))
+        is_first = isinstance(verdict, Failure) and verdict.broken.name == HINTS[mutant].remark
+        return is_first, verdict.events
+
+    Run(scenario(HINTS[mutant].search(reports))).run()
 
 
-@pytest.mark.parametrize(
-    ("name", "mutant", "first_seed"),
-    [
-        ("ephemerals live as long as their session", "leaves-ephemerals-behind", 3),
-        ("replicas hold what the log says", "keeps-expired-sessions", 1),
-    ],
-)
-def test_pl_11_the_property_of_a_rule_reports_its_mutant(name, mutant, first_seed):
+@pytest.mark.long
+@pytest.mark.parametrize("mutant", ["leaves-ephemerals-behind", "keeps-expired-sessions"])
+def test_pl_11_the_property_of_a_rule_reports_its_mutant(mutant):
     """PL-11: some seed violates this property before any other."""
-    assert is_reported(name, mutant, first_seed)
+    must_report(mutant)
 
 
 def test_pl_11_falling_sequence_numbers_are_seen_without_the_log(monkeypatch):
     """PL-11: the order of sequential names is checked even if replies are not."""
     monkeypatch.setattr(SessionChecker, "replies_are_what_the_log_says", lambda *_: None)
-    assert is_reported("sequential names ascend", "counts-sequence-numbers-down", 0)
+    must_report("counts-sequence-numbers-down")
 
 
 @pytest.mark.long
@@ -92,8 +97,8 @@ def test_zk_2_search_finds_stale_answers_without_believing_any_zxid(monkeypatch)
         "sessions_never_see_the_past",
     ):
         monkeypatch.setattr(SessionChecker, name, lambda *_: None)
-    faults = ("partition", "pause")
-    assert is_reported("tree answers are linearizable", "syncs-without-a-quorum", 0, faults)
+    script = SCRIPTS["syncs-without-a-quorum"]
+    must_report("syncs-without-a-quorum", script)
 
 
 @pytest.mark.parametrize(

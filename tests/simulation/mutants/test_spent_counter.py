@@ -31,6 +31,6 @@ def test_recipes_keep_their_promises(seed):
 def test_the_numbers_alone_give_two_holders(monkeypatch):
     """So the runs above depend on the zxids."""
     monkeypatch.setattr(layout, "has_spent_number", lambda _names: False)
-    found = hunt(None, OPTIONS, 1, 5)
+    found = hunt(None, OPTIONS, 1, 40)
     assert isinstance(found, Caught)
     assert found.kind == "safety"

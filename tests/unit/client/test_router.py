@@ -25,6 +25,7 @@ from quorate.client.values import OPEN_ACL, EventKind, State
 from quorate.protocol.groups import Presence
 from quorate.protocol.jute import encode_buffer, encode_strings
 from quorate.protocol.zookeeper import STAT, ErrorCode, EventType, OpCode, encode_reply
+from support.mutants import catches
 from support.scripted_groups import SERVERS, SHARDS, TIMEOUT_MS, GroupStory
 from support.scripted_service import stat
 
@@ -272,6 +273,7 @@ def test_a_listing_that_a_spread_overtakes_is_made_again():
 # ---- reads ---------------------------------------------------------------------------------------
 
 
+@catches("no-sync-on-switch")
 def test_a_read_syncs_only_after_news_from_another_session():
     """Replies and events elsewhere count; its own replies and anyone's pings do not."""
     story = with_groups(2)

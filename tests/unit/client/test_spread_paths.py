@@ -36,7 +36,7 @@ def ignores_ranges(patches):
 
 
 @pytest.mark.parametrize("ranges", [b"", bytes(range(256))])
-@catches(ignores_ranges)
+@catches("ranges-not-checked", ignores_ranges)
 def test_a_listing_starts_again_unless_each_range_is_covered_once(ranges):
     """A gap would lose children, and an overlap may show those that are gone."""
     script = Script()

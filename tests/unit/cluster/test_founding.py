@@ -8,6 +8,7 @@ from quorate.cluster.founding_paxos import Founding
 from quorate.errors import WrongDirectory
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.storage.identity import NOT_FOUNDED, Identity
+from support.mutants import catches
 from support.tasks import PEER, Script
 
 FOUNDERS = {node: f"node-{node}:2281" for node in (1, 2, 3)}
@@ -26,6 +27,7 @@ def test_only_a_founder_that_was_missing_ends_the_pause():
     assert not founder._woken.is_set
 
 
+@catches("founds-alone-without-listening")
 def test_a_single_founder_listens_longer_than_members_pause_between_dials():
     """Otherwise a wiped founder can miss its cluster, and found a second one beside it."""
     script = Script()

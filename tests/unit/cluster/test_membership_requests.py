@@ -20,6 +20,7 @@ from quorate.consensus.engine import (
 from quorate.consensus.member_change import Change, planned
 from quorate.errors import SettingsError
 from quorate.replication.controls import NoteIncarnation
+from support.mutants import catches
 from support.scripted_node import OWN, ScriptedNode
 
 ERA_1 = 1 << 40
@@ -191,6 +192,7 @@ def test_the_log_says_whose_an_id_is_before_the_node_is_added() -> None:
         (9, "was used before, with another data directory"),
     ],
 )
+@catches("lets-operators-add-used-ids")
 def test_an_id_that_the_log_knows_is_refused_by_a_leader_that_met_nobody(
     row: int, words: str
 ) -> None:

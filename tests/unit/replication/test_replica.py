@@ -25,6 +25,7 @@ from quorate.replication.replica import SLICE_BYTES
 from quorate.replication.snapshots import encode_header
 from quorate.replication.turn import Channel
 from support.fake_engine import Bench
+from support.mutants import catches
 
 FOUR = Configuration.of([1, 2, 3, 4])
 
@@ -62,6 +63,7 @@ def test_ra_7_resent_batch_is_applied_once():
     assert bench.replica.statistics().duplicates_refused == 1
 
 
+@catches("applies-batches-of-an-earlier-life")
 def test_gap_and_older_incarnation_are_refused():
     """Batches of one origin apply without gaps, and never from before its last restart."""
     bench = Bench(node_id=1)
@@ -187,6 +189,7 @@ def test_transfer_that_is_given_up_loses_and_repeats_nothing():
     assert proposed == [[b"1"], [b"theirs", b"2"]] or proposed == [[b"1"], [b"2", b"theirs"]]
 
 
+@catches("sends-before-the-disk")
 def test_messages_after_persist_wait_for_the_disk():
     """A vote or acknowledgement leaves only when what it promises is durable."""
     bench = Bench()
@@ -255,6 +258,7 @@ def test_failed_barrier_is_asked_again_of_the_next_leader():
     assert len(bench.engine.of(ReadBarrier)) == 2
 
 
+@catches("lets-time-fall")
 def test_entry_time_never_falls():
     """A new leader whose clocks are behind stamps entries with the last time it knows."""
     bench = Bench(node_id=1)

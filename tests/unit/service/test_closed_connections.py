@@ -8,6 +8,7 @@ import pytest
 
 from quorate.service import service
 from quorate.service.counters import REASONS
+from support.mutants import catches
 
 
 def told(cluster, node=1):
@@ -77,6 +78,7 @@ def test_each_limit_has_its_own_reason(make_cluster, frames):
     ]
 
 
+@catches("serves-clients-of-ended-sessions")
 def test_a_session_that_moves_or_ends_takes_its_connection_along(make_cluster, frames):
     """The old connection is told why it ends, on the node where it is."""
     cluster = make_cluster(nodes=2)

@@ -12,6 +12,7 @@ from quorate.errors import CorruptData, DiskFailed
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
+from support.mutants import catches
 
 SETTINGS = StorageSettings(preallocate_bytes=0, snapshot_block_bytes=64, snapshot_sync_bytes=128)
 META = SnapshotMeta(9, 1, b"members")
@@ -183,6 +184,7 @@ def test_ra_6_every_flipped_byte_of_the_list_costs_time_and_nothing_else() -> No
     assert 0 < size < 200
 
 
+@catches("restores-damaged-snapshots")
 def test_ra_6_a_snapshot_that_is_not_what_was_sent_never_counts() -> None:
     """Every block fits its CRC, the whole not its identity: thrown away, and started again."""
     disk, source = VirtualDisk(), sender()

@@ -21,6 +21,7 @@ from quorate.storage.record import (
 from quorate.storage.recovery import segment_name, segment_numbers
 from quorate.storage.repair import MARKER_NAME, Marker, load_marker, save_marker
 from quorate.storage.survey import newest_hard_state, survey_log
+from support.mutants import catches
 from support.small_log import CLUSTER, DIRECTORY, open_store, payload
 from support.stored_files import content
 
@@ -108,6 +109,7 @@ def test_doubt_stays_through_restarts_until_all_is_back():
     assert is_beginning(whole, 24)
 
 
+@catches("cuts-damage-off-as-if-torn")
 def test_damaged_files_are_kept_for_people_until_the_next_damage():
     """As they were found, byte for byte."""
     disk = log_of(12)
@@ -225,6 +227,7 @@ def test_a_snapshot_of_a_foreign_version_is_never_taken_for_damage():
     assert inspect_directory(disk).verdict is Verdict.UNUSABLE
 
 
+@catches("accepts-torn-records")
 def test_damage_is_refused_where_nobody_else_has_the_entries():
     """A single node keeps everything as it is, and stops."""
     disk = log_of(12)

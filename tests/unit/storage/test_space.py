@@ -12,6 +12,7 @@ from quorate.simulation.model.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.space import SpaceGauge, Write, need_of, next_write
 from quorate.storage.store import Store
+from support.mutants import catches
 from support.store_story import CLUSTER, DIRECTORY, Node
 
 SETTINGS = StorageSettings(
@@ -69,6 +70,7 @@ def test_steps_that_have_room_never_meet_a_full_disk(count: int, size: int) -> N
     assert done
 
 
+@catches("writes-without-asking-for-room")
 def test_votes_may_use_what_writes_may_not() -> None:
     """An eighth of the reserve is theirs."""
     node = running(MARGIN)

@@ -10,6 +10,7 @@ from quorate.simulation.model.disk import VirtualDisk
 from quorate.storage.real_disk import RealDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
+from support.mutants import catches
 
 CLUSTER, DIRECTORY = b"c" * 16, b"d" * 16
 PLAIN = StorageSettings(segment_bytes=1 << 16, preallocate_bytes=1 << 12, snapshot_compression=0)
@@ -98,6 +99,7 @@ def test_nothing_to_persist_costs_nothing():
     assert recorder.take() == []
 
 
+@catches("never-syncs-the-names-of-segments")
 def test_a_new_segment_is_named_durably_before_the_acknowledgement():
     """A created file counts only after the directory's sync."""
     disk = VirtualDisk()
@@ -159,6 +161,7 @@ def test_a_snapshot_that_is_replaced_by_one_of_the_same_index_is_always_readable
     assert read == [b"other"]
 
 
+@catches("writes-snapshots-without-fsync")
 def test_a_snapshot_is_synced_then_renamed_then_the_directory_synced():
     """And an older one goes only after that."""
     disk = VirtualDisk()
@@ -194,6 +197,7 @@ def test_a_big_snapshot_is_synced_while_it_is_written():
     writer.abandon()
 
 
+@catches("drops-the-log-before-the-snapshot-is-durable")
 def test_an_incoming_snapshot_is_durable_before_the_log_is_reset_sn_45():
     """Vote and entries first, then the file, then the reset: known bug 45."""
     disk = VirtualDisk()

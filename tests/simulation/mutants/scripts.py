@@ -1,0 +1,181 @@
+"""Scenarios for mutants that few random runs catch; each catches its mutant within a few seeds.
+
+The seed only draws latencies and timeouts. ``support.seeded_runs.scripted`` reads the short form.
+"""
+
+_WORKER = "settings timeout=500ms hangup=100ms"
+_ACTORS = f"workload actors; duration 2s; 1 0s {_WORKER}; 4 0s settings timeout=3s caller; "
+_TWO_WORKERS = f"{_ACTORS}2 0s {_WORKER}; "
+_JOBS = "workload jobs; duration 6s; "
+_GROUPS = "workload groups; groups 2; duration 3s; "
+_STALLED_MOVE = (
+    "workload moving-locks; groups 2; duration 4s; 2 0s settings entry=1 timeout=1500ms; "
+    "2 0s use permit 4s; 1 1s move 2 2500ms"
+)
+_FOUNDED = "workload cells; nodes 3; set founding 1; 1 1s write a 1; "
+_LATE_DECIDE = (
+    f"{_GROUPS}1 0s settings timeout=10s; 1 1s pause when=prepared for=1500ms; "
+    "1 1s transfer a1 a2 10"
+)
+
+
+def _during_a_claim(fault: str) -> str:
+    """Each occurrence meets the fault one round trip later, so one has its claim in flight."""
+    faults = "; ".join(f"1 {4_050 + 4_200 * n}ms {fault}" for n in range(4))
+    return f"{_JOBS}duration 19s; 1 0s job every=4s; 1 1s lag for=18s by=100ms; {faults}"
+
+
+SCRIPTS = {
+    # actors
+    "saves-without-the-hold": (
+        f"{_ACTORS}4 0.8s get ann; 1 1s stall for=100ms; 4 1s deposit ann; 4 1.02s depose ann"
+    ),
+    "saves-over-any-version": f"{_ACTORS}4 1s deposit ann; 4 1.1s set ann; 4 1.2s deposit ann",
+    "deletes-a-message-after-its-save": (
+        f"{_ACTORS}4 0.8s get ann; 4 0.8s get ben; 4 1s transfer ann ben think=200ms mail; "
+        "1 1.2s deafen for=300ms; 1 1.4s kill for=50ms"
+    ),
+    "sets-an-alarm-after-its-save": (
+        f"{_ACTORS}4 0.8s get ann; 1 1s deafen for=100ms; 4 1s promise ann after=200ms; "
+        "4 1.05s kill for=10ms; 1 1.05s kill for=50ms"
+    ),
+    "repeats-a-forgotten-call": (
+        f"{_ACTORS}4 0.8s get ann; 4 1s mute for=300ms; 4 1s deposit ann; 1 1.05s clock ahead=1h; "
+        "1 1.05s deposit ann; 4 1.2s drop"
+    ),
+    "serves-calls-for-another-hold": (
+        f"{_TWO_WORKERS}duration 3s; 4 0.8s get ann; 4 1s delay for=1.5s; 4 1s deposit ann; "
+        "4 1s pause ann for=700ms; 4 1.7s deposit ann"
+    ),
+    "keeps-older-connections": (
+        f"{_ACTORS}4 0.8s get ann; 4 1s delay for=500ms; 4 1s deposit ann; 4 1.01s strand; "
+        "4 1.3s deposit ann"
+    ),
+    "answers-queries-when-unsure": (
+        f"{_TWO_WORKERS}duration 3s; 3 0s settings caller; 4 0.9s get ann; 4 1s deafen for=1.3s; "
+        "4 1s pause ann for=1.1s; 3 1.8s deposit ann; 4 2s get ann"
+    ),
+    "answers-from-memory-while-joined": (
+        f"{_TWO_WORKERS}4 1s transfer ann ben cat dee think=100ms; 4 1.32s delay ann for=400ms; "
+        "4 1.5s get ben; 4 1.5s get cat; 4 1.5s get dee"
+    ),
+    "answers-from-memory-during-a-wide-save": (
+        f"{_TWO_WORKERS}4 0.9s get ann; 4 1s deafen ann for=200ms; 4 1s post ann ben cat dee; "
+        "4 1.08s get ben; 4 1.08s get cat; 4 1.08s get dee; 4 1.12s get ann"
+    ),
+    "leaves-a-doubtful-commit-open": (
+        f"{_TWO_WORKERS}4 1s transfer ann ben think=30ms; 4 1.035s stall ann for=110ms; "
+        "4 1.05s drop ann; 4 1.1s get ben; 4 1.2s get ben"
+    ),
+    "accepts-a-callee-that-joined-twice": (
+        f"{_TWO_WORKERS}4 1s transfer ann ben ben ben think=130ms; 4 1.1s drop ann"
+    ),
+    # jobs
+    "claims-without-the-guard": _during_a_claim("depose"),
+    "overwrites-a-newer-record": (
+        f"{_JOBS}1 0s job every=1s; 2 0.9s job every=100ms work=90ms; "
+        "1 1.5s lag for=3s by=100ms; 1 3.01s depose"
+    ),
+    "runs-although-its-hold-is-over": _during_a_claim("pause for=1.2s"),
+    "runs-after-closing": _during_a_claim("leave for=1s"),
+    "keeps-an-unused-claim": _during_a_claim("leave for=1s"),
+    "hands-over-a-long-run": (
+        f"{_JOBS}duration 9s; 1 0s job every=1s work=16s; 2 0.9s job every=1s; 1 2s deafen for=1.5s"
+    ),
+    "takes-silence-for-death": (
+        f"{_JOBS}duration 12s; 1 0s job every=1s work=5s; 2 0.9s job every=1s; 1 6s cut for=4s"
+    ),
+    "backdates-a-new-schedule": f"{_JOBS}1 0s job every=2s; 1 3.5s job every=100ms",
+    "forgets-with-its-record": f"{_JOBS}1 0s job every=1s; 1 2.5s erase",
+    "trusts-its-own-clock": f"{_JOBS}1 0s job every=1s; 1 2.5s clock ahead=2h",
+    "waits-a-year-for-its-record": f"{_JOBS}1 0s job every=1s; 1 2.5s postdate",
+    "stops-at-a-refusal": f"{_JOBS}1 0s job every=1s; 1 2.5s forbid for=1s",
+    "follows-a-clock-back": (
+        f"{_JOBS}1 0s job every=1s; 1 3.2s clock behind=0.7s; 1 3.2s leave for=10ms"
+    ),
+    # groups
+    "foreign-path-is-missing": f"{_GROUPS}1 1s zookeeper 1 k2",
+    "one-session-for-all": _GROUPS + "; ".join(f"1 1s race k1 k2 think={n}ms" for n in range(6)),
+    "version-instead-of-zxid": (
+        f"{_GROUPS}1 1s create x1; 2 1.2s copy x1 k2 think=300ms; 1 1.3s delete x1; "
+        "1 1.3s create x1; 1 1.3s sync k2"
+    ),
+    "no-read-locks": (
+        f"{_GROUPS}1 1s pause when=prepared for=300ms; 1 1s copy k1 k2; 2 1.1s set k1; "
+        "2 1.1s sync k2"
+    ),
+    "parent-not-locked": (
+        f"{_GROUPS}1 1s pause when=decided for=300ms; 1 1s toggle x1 k2; 2 1.1s sync k2; "
+        "2 1.1s census cells k2"
+    ),
+    "abort-not-recorded": _LATE_DECIDE,
+    "participant-aborts-alone": _LATE_DECIDE,
+    "outcome-forgotten-early": (
+        f"{_GROUPS}1 0s settings request=300ms; 1 1s outage when=decided for=1.5s; "
+        "1 1s transfer a1 a2 5"
+    ),
+    "client-aborts-on-a-guess": (
+        f"{_GROUPS}1 0s settings request=300ms; 1 1s deafen when=decide for=600ms; "
+        "1 1s transfer a1 a2 5"
+    ),
+    "any-write-renews-lease": _STALLED_MOVE,
+    "probe-ignores-seal": _STALLED_MOVE,
+    "ephemerals-not-claimed": (
+        "workload moving-locks; groups 2; duration 4s; 2 0s settings entry=1 timeout=1500ms; "
+        "2 0s register; 1 1s move 2"
+    ),
+    # members
+    "gives-a-used-id-away": (
+        f"{_FOUNDED}spares 1; duration 16s; at 2s add-member 4; at 6s remove-member 4; "
+        "at 9s reinstall 4"
+    ),
+    "obeys-another-cluster": (
+        f"{_FOUNDED}duration 4s; at 1s prefer 1 2; at 3s recover 2 1; "
+        + "; ".join(f"at {3_000 + 20 * n}ms prefer 1 1" for n in range(1, 10))
+    ),
+    "replaces-a-running-member": (
+        f"{_FOUNDED}spares 1; duration 10s; at 1s move 2 4; at 7s heal; at 8s add-member 4"
+    ),
+    "takes-a-lost-answer-for-a-refusal": (
+        f"{_FOUNDED}duration 4s; at 2s link-quality loss=0.2; "
+        + "; ".join(f"at {2_000 + 50 * n}ms prefer 1 {n % 2}" for n in range(20))
+    ),
+    "links-to-old-copies": (
+        f"{_FOUNDED}duration 12s; at 9s old-copy 2; "
+        + "; ".join(f"at {n}s kill 2; at {n}.1s restart 2; 1 {n}.7s write a 2" for n in range(2, 8))
+    ),
+    "leaves-before-its-removal-is-committed": (
+        f"{_FOUNDED}duration 8s; at 1s prefer 1 2; at 3s slow-disk 2 200; at 3s slow-disk 3 200; "
+        "at 3s remove-member 1"
+    ),
+    "founds-alone-without-listening": (
+        f"{_FOUNDED}nodes 1; spares 2; duration 12s; at 4s add-member 2; at 5s add-member 3; "
+        "at 8s unmount 1"
+    ),
+    "believes-no-hello": (
+        f"{_FOUNDED}duration 4s; at 2s move 1; at 2s move 2; at 2s move 3; "
+        "at 2s settings 1 corrected; at 2.1s kill 1; at 2.2s restart 1"
+    ),
+    # sessions
+    "syncs-without-a-quorum": (
+        "workload tree; nodes 3; duration 3s; 1 1s create /a 1; 2 1s get /a; 3 1s get /a; "
+        "at 2s isolate 3; 1 2s set /a 2; 2 2.1s sync /a ; get /a; 3 2.1s sync /a ; get /a"
+    ),
+    "keeps-expired-sessions": (
+        "workload tree; duration 6s; 1 0s open 600ms; 1 1s create /a 1; 1 1.1s sleep 4s; "
+        "1 5.5s get /a"
+    ),
+    # caches and merging values
+    "writes-past-caches-without-the-guard": (
+        "workload caches; duration 4s; 1 0.5s set; 1 1s set wait=200ms late=1s; 2 1.5s get; "
+        "2 2.5s get"
+    ),
+    "drops-updates-in-silence": (
+        "workload merging; duration 6s; 1 1s update 1; 1 1.5s cut for=3s; 1 1.6s update 2; "
+        "1 1.7s update 3; 2 2s seal"
+    ),
+    "forgets-relayed-deltas-with-a-quorum": (
+        "workload merging; nodes 3; duration 8s; 1 0s reach 1; 2 0s reach 1; 1 1.5s split 1; "
+        "1 5s update 1; 1 5.5s update 2; 1 6s crash for=9s; 2 6.1s split 0; 2 7s update 1"
+    ),
+}
