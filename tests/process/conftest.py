@@ -30,6 +30,7 @@ from support.services import SYSTEMS
 
 IDLE_SECONDS = 45
 """In this time an idle node uses about as much CPU time as for its start."""
+_SUITE = Path(__file__).with_name("behaviour")
 _CLUSTERS = pytest.StashKey[Clusters]()
 
 
@@ -47,7 +48,9 @@ def pytest_runtest_teardown(item, nextitem):
         return (yield)
     finally:
         if _CLUSTERS in item.config.stash:
-            stays = nextitem and nextitem.path.is_relative_to(Path(__file__).parent)
+            # Few tests outside the suite need its clusters, and this hook ends with the folder.
+            folder = _SUITE if item.path.parent == _SUITE else _SUITE.parent
+            stays = nextitem and nextitem.path.is_relative_to(folder)
             item.config.stash[_CLUSTERS].stop(IDLE_SECONDS if stays else 0)
 
 

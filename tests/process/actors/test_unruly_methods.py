@@ -120,7 +120,6 @@ def test_the_other_branch_of_a_failed_gather_changes_nothing(run, method):
     run(Purse, main)
 
 
-@pytest.mark.short
 def test_a_plain_refusal_keeps_the_activation(run):
     """It has left no task."""
 

@@ -63,7 +63,7 @@ async def letters(on, key, folder):
     return [records.decode(each.data, records.Letter) for each in found]
 
 
-@staged_behaviour(short="moved-asyncio")
+@staged_behaviour(short="secured-asyncio")
 async def test_a_refused_message_is_set_aside(on):
     """It runs once, changes nothing, and the next one follows."""
     await on.worker(Log)

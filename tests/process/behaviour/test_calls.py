@@ -134,7 +134,7 @@ async def test_a_session_keeps_its_ephemerals_until_it_is_closed(site, bob):
         await client.create("/own", ephemeral=True, make_parents=True)
         states, session = client.states(), client.session
         await site.move()
-        assert await site.until(client.ephemerals) == ["/own"]
+        assert await client.ephemerals() == ["/own"]
         assert (client.state, client.session) == (State.CONNECTED, session)
         assert client.server in site.cluster.servers.split(",")
         assert client.hangup_timeout_ms == 0

@@ -38,7 +38,7 @@ class Gate:
         return self.runs.get(timeout=PATIENCE)
 
 
-@behaviour(short="moved-blocking")
+@behaviour(short="secured-blocking")
 async def test_processes_share_the_occurrences_across_takeovers(site, ann, bob):
     """With ``missed="all"`` each occurrence runs once, in order, whoever leads."""
     dues = []

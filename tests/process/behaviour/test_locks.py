@@ -47,7 +47,7 @@ async def test_ch_2_fences_and_versions_only_grow(site, ann, bob):
         assert len(core.watching) == len(core.participants) == 0
 
 
-@behaviour("zookeeper", short="secured-asyncio")
+@behaviour("zookeeper")
 async def test_ch_3_locks_are_shared_or_exclusive_and_advisory(site, ann, bob):
     """Readers hold together and do not overtake a writer; even they need CREATE permission."""
     async with ann.lock("/l", shared=True), bob.lock("/l", shared=True):
@@ -129,7 +129,7 @@ async def test_foreign_and_deleted_znodes_block_nobody(site, ann, bob):
         waiter = site.start(bob.lock("/l").acquire)
         await site.queued(ann, "/l", 4)
         await site.move()
-        await ann.delete(*await site.until(bob.ephemerals))
+        await ann.delete(*await bob.ephemerals())
         await site.queued(ann, "/l", 4)
         assert not waiter.done()
     assert (await site.result(waiter)).is_sure

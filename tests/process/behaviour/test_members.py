@@ -1,7 +1,5 @@
 """Groups of live processes."""
 
-from functools import partial
-
 import quorate
 from support.behaviour import behaviour
 
@@ -16,7 +14,7 @@ async def test_ch_10_members_come_and_go_with_their_clients(site, ann, bob):
         await bob.members("/web").join(b"b").open()
         assert await anext(changes) == [b"a", b"b"]
         await site.move()
-        await bob.delete(*await site.until(partial(ann.ephemerals, "/web")))
+        await bob.delete(*await ann.ephemerals("/web"))
         await site.queued(ann, "/web", 2)
         assert await anext(changes) == [b"b", b"a"]
         async with ann.watch("/l") as requests:

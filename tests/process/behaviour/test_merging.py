@@ -32,7 +32,7 @@ async def total_at(client, path):
     return (await client.merging(path, Usage).settled()).total.so_far()
 
 
-@behaviour(short="moved-asyncio")
+@behaviour(short="secured-asyncio")
 async def test_a_seal_counts_each_update_of_an_open_replica_once(site, ann):
     """The replica keeps its number and its znode, also in another group."""
     async with ann.merging(PATH, Usage, every_ms=5) as usage:

@@ -33,7 +33,7 @@ async def test_or_1_an_unmodified_class_is_served_by_three_processes(site, ann):
         await ann.object("/other", type("Other", (Counter,), {})).increment()
 
 
-@behaviour(short="moved-asyncio")
+@behaviour(short="secured-asyncio")
 async def test_calls_wait_time_out_and_are_cancelled(site, ann):
     """A call that its caller gave up never happens."""
     stock = ann.object("/stock", SharedStock)

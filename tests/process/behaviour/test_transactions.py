@@ -173,7 +173,7 @@ async def test_reads_see_own_writes_as_the_commit_leaves_them(site, ann):
     assert made.value.stat == await ann.exists("/a/x")
 
 
-@behaviour(short="moved-asyncio")
+@behaviour()
 async def test_an_exception_counts_only_if_the_reads_are_true(site, ann):
     """A function that saw a state which never existed runs again; then its exception is raised."""
     await ann.create("/a", b"1", make_parents=True)

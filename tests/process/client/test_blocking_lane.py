@@ -103,7 +103,6 @@ def alarm():
     raise Alarm
 
 
-@pytest.mark.short
 def test_a_lone_caller_does_not_post_to_the_clients_thread(client, posts):
     """Neither for a read, a write nor a refusal, except when the machine stalls."""
     client.create("/alone")
@@ -188,6 +187,7 @@ def test_a_free_lock_does_not_post_to_the_clients_thread(client, posts):
     assert len(posts) < 100
 
 
+@pytest.mark.short
 def test_a_hold_of_the_lane_is_lost_with_its_znode(server, client):
     """At once if its own client deletes it, and without any call if another one does."""
     lock = warm(client)

@@ -94,7 +94,6 @@ def test_only_a_session_with_recipes_ends_with_its_process(server, client):
     assert client.lock("/kept").try_acquire() is None
 
 
-@pytest.mark.short
 def test_a_signal_handler_may_use_and_close_the_client(server):
     """Wherever it interrupts the main thread's own calls."""
     program = """

@@ -233,7 +233,6 @@ def test_a_program_with_its_class_in_main_is_edited_after_a_crash(tmp_path: Path
         assert run.stdout == f"started\n{total}\n", run.stderr
 
 
-@pytest.mark.short
 def test_a_setting_is_changed_after_a_crash(tmp_path: Path) -> None:
     """The replay has the value that the commands had, and then the new one takes effect."""
     with Shop(tmp_path, 1) as shop:
