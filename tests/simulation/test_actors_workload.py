@@ -4,13 +4,13 @@ import re
 
 import pytest
 
-from quorate.actors.core.partition import Partition
+from quorate.actors.core.activation import Activation
 from quorate.errors import BadInput
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
+from support.seeded_runs import must_break, scripted
 
 
 def scenario(script):
@@ -74,49 +74,23 @@ def test_a_wrong_step_is_refused(step, message):
         Run(scenario(f"1 0s {step}"))
 
 
-LAGGING_RELOAD = """\
-quorate scenario 1
-seed 1324
-workload actors
-nodes 3
-clients 4
-duration 710ms
-calm 5s
-set election_timeout_ms 300
-set election_retries 4
-set heartbeat_ms 50
-set log_keep_entries 20
-set append_bytes_max 1
-set announce_at_once 1
-set snapshot_bytes_min 1
-set hints 1
-set fresh_reads 0
-set lease_percent 0
-set once_percent 0
-set checked 0
-set link_bytes_per_ms 50
-set message_us 300
-set founding 1
-set auto_ids 0
-client 2 at 0s settings timeout=500ms quiet=300ms entry=1 hangup=100ms
-client 3 at 0s settings timeout=500ms quiet=100ms entry=1 hangup=100ms idle=400ms old port
-client 4 at 0s settings timeout=3000ms quiet=100ms entry=1 caller hangup=100ms patience=300ms
-client 4 at 70ms deposit cat
-at 300ms isolate-outbound 3
-client 2 at 400ms transfer cat dee think=8ms
-client 4 at 500ms transfer dee cat think=30ms
-at 530ms heal
-client 3 at 600ms transfer cat dee dee think=0ms
-at 690ms fill 2
-client 4 at 700ms get cat
-"""
+LAGGING_RELOAD = (
+    "workload actors; nodes 3; duration 3s; set election_timeout_ms 500; 1 0s settings timeout=3s; "
+    "2 0s settings timeout=3s; 4 0s settings caller; 4 1.5s deposit ann; 4 1.5s deposit ben; "
+    "at 2s clog-inbound 2; 4 2s transfer ann ben; at 2.03s fill 2; 4 2.05s deposit ben; "
+    "4 2.1s get ben; at 2.3s heal"
+)
 
 
-def test_a_reload_sees_the_commit_of_a_transaction_that_the_actor_has_joined(monkeypatch):
+def reloads_without_a_sync(patches):
+    def load(self):
+        self.partition.has_joined = False
+        return original(self)
+
+    original = patches.put(Activation, "_load", load)
+
+
+def test_a_reload_sees_the_commit_of_a_transaction_that_the_actor_has_joined():
     """Another worker has made it, and this one's node lags. Without the sync a query is stale."""
-    lagging = parse_scenario(LAGGING_RELOAD, "script")
-    assert Run(lagging).run().figures["refused_saves"]
-    never = property(lambda _: False, lambda *_: None)
-    monkeypatch.setattr(Partition, "has_joined", never, raising=False)
-    with pytest.raises(Violation, match="no query is stale"):
-        Run(lagging).run()
+    outcome = must_break("no query is stale", reloads_without_a_sync, scripted(LAGGING_RELOAD, 3))
+    assert outcome.figures["refused_saves"]

@@ -106,13 +106,14 @@ def test_a_campaign_says_what_it_reached_and_missed_and_its_seed_shows_it() -> N
 def test_the_page_of_a_seed_names_its_situations_and_keeps_its_digest(tmp_path) -> None:
     """Looking for them during the run changes nothing."""
     brief = replace(DEFAULT, duration_us=2_000_000)
-    seed = next(seed for seed in range(4, 200) if "log-paged" in run_seed(seed, brief).situations)
+    for seed in range(4, 60):  # until one reaches a situation while its faults last
+        events = record(draw_scenario(seed, brief, workload_named), with_situations=True)[1].events
+        marked = [it for it in events if it[1] == "i" and it[2].startswith("Rare situation")]
+        if marked and marked[0][0] < 2_000_000:
+            break
     options = f"--first-seed {seed} --duration 2s --json"
     [run] = json.loads(campaign(f"{options} --html {tmp_path}/run.html"))["runs"]
     assert [run] == json.loads(campaign(options))["runs"]
-    scenario = draw_scenario(seed, brief, workload_named)
-    events = record(scenario, with_situations=True)[1].events
-    marked = [line for line in events if line[1] == "i" and line[2].startswith("Rare situation")]
     assert sorted(line[2].split()[2] for line in marked) == sorted(
         f"{name}:" for name in run["situations"]
     )

@@ -14,7 +14,7 @@ from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 from support import ROOT
-from support.seeded_runs import run_seed
+from support.seeded_runs import must_break, run_seed
 
 MUTANTS = {mutant.name: mutant for mutant in (*GROUP.mutants, *SCRIPTED.mutants)}
 LEADERLESS = "counts-hang-up-time-without-a-leader"  # violates no property, and has its own test
@@ -216,8 +216,7 @@ def broken_by(name, script):
 def test_each_rule_is_needed(name):
     """The rule's scenario passes with the rule and violates the expected property without it."""
     expected, script = CASES[name]
-    passed(scenario(script))
-    assert broken_by(name, script) == expected
+    must_break(expected, MUTANTS[name].patch, scenario(script))
 
 
 @pytest.mark.parametrize("name", [name for name, case in CASES.items() if case[0] == NO_ZNODE])

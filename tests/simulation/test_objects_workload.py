@@ -11,6 +11,7 @@ from quorate.mutants.objects import SCRIPTED
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
+from support.seeded_runs import must_break
 
 OPTIONS = ScenarioOptions(workload="objects", duration_us=5_000_000)
 FORCE_SNAPSHOT = f"2 1.5s put /b {'x' * 999} 1; " * 20
@@ -196,9 +197,7 @@ def test_a_client_can_be_paused_again_as_it_resumes():
 def test_a_script_catches_the_mutant(mutant):
     """The script passes with the rule, and violates a property without it."""
     broken, script = SCRIPTS[mutant.name]
-    passed(scenario(script))
-    with mutant.applied():
-        assert attempt(scenario(script)).broken.name == broken
+    must_break(broken, mutant.patch, scenario(script))
 
 
 @pytest.mark.parametrize(

@@ -26,6 +26,10 @@ SCRIPTS = {
         f"{_CELLS}at 2s slow-disk 1 50; at 2s slow-disk 2 50; at 2s slow-disk 3 50; "
         "at 2s strike-when promised 2,3 pause 0s 2s; at 2s transfer 1"
     ),
+    "paged-log-compacted": (
+        f"{_COMPACTING}set snapshot_bytes_min 500; set log_memory_bytes 1; at 2s slow-disk 1 20; "
+        f"at 2s link-quality loss=0.2; {_WRITES}"
+    ),
     "snapshot-over-conflict": (
         f"{_COMPACTING}clients 30; at 2s isolate-outbound 1; at 2.25s isolate 1; at 4s heal; "
         + "; ".join(f"{n} {2_000 + 8 * n}ms write a {n}" for n in range(1, 31))

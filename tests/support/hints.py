@@ -17,7 +17,7 @@ from typing import NamedTuple
 import pytest
 
 EVENTS_MAX = 1_200_000
-"""A search ends after so many simulated events: about 40 s of a fast core.
+"""A search ends after so many simulated events: 40 to 130 s of CPU, by workload.
 
 Events measure the cost, and give the same verdict on every machine. What takes more than a tenth of
 this on average is rare and needs a script; all else is missed once in 20,000 searches at most.

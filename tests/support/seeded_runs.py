@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import re
 import traceback
+from dataclasses import replace
 from pathlib import Path
 
 from quorate.fuzzing.pages import record
-from quorate.fuzzing.trial import Failure
+from quorate.fuzzing.trial import Failure, attempt
+from quorate.mutants.mutant import Patch, Patches
 from quorate.runpage.page import write_page
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Outcome, Run
 from quorate.simulation.scenario import FORMAT, Scenario, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named, workload_names
+
+SCRIPT_SEEDS = 60
 
 
 def run_seed(seed: int, options: ScenarioOptions) -> Outcome:
@@ -30,6 +34,25 @@ def scripted(script: str, seed: int) -> Scenario:
     # A semicolon between spaces belongs to a pipeline of the workload ``tree``.
     text = re.sub(r"(?<! ); ", "\n", f"{FORMAT}; seed {seed}; nodes 1; {script}")
     return parse_scenario(re.sub(r"(?m)^(\d+) ", r"client \1 at ", text), "script")
+
+
+def must_break(name: str, patch: Patch, scenario: Scenario) -> Outcome:
+    """The outcome of a scenario that passes, and that violates this property with the patch.
+
+    Its seed is a hint, since it decides who leads and where clients connect. A script is cheap and
+    works with many seeds, so the next ones are tried, and no table keeps the result.
+    """
+    seen = set()
+    for seed in range(scenario.seed, scenario.seed + SCRIPT_SEEDS):
+        outcome = Run(replace(scenario, seed=seed)).run()
+        with Patches() as patches:
+            patch(patches)
+            verdict = attempt(replace(scenario, seed=seed))
+        if isinstance(verdict, Failure):
+            if verdict.broken.name == name:
+                return outcome
+            seen.add(verdict.broken.name)
+    raise AssertionError(f"none of {SCRIPT_SEEDS} seeds violates {name!r}; others: {sorted(seen)}")
 
 
 def add_page(error: BaseException, folder: Path, test: str) -> None:

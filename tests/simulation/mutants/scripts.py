@@ -13,6 +13,9 @@ _STALLED_MOVE = (
     "2 0s use permit 4s; 1 1s move 2 2500ms"
 )
 _FOUNDED = "workload cells; nodes 3; set founding 1; 1 1s write a 1; "
+_LOGGED = "workload cells; nodes 3; duration 4s; set snapshot_bytes_min 30000; " + "".join(
+    f"1 {1_000 + 100 * n}ms write a {n}; " for n in range(12)
+)
 _LATE_DECIDE = (
     f"{_GROUPS}1 0s settings timeout=10s; 1 1s pause when=prepared for=1500ms; "
     "1 1s transfer a1 a2 10"
@@ -124,6 +127,10 @@ SCRIPTS = {
         "workload moving-locks; groups 2; duration 4s; 2 0s settings entry=1 timeout=1500ms; "
         "2 0s register; 1 1s move 2"
     ),
+    "joins-with-old-roster": (
+        "workload regrouping; groups 3; duration 3s; 1 1s add 3 pause when=prepared for=300ms; "
+        "2 1.1s protect cells 1"
+    ),
     # members
     "gives-a-used-id-away": (
         f"{_FOUNDED}spares 1; duration 16s; at 2s add-member 4; at 6s remove-member 4; "
@@ -177,5 +184,12 @@ SCRIPTS = {
     "forgets-relayed-deltas-with-a-quorum": (
         "workload merging; nodes 3; duration 8s; 1 0s reach 1; 2 0s reach 1; 1 1.5s split 1; "
         "1 5s update 1; 1 5.5s update 2; 1 6s crash for=9s; 2 6.1s split 0; 2 7s update 1"
+    ),
+    # disks
+    "tries-a-failed-fsync-again": (
+        f"{_LOGGED}at 1.45s fail-sync 2; at 3s crash 2; at 3.1s restart 2"
+    ),
+    "trusts-what-a-damaged-node-acknowledged": (
+        f"{_LOGGED}at 3s kill 2; {'at 3s rot 2 wal; ' * 6}at 3.1s restart 2"
     ),
 }

@@ -129,5 +129,5 @@ def test_every_mutant_without_a_seed_has_a_scripted_test():
         module = definitions(path)
         used = {each.id for each in ast.walk(module[test]) if isinstance(each, ast.Name)}
         text = "\n".join(ast.unparse(module[each]) for each in {test, *used} & module.keys())
-        assert re.search(r"(catches|must_fail|\.applied)\(", text), name
+        assert re.search(r"(catches|must_fail|must_break|\.applied)\(", text), name
         assert f"'{name}'" in text or f".{name.replace('-', '_')}" in text, name
