@@ -18,7 +18,7 @@ from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation, catalogue
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Scenario
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.simulation.workloads.catalogue import workload_named, workload_names
 from support import ROOT, hints
 from support.seeded_runs import scripted
 
@@ -110,6 +110,8 @@ def test_every_mutant_is_in_the_table():
     """The table names each mutant once, and properties that exist."""
     assert sorted(TABLE) == sorted(mutant.name for mutant in mutants())
     assert {*SCRIPTS, *SHORT} <= set(SEEDED)
+    for name in workload_names():  # a property is declared when its workload is imported
+        workload_named(name)
     known = {declared.name for declared in catalogue()} - {UNEXPECTED} | EXCEPTIONS
     assert {each for name in SEEDED for each in TABLE[name].remark.split(" | ")} <= known
 
