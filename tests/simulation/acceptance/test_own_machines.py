@@ -8,9 +8,9 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any
+from zlib import crc32
 
 import pytest
-from zlib import crc32
 
 NAMES = ("fish", "birds")
 
