@@ -321,7 +321,7 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
         return Conflict(f"{where}: another transaction is in the way")
     if code in _LATER:
         return Overloaded(f"{where}: the service is refusing writes for now; nothing happened")
-    if code in (ErrorCode.AUTH_FAILED, ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH):
+    if code == ErrorCode.AUTH_FAILED:
         return AuthFailed(f"{where}: the service does not accept these credentials")
     if code in (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED):
         return ExpiredBefore(f"{where}: the session has expired")

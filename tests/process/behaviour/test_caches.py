@@ -82,8 +82,11 @@ async def test_conditions_errors_and_plain_writes(site, ann, bob):
     await ann.set(PATH, b"own")
     assert (await cache.get()).data == b"own"
     await bob.delete(PATH)
-    while await cache.get() is not None:
-        await site.sleep(0.01)
+
+    async def is_gone():
+        return await cache.get() is None
+
+    await site.until(is_gone)
 
 
 @behaviour("zookeeper")

@@ -62,7 +62,7 @@ async def test_processes_share_the_occurrences_across_takeovers(site, ann, bob):
 
 
 @behaviour()
-async def test_a_run_writes_under_its_hold_and_sees_the_context(site, ann):
+async def test_a_run_writes_under_its_hold_and_sees_the_context(site, ann, caplog):
     """``run.hold`` guards a transaction during the run, and refuses one afterwards."""
     tenant = contextvars.ContextVar("tenant")
     runs = []
@@ -80,6 +80,8 @@ async def test_a_run_writes_under_its_hold_and_sees_the_context(site, ann):
         with pytest.raises(quorate.HoldLostBefore):
             await work(runs[0])
     assert (await ann.get(PATH)).data == b"ann"
+    failures = [each.exc_info[1] for each in caplog.records if each.exc_info]
+    assert not any(isinstance(each, AssertionError) for each in failures), "the move has failed"
 
 
 @pytest.mark.parametrize("error", [KeyError(1), SystemExit(3), asyncio.CancelledError()], ids=repr)

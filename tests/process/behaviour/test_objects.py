@@ -50,10 +50,16 @@ async def test_calls_wait_time_out_and_are_cancelled(site, ann):
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(stock.take("apple"), seconds)
     takers = []
-    await site.queued(ann, "/stock", 0)
+    await ann.sync()
     for number in range(1, 4):
         takers.append(site.start(stock.take, "apple"))
-        await site.queued(ann, "/stock", number)
+        if site.kind == "blocking":  # tasks start in order, and threads do not
+            await site.queued(ann, "/stock", number)
+
+    async def are_parked():
+        return len(await ann.children("/stock")) >= 3
+
+    await site.until(are_parked)
     await site.move()
     await stock.put("apple", 10)
     assert ([await site.result(each) for each in takers], await stock.total()) == ([9, 8, 7], 7)
