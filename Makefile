@@ -29,7 +29,7 @@ help:
 	@echo "make compiled      compile the request path: a third less CPU from the next start on"
 	@echo "make wheel         a wheel with compiled modules, in dist"
 	@echo "make quick         while editing: ruff, unit tests and the papers' rules, in a minute"
-	@echo "make test          before a commit: lint, types and every mechanism, in eight minutes"
+	@echo "make test          before a commit: lint, types and every mechanism, in three minutes"
 	@echo "make test-long     the rest: all seeds, compiled nodes, faults, other people's clients"
 	@echo "make lint          ruff and the import contracts"
 	@echo "make types         mypy"
@@ -56,8 +56,9 @@ $(VENV)/.run: pyproject.toml
 # again what has no bytecode. Some libraries contain files that are not for this Python.
 $(VENV)/.test: pyproject.toml | $(VENV)/.run
 	@echo "installing what the tests need"
-	@$(PIP) -e '.[test]'
-	@$(BIN)/python -m compileall -qq -j0 src tests/support bench $(VENV)/lib || true
+	@$(PIP) --no-compile -e '.[test]'
+	@$(BIN)/python -m compileall -qq -j0 -x 'site-packages.*/(tests|mypyc?)/' \
+	  src tests/support tests/faults bench $(VENV)/lib || true
 	@touch $@
 
 $(VENV)/.conformance: $(VENV)/.test

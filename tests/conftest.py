@@ -26,7 +26,7 @@ settings.load_profile("ci")
 # Rewriting the assertions is most of a collection. With bytecode, one worker does it once.
 sys.dont_write_bytecode = False
 
-pytest_plugins = ["support.tiers", "support.alone", "support.failures"]
+pytest_plugins = ["support.tiers", "support.alone", "support.failures", "support.hints"]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -46,4 +46,5 @@ def pytest_collection_finish() -> None:
     """Thousands of collected tests would be traversed by every full garbage collection."""
     sys.dont_write_bytecode = bool(sys.flags.dont_write_bytecode)
     gc.freeze()
+    gc.set_threshold(10_000)
     gc.enable()

@@ -10,6 +10,7 @@ import sys
 
 import pytest
 
+from quorate.simulation.faults.plan import ScenarioOptions
 from support import ROOT
 from support.harness import PATIENCE, is_alive, wait_until
 from support.ports import BLOCK_SIZE, HOST, free_base_port, free_ports
@@ -121,6 +122,14 @@ def test_few_seeds_leaves_out_only_the_rest_of_sweeps(tmp_path):
     listed = run_pytest(tmp_path, TIERED, "--co", "--few-seeds")
     assert re.findall(r"test_sweep\[(\d)\]", listed) == ["0", "1"]
     assert "(4 deselected)" in listed
+
+
+def test_totals_that_are_too_low_fail(totals):
+    """A figure must exceed its floor."""
+    options = ScenarioOptions("cells", 1, duration_us=500_000, faults=())
+    assert totals(range(2), options, acknowledged=0)["unknown"] == 0
+    with pytest.raises(AssertionError, match="'unknown': 0"):
+        totals(range(2), options, acknowledged=0, unknown=0)
 
 
 @pytest.mark.long

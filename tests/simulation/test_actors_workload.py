@@ -90,6 +90,7 @@ def reloads_without_a_sync(patches):
     original = patches.put(Activation, "_load", load)
 
 
+@pytest.mark.long
 def test_a_reload_sees_the_commit_of_a_transaction_that_the_actor_has_joined():
     """Another worker has made it, and this one's node lags. Without the sync a query is stale."""
     outcome = must_break("no query is stale", reloads_without_a_sync, scripted(LAGGING_RELOAD, 3))

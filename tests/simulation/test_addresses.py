@@ -28,6 +28,7 @@ def addresses(run):
     return dict(known)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("nodes", [1, 2, 3, 5])
 def test_a_cluster_founds_itself_and_agrees_on_its_id(nodes):
     """Empty directories and equal lists are all that it takes."""
@@ -47,6 +48,7 @@ def test_who_founds_waits_for_the_last_founder():
     assert 3 <= outcome.figures["acknowledged"] <= 5
 
 
+@pytest.mark.long
 def test_a_new_machine_joins_and_a_removed_one_never_returns():
     """However often it is started, and although everybody else is new since."""
     lines = ["at 2s add-member 4", "at 6s remove-member 1", "at 9s replace-members 2,3 5,6"]
@@ -61,6 +63,7 @@ def test_a_new_machine_joins_and_a_removed_one_never_returns():
     assert outcome.figures["acknowledged"] >= 14
 
 
+@pytest.mark.long
 def test_machines_that_move_are_found_and_the_log_says_where_they_are():
     """One after the other, with all settings as they were."""
     run = run_of("at 2s move 1", "at 4s move 2", seconds=30)
@@ -70,6 +73,7 @@ def test_machines_that_move_are_found_and_the_log_says_where_they_are():
     assert outcome.figures["unknown"] <= 2
 
 
+@pytest.mark.long
 def test_two_machines_that_take_each_others_address_are_told_apart():
     """Whoever answers at an address says who it is."""
     outcome = run_of("at 2s move 1 2", seconds=25).run()
@@ -125,6 +129,7 @@ def test_a_node_that_has_lost_its_log_dials_the_nodes_in_its_settings():
     assert run_seed(3041, ScenarioOptions(duration_us=20 * SECOND)).elections
 
 
+@pytest.mark.long
 def test_a_founder_that_missed_the_beginning_may_return_with_corrected_addresses():
     """Node 2 is killed after it has accepted the cluster id, and then node 1 moves."""
     assert run_seed(868, ScenarioOptions(duration_us=8 * SECOND, engine="zab")).elections

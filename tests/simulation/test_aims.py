@@ -28,6 +28,7 @@ def campaign(line: str) -> str:
     return result.stdout
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("engine", ENGINES)
 def test_a_run_without_faults_reaches_none(engine) -> None:
     """A sign that every run leaves would make the report worthless."""
@@ -82,6 +83,7 @@ def test_every_scenario_of_the_largest_cluster_can_be_read_back() -> None:
     ]
 
 
+@pytest.mark.long
 def test_a_scenario_file_keeps_log_paging() -> None:
     """A violation that needs it replays from its file."""
     options = replace(DEFAULT, workload="cells", duration_us=3_000_000)
@@ -91,6 +93,7 @@ def test_a_scenario_file_keeps_log_paging() -> None:
     assert "log-paged" in Run(parse_scenario(format_scenario(scenario), "file")).run().situations
 
 
+@pytest.mark.long
 def test_a_campaign_says_what_it_reached_and_missed_and_its_seed_shows_it() -> None:
     """Every situation is in one of three lists."""
     options = "--workload cells --duration 3s --faults ambush:figure-8"
@@ -103,6 +106,7 @@ def test_a_campaign_says_what_it_reached_and_missed_and_its_seed_shows_it() -> N
     assert "rare situations: log-truncated" in campaign(f"--first-seed {first} {options}")
 
 
+@pytest.mark.long
 def test_the_page_of_a_seed_names_its_situations_and_keeps_its_digest(tmp_path) -> None:
     """Looking for them during the run changes nothing."""
     brief = replace(DEFAULT, duration_us=2_000_000)

@@ -43,6 +43,7 @@ def test_a_leader_that_dies_while_all_disks_are_full_has_a_successor(seed):
     assert outcome.elections >= 2
 
 
+@pytest.mark.long
 def test_clients_of_full_nodes_are_told():
     """The refusals really happen in these runs."""
     run, _ = story(3, "tree", (1, 2, 3))

@@ -10,11 +10,13 @@ from quorate.errors import BadInput
 from quorate.fuzzing.shrink import shrink
 from quorate.fuzzing.trial import Failure, attempt
 from quorate.mutants.catalogue import mutant_named
-from quorate.simulation.faults.plan import ScenarioOptions
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.timeline import Timeline
-from support.seeded_runs import run_seed
+from quorate.simulation.workloads.catalogue import workload_named
+from quorate.simulation.workloads.groups.programs import Program
+from support.seeded_runs import must_break, run_seed
 
 OPTIONS = ScenarioOptions(workload="groups", duration_us=3_000_000)
 
@@ -33,6 +35,7 @@ def story(script):
     return Counter(run.run().figures), "\n".join(lines)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("point", "balances"),
     [
@@ -85,18 +88,15 @@ def test_a_random_run_passes(seed):
 
 @pytest.mark.long
 @pytest.mark.parametrize("first", range(0, 200, 50))
-def test_random_runs_pass_and_reach_the_hard_cases(first):
+def test_random_runs_pass_and_reach_the_hard_cases(first, totals):
     """Every property holds, in runs that are not idle."""
-    counts = Counter()
-    for seed in range(first, first + 50):
-        counts.update(run_seed(seed, OPTIONS).figures)
-    assert counts["commits_across"] > 500
-    assert not counts["undecided"]
     reached = (
         "conflicts parked_writes waiting_reads supervisor_committed supervisor_aborted moved "
         "snapshots_prepared restored_prepared grants events plain_answers"
     )
-    assert [name for name in reached.split() if not counts[name]] == []
+    floors = dict.fromkeys(reached.split(), 0)
+    counts = totals(range(first, first + 50), OPTIONS, commits_across=500, **floors)
+    assert not counts["undecided"]
 
 
 @pytest.mark.long
@@ -137,3 +137,17 @@ def test_other_workloads_have_no_groups():
     """They would leave all clusters but the first without clients."""
     with pytest.raises(BadInput, match="needs a single group"):
         Run(replace(scenario(""), workload="tree"))
+
+
+@pytest.mark.long
+def test_a_listing_that_repeats_its_children_fails_the_run():
+    """Runs check their listings. The mutant that would show it needs a rare coincidence."""
+
+    def repeat_children(patches):
+        def check(self, parent, names):
+            original(self, parent, names * 2)
+
+        original = patches.put(Program, "check_listing", check)
+
+    drawn = draw_scenario(1, OPTIONS, workload_named)
+    must_break("listings give each child once", repeat_children, drawn)

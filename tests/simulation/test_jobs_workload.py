@@ -29,6 +29,7 @@ def test_occurrences_without_a_process_follow_the_argument(missed, runs, count):
     assert (found["runs"], found["missed"]) == (runs, count)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("fault", ["clock /job ahead=8760h", "clock /job behind=8760h", "erase"])
 def test_a_wrong_clock_or_a_deleted_record_costs_no_occurrence(fault):
     """The job runs as it would without."""

@@ -255,6 +255,7 @@ def test_the_delays_of_dead_readers_run_together():
     assert passed(scenario("".join(readers) + "4 1s lock /l")).figures["grants"] == 4
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("option", ["", " shared"])
 def test_a_latecomer_does_not_shorten_the_delay_of_a_waiter(option):
     """The service's date jumps forward during the delay, as it does after a restart."""
@@ -304,6 +305,7 @@ def test_work_that_never_stops_keeps_the_lock_for_one_lease(verb):
 LOST_REPLY = "1 0s settings {how}; 1 0s meet /b wait=1.1s; 1 1s deafen for=0.3s; 1 1.2s reset"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("script", "outcomes"),
     [

@@ -43,6 +43,7 @@ def test_ra_5_three_of_three_are_replaced_one_at_a_time_under_load(workload):
     assert outcome.figures["acknowledged"] > 30
 
 
+@pytest.mark.long
 def test_ra_5_all_three_are_replaced_at_once_and_come_back():
     """There and back again, by two joint configurations that have no member in common."""
     there = Action(2 * SECOND, "replace-members", ((1, 2, 3), (4, 5, 6)))
@@ -79,6 +80,7 @@ def test_rf_4_members_change_under_faults(first):
     assert changes >= GROUP
 
 
+@pytest.mark.long
 def test_changes_of_members_leave_the_other_draws_alone():
     """A seed's other faults and clients are the same with and without them."""
     others = ("crash", "partition", "links", "disk")

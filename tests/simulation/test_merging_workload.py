@@ -23,6 +23,7 @@ def at_the_end(script, look):
     return found
 
 
+@pytest.mark.long
 def test_bl_2_each_side_of_a_partition_converges_in_bounded_memory():
     """The nodes of the minority pass on deltas, which merge while they wait."""
     updates = [f"{n % 3 + 1} {3_100 + 100 * n}ms update 1" for n in range(42)]

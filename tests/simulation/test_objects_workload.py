@@ -133,6 +133,7 @@ def test_a_conversion_serves_a_parked_call_and_old_code_stops_no_node():
     assert (figures["woken"], figures["upgraded"], figures.get("lacked_code")) == (1, 1, None)
 
 
+@pytest.mark.long
 def test_a_class_goes_from_level_1_through_edits_and_back():
     """A parked call outlives every switch. The way back across the upgrade is held back."""
     rolls = ("upgrade", "renew", "edit", "upgrade", "downgrade")

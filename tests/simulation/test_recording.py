@@ -140,6 +140,7 @@ def test_shiviz_clocks_order_each_receipt_after_its_sending():
     assert receipts > 50
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("command", ["run --first-seed 3 --duration 1s", "replay a.scenario"])
 def test_commands_write_the_files_that_are_asked_for(simulate, command):
     """Standard output stays one JSON object, with the same digest."""

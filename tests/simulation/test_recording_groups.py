@@ -34,6 +34,7 @@ def test_nodes_entries_and_faults_belong_to_their_group():
     assert len(lines(run, "calm")) == 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("fault", "decision", "finish", "label"),
     [

@@ -25,6 +25,7 @@ def with_a_learner(engine):
     return ensemble
 
 
+@pytest.mark.sampled
 @every_engine
 def test_a_learner_that_is_cut_off_drops_its_client_before_the_session_ends(engine):
     """Else the client would hold a lock that another gets. With its links back, it serves again."""

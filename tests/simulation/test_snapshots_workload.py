@@ -1,6 +1,5 @@
 """How clients take and share cuts: scripts, and random runs of the workloads with snapshots."""
 
-from collections import Counter
 from itertools import pairwise
 
 import pytest
@@ -17,6 +16,7 @@ from support.seeded_runs import run_seed
 from support.snapshot_scripts import TOTAL, Story
 
 
+@pytest.mark.long
 def test_clients_that_want_snapshots_at_once_share_cuts_and_all_go_on():
     """Eight take five each, in little more than five cuts."""
     steps = [f"{client} 1s snapshot" for client in range(1, 9) for _ in range(5)]
@@ -53,6 +53,7 @@ def test_a_client_keeps_a_cut_that_it_has_shared(monkeypatch):
     assert (story.counts["snapshots_read"], max(asked_ms) < 2_000) == (4, True)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("resumed_ms", [2_001, 2_004, 2_007])
 def test_a_cut_is_not_young_because_the_roots_leader_was_paused(resumed_ms):
     """Its first entries afterwards have the time of its last tick. Group 2 has gone on."""
@@ -129,6 +130,7 @@ def test_a_cut_far_outside_its_window_still_has_no_half_transfer():
         Story(script).play()
 
 
+@pytest.mark.long
 def test_the_stat_of_a_spread_path_leaves_out_what_a_move_has_staged():
     """Or has not yet swept. The cuts are at all stages of a move to its owner, and away."""
     moves = "; ".join(f"1 1s move cells {group} {third}" for group in (1, 2) for third in (3, 1))
@@ -149,11 +151,9 @@ def test_a_random_run_passes(workload):
 @pytest.mark.long
 @pytest.mark.parametrize("workload", ["snapshots", "audits"])
 @pytest.mark.parametrize("first", range(0, 60, 30))
-def test_sp_2_sp_7_random_runs_with_snapshots_pass(workload, first):
+def test_sp_2_sp_7_random_runs_with_snapshots_pass(workload, first, totals):
     """Every snapshot has the same sum and its place in one order, in runs that are not idle."""
-    counts = Counter()
-    for seed in range(first, first + 30):
-        options = ScenarioOptions(workload=workload, duration_us=3_000_000)
-        counts.update(run_seed(seed, options).figures)
-    assert counts["snapshots_read"] > counts["cuts_used"] > 60
+    options = ScenarioOptions(workload=workload, duration_us=3_000_000)
+    counts = totals(range(first, first + 30), options, cuts_used=60)
+    assert counts["snapshots_read"] > counts["cuts_used"]
     assert not counts["undecided"]

@@ -26,10 +26,9 @@ def keep_promises(seeds):
         assert outcome.is_kept, outcome.story
 
 
-@pytest.mark.long
 def test_promises_are_kept():
     """After as many failures as status promised, writes go on."""
-    keep_promises(range(10))
+    keep_promises([0])
 
 
 @pytest.mark.long

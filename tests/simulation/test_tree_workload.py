@@ -46,11 +46,9 @@ def test_ra_7_zk_2_zk_3_zk_5_zk_6_zk_7_promises_hold_under_seeded_faults(first):
 
 
 @pytest.mark.long
-def test_clients_really_lose_and_miss_things():
+def test_clients_really_lose_and_miss_things(totals):
     """The runs are not idle: sessions expire, are refused, outcomes stay unknown, watches fire."""
-    outcomes = [run_seed(seed, OPTIONS) for seed in range(1_000, 1_030)]
-    for name in ("unknown", "expired", "refused", "events", "reads"):
-        assert sum(outcome.figures[name] for outcome in outcomes) > 5, name
+    totals(range(1_000, 1_030), OPTIONS, unknown=5, expired=5, refused=5, events=5, reads=5)
 
 
 def test_calm_ensemble_loses_nothing():

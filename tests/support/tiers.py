@@ -5,7 +5,7 @@ that are marked ``short``. It runs only the first seed of a sweep, and only the 
 marked ``sampled``. A test marked ``long`` is never in it.
 
 The long tier has every other test, and repeats the short tier's real nodes, because its nodes are
-compiled. ``--few-seeds`` keeps the first fifth of each sweep, and leaves out nothing else.
+compiled. ``--few-seeds`` shortens each sweep; every test function still runs.
 """
 
 from __future__ import annotations
@@ -14,15 +14,18 @@ import math
 import os
 import re
 import time
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
 REAL_TIME = frozenset({"process", "conformance"})
-SWEEPS = ("seed", "first", "block")
-"""Parameters that number a sweep: a seed, the first seed of a group, or a group of seeds."""
-FEW_SEEDS_SHARE = 1 / 5
+SWEEPS = {"seed": 1 / 5, "first": 1 / 20, "block": 1 / 20}
+"""Parameters that number a sweep, and the share of it that ``--few-seeds`` keeps.
+
+They stand for a seed, the first seed of a group, and a group. Sweeps in groups are the large ones.
+"""
 WORKERS_MAX = 8
 SHORT_CPU_SECONDS_MAX = 3.0
 """A short test that takes more is named. It does not fail, since machines differ in speed."""
@@ -36,15 +39,15 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="run only the tests of `make test`, or of `make test-long` (default: all)",
     )
     parser.addoption(
-        "--few-seeds", action="store_true", help="run only the first fifth of each sweep of seeds"
+        "--few-seeds", action="store_true", help="run only the start of each sweep of seeds"
     )
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
-    """``-n logical``: a worker per core. ``-n auto``: two, since real nodes mostly wait."""
+    """``-n logical``: a worker per core. ``-n auto``: three, since real nodes mostly wait."""
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-    return min((cores or 1) * (2 if config.option.numprocesses == "auto" else 1), WORKERS_MAX)
+    return min((cores or 1) * (3 if config.option.numprocesses == "auto" else 1), WORKERS_MAX)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -61,7 +64,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     tier, few_seeds = config.getoption("--tier"), config.getoption("--few-seeds")
     wanted, others = [], []
     for item in items:
-        is_cut = few_seeds and _is_late_in_a_sweep(item, FEW_SEEDS_SHARE)
+        is_cut = few_seeds and _is_late_in_a_sweep(item, few_seeds=True)
         (others if is_cut or (tier and tier not in tiers_of(item)) else wanted).append(item)
     config.hook.pytest_deselected(items=others)
     items[:] = wanted
@@ -98,24 +101,45 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatu
             terminalreporter.write_line(f"SLOW {report.nodeid}: {seconds:.1f} s of CPU; {advice}")
 
 
+@pytest.fixture
+def totals(pytestconfig: pytest.Config) -> Callable[..., Counter[str]]:
+    """``totals(seeds, options, events=5)`` runs the seeds, whose figures must add up to more.
+
+    With ``--few-seeds`` it stops as soon as they do, but not within the first fifth.
+    """
+    from support.seeded_runs import run_seed
+
+    def add_up(seeds, options, **floors: int) -> Counter[str]:
+        runs_min = len(seeds) * (SWEEPS["seed"] if pytestconfig.getoption("--few-seeds") else 1)
+        counts: Counter[str] = Counter()
+        for runs, seed in enumerate(seeds, 1):
+            counts.update(run_seed(seed, options).figures)
+            lacking = {name: counts[name] for name in floors if counts[name] <= floors[name]}
+            if runs >= runs_min and not lacking:
+                return counts
+        raise AssertionError(f"the runs are too idle: {lacking}")
+
+    return add_up
+
+
 def tiers_of(item: pytest.Item) -> set[str]:
     """The tiers that run this test; never none."""
     marks = {mark.name for mark in item.iter_markers()}
-    if "long" in marks or _is_late_in_a_sweep(item, 0):
+    if "long" in marks or _is_late_in_a_sweep(item):
         return {"long"}
     if marks & REAL_TIME:
         return {"short", "long"} if "short" in marks else {"long"}
     return {"short"}
 
 
-def _is_late_in_a_sweep(item: pytest.Item, share: float) -> bool:
-    """Whether its seed lies beyond this share of a sweep; the first seed never does."""
+def _is_late_in_a_sweep(item: pytest.Item, few_seeds: bool = False) -> bool:
+    """Whether its seed comes after the first of a sweep, or after the few."""
     for mark in item.iter_markers("parametrize"):
         given = dict(zip(("argnames", "argvalues"), mark.args, strict=False)) | mark.kwargs
         name, values = given["argnames"], given["argvalues"]
         # Only a range is a sweep. Seeds in a list were chosen, each for what it shows.
         if name in SWEEPS and isinstance(values, range):
-            early = values[: math.ceil(len(values) * share) or 1]
+            early = values[: math.ceil(len(values) * SWEEPS[name]) if few_seeds else 1]
             if item.callspec.params[name] not in early:
                 return True
     return False

@@ -17,7 +17,6 @@ from support import ROOT
 from support.harness import SOURCE, Cluster, wait_until
 
 WHERE = "from quorate.consensus import entry; print(entry.__file__)"
-SEEDS, GROUP = 6, 2
 
 
 def run(*command: str, pure: str, source: Path = SOURCE) -> str:
@@ -62,11 +61,11 @@ def test_an_edited_source_is_what_runs(tmp_path: Path) -> None:
 
 @pytest.mark.process
 @pytest.mark.parametrize("workload", ["cells", "tree", "locks"])
-@pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
+@pytest.mark.parametrize("first", range(6))
 def test_the_same_seeds_have_the_same_runs(workload: str, first: int) -> None:
     """The digest covers every event of every run: elections, crashes, snapshots, answers."""
     command = ("-m", "quorate", "simulate", "run", "--workload", workload)
-    command += ("--first-seed", str(first), "--seeds", str(GROUP))
+    command += ("--first-seed", str(first), "--seeds", "1")
     digests = {re.findall(r"digest (\w+)", run(*command, pure=pure))[-1] for pure in ("", "1")}
     assert len(digests) == 1
 

@@ -562,9 +562,13 @@ def from_sources(*arguments: str) -> str:
 
 @runs("simulate run")
 @pytest.mark.parametrize("workload", workload_names())
-def test_every_workload_runs_as_from_the_sources(quorate: Installation, workload: str) -> None:
+def test_every_workload_runs_as_from_the_sources(
+    quorate: Installation, workload: str, pytestconfig: pytest.Config
+) -> None:
     """With the checkers and a page's observers around compiled servers, the digest is the same."""
     arguments = ("simulate", "run", "--workload", workload, *SHORT)
+    if pytestconfig.getoption("--few-seeds"):
+        arguments += ("--duration", "3s")
     digest = quorate.json(*arguments, "--html", "run.html")["digest"]
     assert digest == json.loads(from_sources(*arguments, "--json"))["digest"]
     assert "<html" in (quorate.directory / "run.html").read_text()

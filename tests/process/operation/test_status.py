@@ -29,7 +29,6 @@ def admin_of(cluster: Cluster) -> tuple[str, str]:
     return "--admin", ",".join(f"{HOST}:{node.admin_port}" for node in cluster.nodes.values())
 
 
-@pytest.mark.short
 def test_pl_12_status_says_who_leads_and_what_can_still_fail(tmp_path: Path) -> None:
     """PL-12: three nodes tolerate one failure, two none, and one alone has no quorum."""
     with Cluster(tmp_path) as cluster:

@@ -15,7 +15,6 @@ BOUND_BYTES = 32 << 20
 OPTIONS = ("--snapshot-every", "1MiB", "--segment-size", "1MiB")
 
 
-@pytest.mark.short
 def test_ra_6_zb_7_node_too_far_behind_catches_up_by_snapshot(tmp_path: Path) -> None:
     """RA-6, ZB-7: the log stays bounded, and who missed what was compacted gets a snapshot."""
     with SteadyCluster(tmp_path, options=OPTIONS) as cluster:

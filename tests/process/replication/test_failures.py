@@ -150,7 +150,6 @@ def _throw(port: int, rubbish: bytes) -> None:
             return
 
 
-@pytest.mark.short
 def test_a_failed_disk_stops_the_node_and_the_others_go_on(tmp_path: Path) -> None:
     """When a write fails, the node exits with 4 and says so; nobody else notices."""
     with SteadyCluster(tmp_path, options=["--segment-size", "4MiB"]) as cluster:

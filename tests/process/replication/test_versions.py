@@ -20,7 +20,6 @@ NEWEST = PEER_PROTOCOL_VERSION
 TOO_OLD = "the cluster feature level is 1, and the release of this node can apply 0 at most"
 
 
-@pytest.mark.short
 @pytest.mark.parametrize("oldest", range(PEER_PROTOCOL_VERSION_MIN, NEWEST + 1))
 def test_a_node_of_the_oldest_version_serves_among_newer_ones(tmp_path: Path, oldest: int) -> None:
     """Links use what both speak; the older node leads, follows, dies and comes back like others."""

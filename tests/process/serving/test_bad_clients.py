@@ -29,7 +29,6 @@ from support.ports import HOST
 pytestmark = pytest.mark.process
 
 
-@pytest.mark.short
 def test_whatever_one_client_sends_the_others_are_served(tmp_path: Path) -> None:
     """Each kind of nonsense gets what it should from a real node, and a writer sees no error."""
     with Cluster(tmp_path, size=1) as cluster:

@@ -112,7 +112,6 @@ def test_a_target_that_is_in_use_is_not_touched(target: Ensemble) -> None:
         assert [client.get(f"/yours/{name}").data for name in "ab"] == [b"1", b"3"]
 
 
-@pytest.mark.short
 def test_a_part_is_copied_to_a_place_of_its_own(target: Ensemble) -> None:
     """The place is made if it is not there; a source that is not there is a mistake."""
     with quorate.connect_sync(target.hosts) as client:

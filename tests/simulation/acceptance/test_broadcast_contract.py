@@ -179,6 +179,7 @@ class Hasty:
         return getattr(self.inner, name)
 
 
+@pytest.mark.sampled
 @each_engine
 def test_zb_4_hasty_engine_is_caught(engine: str) -> None:
     """ZB-4 can fail: an engine that is established when it is elected lacks deliveries."""
@@ -272,6 +273,7 @@ def test_zb_6_primary_has_many_proposals_outstanding_and_they_commit_in_order(en
     assert [node.applied for node in cluster.nodes.values()] == [proposals] * 3
 
 
+@pytest.mark.sampled
 @each_engine
 @pytest.mark.parametrize("seed", range(2))
 def test_zb_6_order_of_each_client_is_kept_among_many(engine: str, seed: int) -> None:

@@ -47,6 +47,7 @@ def test_ch_5_a_released_lock_is_free_at_once():
     assert wait_ms(ensemble, lambda: waiter.was_granted) < SLACK_MS
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("delay_ms", [0, 2_000, 7_000])
 def test_ch_5_a_dead_holders_lock_is_withheld_for_exactly_its_delay(delay_ms):
     """CH-5: the holder falls silent for good, and the delay begins when its session has expired."""

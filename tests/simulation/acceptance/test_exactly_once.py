@@ -94,6 +94,7 @@ def commands_over_crashes(seed: int) -> int:
     return client.resent
 
 
+@pytest.mark.long
 def test_ra_7_commands_with_serials_happen_once_whatever_crashes() -> None:
     """RA-7: one znode for each command, and every answer is the first one."""
     assert sum(commands_over_crashes(seed) for seed in range(6)) > 0, "some were sent again"

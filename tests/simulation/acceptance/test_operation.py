@@ -64,6 +64,7 @@ def test_zk_10_nodes_recover_from_snapshot_and_log_and_remove_old_files(seed: in
 # ---- PL-4 --------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 def test_pl_4_flipped_byte_in_any_file_is_noticed_or_harmless() -> None:
     """PL-4: a node whose file was damaged refuses to start, is repaired, or was not harmed."""
     noticed = 0

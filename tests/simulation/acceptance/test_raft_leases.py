@@ -341,6 +341,7 @@ STORIES: tuple[Callable[[], None], ...] = (
 )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
 def test_ra_8_no_read_by_lease_is_stale(story: Callable[[], None]) -> None:
     """RA-8: whatever happens to the leader or to those who promised, no answer is from the past."""
@@ -393,6 +394,7 @@ def new_terms_end_promises(patches: Patches) -> None:
     patches.put(RaftState, "set_vote", forget)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("mutant", "story"),
     [
@@ -506,6 +508,7 @@ def is_linearizable(history: History) -> bool:
     return verdict.answer is Answer.LINEARIZABLE
 
 
+@pytest.mark.long
 def test_ra_8_reads_by_lease_are_linearizable_while_clocks_keep_to_the_bound() -> None:
     """RA-8: clocks as far apart as the bound allows, and a leader that is cut off."""
     went_on = 0

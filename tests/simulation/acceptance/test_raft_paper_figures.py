@@ -50,6 +50,7 @@ def repair(log: list[int], settings: EngineSettings) -> None:
     assert_logs_are_equal(cluster)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("append_bytes_max", [1, 5, 1_000])
 @pytest.mark.parametrize("name", DIVERGENT)
 def test_ra_2_leader_repairs_each_log_of_figure_7(name: str, append_bytes_max: int) -> None:

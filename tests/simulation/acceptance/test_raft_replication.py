@@ -69,6 +69,7 @@ def sequence_over_leader_crashes(seed: int) -> int:
     return sum(h.core.replica.statistics().batches_dropped for h in ensemble.hosts.values())
 
 
+@pytest.mark.long
 def test_ra_7_command_sent_again_after_a_leader_crash_is_applied_once() -> None:
     """RA-7: every create happens once and is answered with its first and only result."""
     refused = [sequence_over_leader_crashes(seed) for seed in range(12)]

@@ -131,6 +131,7 @@ def play(tree: Tree, log: Log, first: int = 0) -> list[bytes]:
     return replies
 
 
+@pytest.mark.long
 @settings(max_examples=150, deadline=None, derandomize=True)
 @given(LOGS, st.integers(0, 30))
 def test_th_11_errors_are_results_and_replay_gives_the_same_state(log: Log, cut: int) -> None:

@@ -84,6 +84,7 @@ def sweeps_without_looking(patches):
     patches.put(Sweeper, "_is_untouched", is_untouched)
 
 
+@pytest.mark.sampled
 @LEVELS
 @pytest.mark.parametrize("seed", range(5))
 def test_acknowledged_writes_stay_and_unused_paths_go(level, seed):
@@ -109,6 +110,7 @@ def test_acknowledged_writes_stay_and_unused_paths_go(level, seed):
     agree(scene.ensemble)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("mutant", "level"),
     [(reaps_a_written_path, 2), (makes_a_container, 1), (sweeps_without_looking, 1)],
@@ -194,6 +196,7 @@ def test_a_closing_client_removes_its_own_paths_only():
     assert scene.paths() == {"bobs"}
 
 
+@pytest.mark.long
 def test_a_path_stays_while_it_is_used():
     """A repeated acquire finds it, and another client's hold only puts the removal off."""
     scene = Scene(1)

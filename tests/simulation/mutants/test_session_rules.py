@@ -101,6 +101,7 @@ def test_zk_2_search_finds_stale_answers_without_believing_any_zxid(monkeypatch)
     must_report("syncs-without-a-quorum", script)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("scenario", "mutant"),
     [

@@ -211,6 +211,7 @@ def given_up(writing_side, kind_of_read, *, is_cut=True):
     return lost
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("side", "kind"), DOCUMENTED)
 def test_exactly_one_is_given_up_and_it_is_the_documented_one_th_6(side, kind):
     """Each operation gives up availability or atomicity, never both, as documented."""

@@ -144,6 +144,7 @@ def test_duel_is_a_bivalent_run_without_end_th_3(graph):
     assert path[len(opening)] == path[-1]
 
 
+@pytest.mark.long
 def test_any_step_can_be_made_and_leave_both_values_open_th_3(graph):
     """Lemma 3 of FLP, on a sample: for each possible step some run ends with it, still bivalent."""
     rng = random.Random(3)
@@ -169,6 +170,7 @@ def _bivalent_after(graph, start, step):
     return False
 
 
+@pytest.mark.long
 def test_nobody_ever_decides_differently_th_3(graph):
     """In all configurations there are, at most one value is decided: agreement, exhaustively."""
     for at, configuration in enumerate(graph.configurations):
@@ -178,6 +180,7 @@ def test_nobody_ever_decides_differently_th_3(graph):
     assert "undecidable" not in graph.counts()
 
 
+@pytest.mark.long
 def test_valence_never_comes_back_th_3(graph):
     """What can no longer be decided stays so."""
     for at, steps in enumerate(graph.successors):

@@ -295,6 +295,7 @@ def test_a_storys_rule_can_be_switched_off_where_it_is_taken_over():
     assert play.violation["name"] == "reads are never stale"
 
 
+@pytest.mark.long
 def test_a_transfer_between_groups_outlives_a_whole_group():
     """Nodes have their group's number, and a node that has applied nothing shows no balance."""
     play = Playground(story="two-phase-commit", step=2)

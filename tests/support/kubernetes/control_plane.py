@@ -37,6 +37,7 @@ class ControlPlane:
         self._token = secrets.token_hex(16)
         (directory / "tokens").write_text(f"{self._token},test,test,system:masters\n")
         self._environ = {"HOME": str(directory), "KUBECONFIG": str(self._write_kubeconfig())}
+        self._environ["GOGC"] = "400"  # more memory, and fewer garbage collections
         self._processes: list[subprocess.Popen[bytes]] = []
         store, peer = f"http://{HOST}:2379", f"http://{HOST}:2380"
         self._start(

@@ -62,6 +62,7 @@ def test_th_7_ten_thousand_operations_cost_a_few_steps_each(
     assert next(model.clock) < 100_000
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("search", ["depth-first", "just-in-time"])
 @pytest.mark.parametrize("values", [0, 5])
 def test_a_late_violation_gets_a_short_explanation(

@@ -47,6 +47,7 @@ def elects_on_a_busy_machine(cluster, rng, hints):
     return False
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [3, 5])
 @pytest.mark.parametrize("first", range(0, 250, 5))
 def test_a_cold_start_waits_for_no_timeout(engine, size, first):

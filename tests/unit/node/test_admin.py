@@ -143,6 +143,7 @@ def test_only_admitted_requests_reach_a_page_and_they_name_their_caller(tmp_path
     run(story)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("sent", [b"", b"GET /live HT", get("/"), get("/cluster")])
 def test_idle_connections_make_room(sent: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     """Silent, slow, non-reading or waiting: they displace no probe, other host or operator."""

@@ -47,6 +47,7 @@ def test_a_cycle_that_lives_through_a_long_call_is_freed_after_it() -> None:
     asyncio.run(main())
 
 
+@pytest.mark.long
 def test_a_frozen_cycle_is_freed_when_the_process_has_grown(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -57,6 +57,7 @@ def tidy(code: KeptCode, *, has_left: bool = True, is_serving: bool = True) -> N
     asyncio.run(run())
 
 
+@pytest.mark.long
 def test_an_earlier_text_is_found_under_each_of_its_numbers(tmp_path: Path) -> None:
     """Those of both feature levels and of the classes that it upgrades; files are private."""
     data, kinds = tmp_path / "data", [till(tmp_path, 1), register(StockV2), register(Queue)]

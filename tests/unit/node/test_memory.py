@@ -87,6 +87,7 @@ def test_loading_leaves_the_collector_as_it_was() -> None:
     assert not gc.isenabled()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("library", ["asyncio", "uvloop"])
 def test_a_connection_that_ends_leaves_no_cycle(library: str) -> None:
     """It may have lived long enough to be made permanent; then a cycle would never be freed."""
@@ -110,6 +111,7 @@ def test_a_connection_that_ends_leaves_no_cycle(library: str) -> None:
         runner.run(story())
 
 
+@pytest.mark.long
 def test_a_cycle_would_be_noticed() -> None:
     """The check above can fail."""
     with pytest.raises(AssertionError, match="ClientListener"), leaving_no_cycles():

@@ -538,6 +538,7 @@ def test_who_asks_nonsense_is_dropped(frames: list[tuple[int, bytes]]) -> None:
     run(story)
 
 
+@pytest.mark.long
 def test_who_leaves_before_its_answer_comes_hurts_nobody() -> None:
     """The answer is lost; no error is left behind, for one would stop the node."""
 
@@ -589,6 +590,7 @@ def test_a_member_whose_name_resolves_late_is_linked_then(monkeypatch: pytest.Mo
     asyncio.run(story())  # uvloop asks the system by itself
 
 
+@pytest.mark.long
 def test_an_address_that_cannot_be_looked_up_is_trouble_of_one_link() -> None:
     """Python refuses some names with an error of another kind; left alone it stops the node."""
 

@@ -150,6 +150,7 @@ def test_an_object_that_passed_the_limit_at_level_1_can_only_shrink() -> None:
     assert replicas.call("grow", -(2 << 20)) == 0
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("level", [1, 2])
 @pytest.mark.parametrize("padding", [0, 3_000])
 def test_or_4_time_randomness_sets_and_shared_references_are_equal_on_replicas(

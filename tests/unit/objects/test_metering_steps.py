@@ -127,6 +127,7 @@ def test_the_result_is_as_written(name: str) -> None:
     assert (meter.is_opaque, meter.can_undo) == (name.startswith("opaque"), True)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", ["1", "2"])
 def test_steps_are_fixed(seed: str) -> None:
     """They are the same in every Python, under any hash seed, and with cold and warm caches."""

@@ -39,10 +39,12 @@ def test_ra_1_random_schedules_with_next_to_no_log_in_memory(log_memory_bytes: i
 
 @pytest.mark.long
 @pytest.mark.parametrize("no_space_percent", [50, 95])
-def test_ra_1_random_schedules_with_votes_written_ahead_of_entries(no_space_percent: int) -> None:
+@pytest.mark.parametrize("seed", range(2000, 2040))
+def test_ra_1_random_schedules_with_votes_written_ahead_of_entries(
+    seed: int, no_space_percent: int
+) -> None:
     """RA-1: disks that often have space for terms and votes only."""
-    for seed in range(2000, 2040):
-        Schedule(seed, no_space_percent=no_space_percent).run()
+    Schedule(seed, no_space_percent=no_space_percent).run()
 
 
 @pytest.mark.long

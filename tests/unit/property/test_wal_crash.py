@@ -114,6 +114,7 @@ def test_a_crash_at_every_operation_loses_nothing_acknowledged_ra_4_rf_5():
     explore(full_story, draws=6)
 
 
+@pytest.mark.long
 @settings(max_examples=150, deadline=None)
 @given(st.integers(0, 1 << 32), st.integers(0, 1 << 32))
 def test_random_workloads_survive_a_crash_anywhere_ra_4(seed, fate):

@@ -98,6 +98,7 @@ def test_queries_change_nothing():
     assert node.parts[-1] == (b"", node.parts[-2][1])
 
 
+@pytest.mark.long
 def test_credentials_are_left_out():
     """Logins replay from any checkpoint, though no record or checkpoint has their secrets."""
     node, login = Recorded(), zk.auth("digest", b"ann:swordfish!").frame(-4)
@@ -114,6 +115,7 @@ def test_credentials_are_left_out():
         assert [scheme for scheme, _ in session.identities] == ["ip", "digest", "sasl"]
 
 
+@pytest.mark.long
 def test_the_secret_of_the_groups_is_left_out():
     """The founding and a supervisor's login replay from any checkpoint without it."""
     node = Recorded(group=1, group_servers=("a:1", "b:1"), groups_secret=b"swordfish!")

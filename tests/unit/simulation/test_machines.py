@@ -231,6 +231,7 @@ def cell_test(read, model="register"):
     )
 
 
+@pytest.mark.long
 def test_answers_are_held_against_a_model():
     """Reads of the last value fit a register, by name or as an object; older ones do not."""
     assert isinstance(tried(cell_test(lambda cell, _: cell.value), seeds=range(4)), list)

@@ -96,6 +96,7 @@ def unlucky_seed():
     raise AssertionError("the planted bug is not found any more")
 
 
+@pytest.mark.long
 def test_the_example_finds_its_bug(run):
     """The bank passes; the forgetful one is caught, and the plugin's seeds are everybody's."""
     seed = unlucky_seed()
