@@ -57,19 +57,27 @@ def ids_in(name: str, docstring: str) -> set[str]:
     return found | {f"{prefix}-{number}" for prefix, number in IN_TEXT.findall(docstring)}
 
 
+def _is_test(node: ast.AST) -> bool:
+    """One that is always skipped, or expected to fail, shows nothing."""
+    if not (isinstance(node, FUNCTIONS) and node.name.startswith("test_")):
+        return False
+    marks = (ast.unparse(each).partition("(")[0] for each in node.decorator_list)
+    return {"pytest.mark.skip", "pytest.mark.xfail"}.isdisjoint(marks)
+
+
 def shown_by(sources: Iterable[Source]) -> dict[str, list[str]]:
     """Tests (``file::name``, or ``file`` when the whole module shows it) by id."""
     found: dict[str, list[str]] = {}
     for source in sources:
         if not source.path.startswith("tests/") or "/test_" not in source.path:
             continue
-        by_module = ids_in("", ast.get_docstring(source.tree) or "")
+        tests = list(filter(_is_test, source.statements))
+        by_module = ids_in("", ast.get_docstring(source.tree) or "") if tests else set()
         for point in by_module:
             found.setdefault(point, []).append(source.path)
-        for node in source.statements:
-            if isinstance(node, FUNCTIONS) and node.name.startswith("test_"):
-                for point in ids_in(node.name, ast.get_docstring(node) or "") - by_module:
-                    found.setdefault(point, []).append(f"{source.path}::{node.name}")
+        for node in tests:
+            for point in ids_in(node.name, ast.get_docstring(node) or "") - by_module:
+                found.setdefault(point, []).append(f"{source.path}::{node.name}")
     return {point: sorted(tests) for point, tests in found.items()}
 
 

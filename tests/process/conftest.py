@@ -13,6 +13,10 @@ configuration, in a chroot of its own::
 support/behaviour.py has the decorator's options, and support/behaviour_site.py what to use in place
 of ``asyncio``. A test of actors takes ``@staged_behaviour()`` from actors/stage.py.
 
+The chroot does not exist at first: a recipe creates it, and so does ``make_parents=True``. The
+blocking test runs in a copy of its module, from whose text ``async`` and ``await`` are removed. So
+define its coroutines in that module, and pass state in fixtures, never in the module's variables.
+
 To add a configuration, subclass ``Configuration`` in support/configurations.py and name it in
 ``EVERYWHERE``.
 

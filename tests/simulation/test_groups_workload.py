@@ -149,5 +149,5 @@ def test_a_listing_that_repeats_its_children_fails_the_run():
 
         original = patches.put(Program, "check_listing", check)
 
-    drawn = draw_scenario(1, OPTIONS, workload_named)
+    drawn = draw_scenario(1, replace(OPTIONS, workload="moves"), workload_named)
     must_break("listings give each child once", repeat_children, drawn)

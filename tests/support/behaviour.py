@@ -37,8 +37,12 @@ def behaviour(*also, short="", only="", under=EVERYWHERE):
         only: one of ``CLIENTS``, for what the other lacks, such as cancellation.
         under: the configurations, for a test outside the suite.
     """
+    assert not any(map(callable, also)), "write @behaviour() with parentheses"
 
     def decorate(scenario):
+        first = next(iter(inspect.signature(scenario).parameters), "")
+        assert first == "site", f"the first argument of {scenario.__name__} must be site"
+
         async def with_asyncio(cluster, fixtures):
             async with asyncio.timeout(2 * PATIENCE), AsyncExitStack() as stack:
                 await Site(cluster, Tasks(stack)).play(scenario, fixtures)
@@ -91,8 +95,17 @@ def _translated(file, module):
     tree, names = ast.parse(source), {"__name__": module, "anext": next}
     rewrite_asserts(tree, source.encode())
     exec(compile(tree, file, "exec", dont_inherit=True), names)
-    names.pop("asyncio", None)  # without ``await``, its calls would silently do nothing
+    names["asyncio"] = _NoAsyncio()
     return names
+
+
+class _NoAsyncio:
+    """Without ``await``, the calls of asyncio would silently do nothing."""
+
+    def __getattr__(self, name):
+        raise AttributeError(
+            f"a blocking test has no asyncio.{name}: see support/behaviour_site.py"
+        )
 
 
 class Tasks:

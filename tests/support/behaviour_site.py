@@ -28,6 +28,7 @@ class Site:
         self.kind, self.sleep = way.kind, way.sleep
         self.in_thread, self.result = way.in_thread, way.result
         self._owes_move = isinstance(cluster, Moved)
+        self._started = []
 
     async def play(self, scenario, fixtures):
         """Run a scenario with the clients that it names. Nobody waits for bob's session."""
@@ -35,6 +36,9 @@ class Site:
             if user in ("ann", "bob"):
                 fixtures[user] = await self.connect(user, is_late=user == "bob")
         await scenario(self, **fixtures)
+        for each in self._started:  # also those whose result the test has not asked for
+            if each.done() and not each.cancelled() and type(each.exception()) is AssertionError:
+                raise each.exception()
         assert not self._owes_move, "call move() in the middle of the test"
 
     async def connect(self, user="ann", *, root=None, is_late=False, **options):
@@ -51,7 +55,8 @@ class Site:
 
     def start(self, call, *arguments, **options):
         """Begin a call in a task or a thread; returns its future."""
-        return self._way.start(partial(call, *arguments, **options))
+        self._started.append(self._way.start(partial(call, *arguments, **options)))
+        return self._started[-1]
 
     async def together(self, *calls):
         """Make these calls at once; returns their results."""

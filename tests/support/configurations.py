@@ -116,6 +116,7 @@ class Moved(Configuration):
 
     def move(self, root: str) -> bool:
         client, wait = self._operator, {"timeout_ms": PATIENCE * 1000}
+        assert client.exists(root), "the test has no data yet; move later"
         layout = client.groups()
         placed, spread = (
             [path for path in paths if path.startswith(f"{root}/")]

@@ -138,7 +138,7 @@ def _is_late_in_a_sweep(item: pytest.Item, few_seeds: bool = False) -> bool:
         given = dict(zip(("argnames", "argvalues"), mark.args, strict=False)) | mark.kwargs
         name, values = given["argnames"], given["argvalues"]
         # Only a range is a sweep. Seeds in a list were chosen, each for what it shows.
-        if name in SWEEPS and isinstance(values, range):
+        if isinstance(values, range) and name in SWEEPS:
             early = values[: math.ceil(len(values) * SWEEPS[name]) if few_seeds else 1]
             if item.callspec.params[name] not in early:
                 return True

@@ -52,3 +52,9 @@ def test_a_point_without_a_test_fails_the_generator() -> None:
     with pytest.raises(SystemExit, match="no test shows RA-4"):
         acceptance.page({"RA-3": "Claim.", "RA-4": "Other."}, acceptance.shown_by([PLANTED]))
     assert "| nothing to show |" in acceptance.page({"ZB-0": "Groups. Not built: why."}, {})
+
+
+@pytest.mark.parametrize("text", ["'RA-3'", "@pytest.mark.xfail()\ndef test_it(): 'RA-3'"])
+def test_an_id_alone_shows_nothing(text: str) -> None:
+    """It takes a test that must pass."""
+    assert acceptance.shown_by([Source.parse("tests/test_it.py", text)]) == {}
