@@ -72,7 +72,8 @@ def shown_by(sources: Iterable[Source]) -> dict[str, list[str]]:
         if not source.path.startswith("tests/") or "/test_" not in source.path:
             continue
         tests = list(filter(_is_test, source.statements))
-        by_module = ids_in("", ast.get_docstring(source.tree) or "") if tests else set()
+        has_tests = tests or ".TestCase" in source.text  # a state machine of Hypothesis
+        by_module = ids_in("", ast.get_docstring(source.tree) or "") if has_tests else set()
         for point in by_module:
             found.setdefault(point, []).append(source.path)
         for node in tests:
