@@ -577,7 +577,7 @@ class CoordinationServer:
     def why_not_serving(self) -> str:
         """Why this node does not serve clients; empty if it does."""
         if self.is_serving():
-            return ""
+            return self.service.group.why_not_serving()  # it may have arisen since the last tick
         if self._why_not_objects:
             return self._why_not_objects
         leadership, role = self.replica.leadership, self.configuration().role(self.node_id)

@@ -111,3 +111,14 @@ def test_what_is_prepared_counts_towards_the_cap_on_data():
         servers.prepare(wire.create(b"/large", bytes(60_000)), number=number)
         servers.pass_ms(40)
         assert servers.first.health()["writes_over_data_max"] == number - 1
+
+
+def test_status_denies_serving_as_soon_as_the_group_refuses_sessions():
+    """It does not wait for the next tick."""
+    servers = Servers()
+    servers.pass_ms(2_500)
+    assert servers.first.health()["serving"]
+    servers.first.service.tree.state.group.namespace = b""  # it has learnt of its lone restore
+    health = servers.first.health()
+    assert not health["serving"]
+    assert "restored alone" in health["why_not_serving"]
