@@ -30,16 +30,16 @@ def run(hosts):
     """Runs ``main(client)`` beside a worker of one class."""
 
     @asynccontextmanager
-    async def serving(cls, options):
+    async def serving(cls, partitions=PARTITIONS, **options):
         client = quorate.connect(hosts)
         listen = f"{HOST}:{free_ports(1)[0]}"
         worker = quorate.worker(client, [cls], listen=listen, **options)
-        worker._settings = worker._settings._replace(partitions=PARTITIONS)
+        worker._settings = worker._settings._replace(partitions=partitions)
         async with asyncio.timeout(PATIENCE), client, worker:
             yield client
 
     async def whole(cls, main, options):
-        async with serving(cls, options) as client:
+        async with serving(cls, **options) as client:
             await main(client)
 
     return lambda cls, main, **options: asyncio.run(whole(cls, main, options))
@@ -325,7 +325,7 @@ def test_a_class_whose_znodes_are_deleted_begins_again(run):
         assert await client.actor("ann", Purse).add(2) == 102
         assert (await client.get("/actors/Purse")).data == b"64"
 
-    run(Purse, main)
+    run(Purse, main, partitions=64)  # the caller's number, since either may store its own
 
 
 def test_a_message_that_was_copied_with_a_high_number_hides_no_other(run):
