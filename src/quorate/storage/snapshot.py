@@ -37,6 +37,7 @@ from quorate.storage.snapshot_file import (
     SnapshotFile,
     block_crc,
     encode_head,
+    pack_table,
     read_snapshot_file,
     snapshot_name,
 )
@@ -136,6 +137,7 @@ class PayloadWriter:
             self.size_bytes,
             self.table,
             self.seed,
+            crc32(pack_table(self.table), self.seed),
         )
 
     def publish(self, found: SnapshotFile) -> None:

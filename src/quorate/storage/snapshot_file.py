@@ -114,21 +114,16 @@ class SnapshotFile:
     size_bytes: int  # of the payload
     table: array[int]
     seed: int
+    checksum: int  # of the table; every range that is sent to a peer carries it
 
     @property
     def identity(self) -> PayloadIdentity:
         """The payload's fingerprint."""
-        return PayloadIdentity(
-            self.version,
-            self.block_bytes,
-            self.size_bytes,
-            crc32(pack_table(self.table), self.seed),
-        )
+        return PayloadIdentity(self.version, self.block_bytes, self.size_bytes, self.checksum)
 
     def encode_end(self) -> bytes:
         """Table and trailer, which follow the payload."""
-        identity = self.identity
-        trailer = _TRAILER.pack(_END_MAGIC, self.size_bytes, len(self.table), identity.checksum)
+        trailer = _TRAILER.pack(_END_MAGIC, self.size_bytes, len(self.table), self.checksum)
         return b"".join((pack_table(self.table), trailer, _CRC.pack(crc32(trailer))))
 
     def read_blocks(self, file: File, first: int, last: int) -> bytes:
@@ -220,7 +215,7 @@ def read_snapshot_file(name: str, file: File, cluster_id: bytes) -> SnapshotFile
     if crc32(packed, seed) != table_crc:
         raise damaged(start + payload_bytes, "the table's CRC is wrong")
     table = array("I", struct.unpack(f">{count}I", packed))
-    return SnapshotFile(meta, version, block_bytes, start, payload_bytes, table, seed)
+    return SnapshotFile(meta, version, block_bytes, start, payload_bytes, table, seed, table_crc)
 
 
 def _read_head(name: str, file: File, cluster_id: bytes) -> tuple[SnapshotMeta, int, int, bytes]:
