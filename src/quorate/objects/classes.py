@@ -39,12 +39,27 @@ def register(cls: type, *, is_checked: bool = True) -> ObjectClass:
     return kind
 
 
+def analyse(cls: type) -> None:
+    """Do the slow part of ``register``, which creates no object, for later forks to share."""
+    interface = interface_of(cls)
+    _analysed(interface.cls, interface.name)
+
+
+@lru_cache(maxsize=1024)
+def _analysed(cls: Any, name: str) -> ObjectClass:
+    return ObjectClass(cls, name)
+
+
 @lru_cache(maxsize=1024)
 def _register(cls: Any, name: str) -> ObjectClass:
+    if previous := vars(cls).get(PREVIOUS):
+        _register(previous, name)
     try:
-        return ObjectClass(cls, name)
+        kind = _analysed(cls, name)
+        kind.check_new()
     except NameError as error:
         raise unresolved(name, error) from None
+    return kind
 
 
 class ObjectClass:
@@ -64,7 +79,7 @@ class ObjectClass:
         self.name, self.version = name, version_of(cls)
         self.interface = interface_of(cls)
         previous = vars(cls).get(PREVIOUS)
-        self.previous: ObjectClass | None = previous and _register(previous, name)
+        self.previous: ObjectClass | None = previous and _analysed(previous, name)
         if self.previous is not None and self.previous.version >= self.version:
             raise InvalidClass(f"{name}: version {self.version} cannot follow {self.previous}")
         self.code = with_constants(cls, code_of(cls))
@@ -81,7 +96,6 @@ class ObjectClass:
         self.findings: list[str] = list(dict.fromkeys([*earlier, *own]))
         instrument(cls, self.code.texts, self.layout.records)
         self.is_transparent = all(map(is_transparent, self.layout.records))
-        self._check_new()
 
     def __str__(self) -> str:
         return f"{self.name} version {self.version}"
@@ -92,7 +106,8 @@ class ObjectClass:
             lines = [f"{self.cls.__name__} cannot be replicated:", *self.findings]
             raise InvalidClass("\n  ".join(lines))
 
-    def _check_new(self) -> None:
+    def check_new(self) -> None:
+        """Raise ``InvalidClass`` unless a new object can be created, saved and loaded."""
         try:
             it = within(NO_CALL, Meter(STEPS_MAX, is_replay=True), self.cls)
         except (Exception, OutOfSteps) as error:

@@ -67,13 +67,19 @@ def _defined(scope: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef 
 def functions_at(function: Any) -> list[Function]:
     """The definitions that may be this function's; one line can have several lambdas."""
     code = function.__code__
+    body = tree_of(sys.modules.get(function.__module__)).body
+    around = [it for it in body if _first_line(it) <= code.co_firstlineno <= (it.end_lineno or 0)]
     return [
         node
-        for node in ast.walk(tree_of(sys.modules.get(function.__module__)))
+        for node in ast.walk(ast.Module(around, []))
         if isinstance(node, (ast.FunctionDef, ast.Lambda))
         and getattr(node, "name", "<lambda>") == code.co_name
         and code.co_firstlineno in [n.lineno for n in (node, *getattr(node, "decorator_list", ()))]
     ]
+
+
+def _first_line(node: ast.stmt) -> int:
+    return min(each.lineno for each in (node, *getattr(node, "decorator_list", ())))
 
 
 def assigned(tree: ast.AST, owner: str | None = None) -> Iterator[str]:

@@ -22,6 +22,7 @@ import sys
 import time
 import traceback
 from collections.abc import Callable
+from contextlib import suppress
 from functools import lru_cache, partial
 from typing import Any, TypeVar
 
@@ -197,9 +198,23 @@ def _with_restarts(run: Callable[..., Any], log: list[Any], stride: int) -> dict
 @lru_cache(maxsize=8)
 def _load(reference: str) -> Any:
     try:
-        return resolve(json.loads(reference))
+        target = resolve(json.loads(reference))
     except BaseException as error:  # pytest.skip() and sys.exit() at import are not Exceptions
         return error
+    if isinstance(target, partial):
+        _analyse_class(target)
+    return target
+
+
+def _analyse_class(target: partial[Any]) -> None:
+    """Else each fork would analyse a replicated class, which takes longer than most logs do."""
+    # Like the target, these are imported after the surroundings have been replaced.
+    from quorate.objects.classes import analyse  # noqa: PLC0415
+    from quorate.testing.machines.class_machine import ClassMachine  # noqa: PLC0415
+
+    if target.func is ClassMachine:
+        with suppress(Exception):  # the fork meets it again, and answers with it
+            analyse(target.args[0])
 
 
 def _answer(target: Any, request: dict[str, Any], surroundings: Surroundings) -> Any:
