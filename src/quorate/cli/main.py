@@ -13,10 +13,12 @@ Exit codes: 0 success; 1 negative result (``status`` without a quorum, ``up`` lo
 
 from __future__ import annotations
 
+import gc
 import importlib
 import io
 import platform
 import sys
+from types import ModuleType
 
 import click
 
@@ -76,6 +78,18 @@ _NEED_POSIX = ("up", "serve", "machine", "import", "snapshot", "log", "compile",
 _NEED_LINUX = ("lock", "lead")
 
 
+def _import(name: str) -> ModuleType:
+    """Modules are never garbage; a search in them, now and at exit, would slow every command."""
+    if name in sys.modules or not gc.isenabled():
+        return importlib.import_module(name)
+    gc.disable()
+    try:
+        return importlib.import_module(name)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
 class _LazyGroup(click.Group):
     """A group whose commands are imported when they are needed."""
 
@@ -90,7 +104,7 @@ class _LazyGroup(click.Group):
         elif cmd_name in _NEED_LINUX:
             require_posix(f"`quorate {cmd_name}`", "Linux")
         module, _, attribute = _COMMANDS[cmd_name][0].partition(":")
-        command = getattr(importlib.import_module(module), attribute or "command")
+        command = getattr(_import(module), attribute or "command")
         assert isinstance(command, click.Command)
         expand_paths(command)
         return command

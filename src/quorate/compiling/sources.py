@@ -16,6 +16,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
+from functools import cache
 from importlib.machinery import (
     EXTENSION_SUFFIXES,
     SOURCE_SUFFIXES,
@@ -141,6 +142,14 @@ def _first_changed(lines: list[str], directory: str) -> str:
     return ""
 
 
+@cache
+def _finder(place: str, *, is_source: bool) -> FileFinder:
+    """A finder lists its directory once, and again only after a change."""
+    if is_source:
+        return FileFinder(place, (SourceFileLoader, SOURCE_SUFFIXES))
+    return FileFinder(place, (ExtensionFileLoader, EXTENSION_SUFFIXES))
+
+
 class _SourceFinder:
     """Finds modules of quorate, but no compiled ones."""
 
@@ -148,8 +157,7 @@ class _SourceFinder:
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         for place in path or () if fullname.startswith("quorate.") else ():
-            finder = FileFinder(place, (SourceFileLoader, SOURCE_SUFFIXES))
-            if (found := finder.find_spec(fullname, target)) is not None:
+            if (found := _finder(place, is_source=True).find_spec(fullname, target)) is not None:
                 return found
         return None
 
@@ -169,6 +177,5 @@ class _CompiledFinder:
         if fullname != LIBRARY and not fullname.startswith("quorate."):
             return None
         place = os.path.join(self._place, *fullname.split(".")[:-1])
-        finder = FileFinder(place, (ExtensionFileLoader, EXTENSION_SUFFIXES))
-        found = finder.find_spec(fullname, target)
+        found = _finder(place, is_source=False).find_spec(fullname, target)
         return found if found is not None and found.loader is not None else None  # skip packages
