@@ -8,10 +8,12 @@ edited meanwhile. Other installed packages are ignored, so every environment get
 
 from __future__ import annotations
 
+import gc
 import io
 import os
 import re
 import shutil
+import subprocess
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -93,6 +95,7 @@ def build(place: Path) -> Path:
             target_dir=str(place / "c"),
             group_name="quorate",
         )
+    gc.freeze()  # or the exit would spend seconds on freeing mypy's objects
     extensions[0].sources = _joined(extensions[0].sources)
     _compile_c(extensions, place / "o", result)
     (result / "quorate" / MANIFEST).write_text(manifest(package), encoding="utf-8")
@@ -132,17 +135,28 @@ def _joined(files: list[str]) -> list[str]:
     return units + [file for file in files if file not in parts]
 
 
+def _precompile(command: list[str], headers: str, place: Path) -> None:
+    """Parse Python.h once for the shims of all modules. Only GCC uses the result; none needs it."""
+    place.mkdir(exist_ok=True)
+    source, result = f"{headers}/Python.h", str(place / "Python.h.gch")
+    arguments = ["-I", headers, "-x", "c-header", source, "-o", result]
+    subprocess.run([*command, *arguments], capture_output=True, check=False)  # noqa: S603
+
+
 def _compile_c(extensions: list[Any], scratch: Path, result: Path) -> None:
     sysconfig = import_module("setuptools._distutils.sysconfig")
     compiler = import_module("setuptools._distutils.ccompiler").new_compiler()
     sysconfig.customize_compiler(compiler)
     jobs = {unit: extension for extension in extensions for unit in extension.sources}
+    python, shim = sysconfig.get_python_inc(), extensions[-1]
+    _precompile([*compiler.compiler_so, *shim.extra_compile_args, *_C_FLAGS], python, scratch)
 
     def compile_one(unit: str) -> Any:
+        precompiled = [] if jobs[unit] is extensions[0] else [str(scratch)]
         return compiler.compile(
             [unit],
             output_dir=str(scratch),
-            include_dirs=[*jobs[unit].include_dirs, sysconfig.get_python_inc()],
+            include_dirs=[*precompiled, *jobs[unit].include_dirs, python],
             extra_postargs=[*jobs[unit].extra_compile_args, *_C_FLAGS],
         )
 
