@@ -62,7 +62,7 @@ def alternate(
         taken = {}
         for each in order:
             wait_calm(order)
-            taken[id(each)] = measure(each, work, load, seconds)
+            taken[id(each)] = measure(each, work, load, seconds, min(seconds, SECONDS) / 2)
         pairs.append((taken[id(other)], taken[id(this)]))
     return pairs
 
