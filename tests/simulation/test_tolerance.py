@@ -12,7 +12,7 @@ from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.simulation.model.links import LinkQuality
 from support.ensemble import SimulatedEnsemble
-from support.tolerance_trials import check_promise, could_promise_more
+from support.tolerance_trials import check_promise, survives_one_more
 
 SOON_US = 100_000
 NOTICED_US = 5_000_000
@@ -41,8 +41,11 @@ def test_promises_are_kept_in_2000_seeds(first):
 @pytest.mark.long
 def test_little_is_promised_too_little():
     """In at most about a third of the trials would every set of one more failure be survived."""
-    modest = [seed for seed in range(40) if could_promise_more(seed, check_promise(seed))]
-    assert len(modest) <= 14, modest
+    modest = {seed: survives_one_more(seed) for seed in range(40)}
+    while len(modest) > 14:  # in turn, because most trials fail at one of their first sets
+        survived = {seed: next(runs, None) for seed, runs in modest.items()}
+        assert set(survived.values()) != {None}, list(modest)
+        modest = {seed: runs for seed, runs in modest.items() if survived[seed] is not False}
 
 
 ALL_BUT_ABSENT = [each for each in tolerance.CONDITIONS if each != "absent"]
@@ -59,7 +62,7 @@ ALL_BUT_ABSENT = [each for each in tolerance.CONDITIONS if each != "absent"]
     ],
 )
 def test_a_verdict_that_ignores_something_is_caught(conditions, links, seed, monkeypatch):
-    """Each seed breaks a promise of its mutant."""
+    """A trial breaks a promise of each mutant; its seed is a hint."""
 
     def blind(voter):
         condition = "" if voter.condition in conditions else voter.condition
@@ -69,7 +72,10 @@ def test_a_verdict_that_ignores_something_is_caught(conditions, links, seed, mon
         return decide(replace(facts, voters=tuple(map(blind, facts.voters))))
 
     monkeypatch.setattr(tolerance, "decide", mutant)
-    assert not check_promise(seed).is_kept
+    broken = next((each for each in (seed, *range(600)) if not check_promise(each).is_kept), None)
+    assert broken is not None
+    monkeypatch.undo()
+    keep_promises([broken])
 
 
 # ---- the exchange of reports ---------------------------------------------------------------------

@@ -75,11 +75,12 @@ def check_promise(seed: int) -> Outcome:
     return _Trial(seed).run(None)
 
 
-def could_promise_more(seed: int, outcome: Outcome) -> bool:
-    """Whether this trial also survives every set of one more failure; a run for each set."""
+def survives_one_more(seed: int) -> Iterator[bool]:
+    """For each set of one more failure than promised, whether this trial survives that too."""
+    outcome = check_promise(seed)
     count = 0 if outcome.promised is None else outcome.promised + 1
     sets = combinations(outcome.running, count)
-    return all(_Trial(seed).run(failed).is_kept for failed in sets)
+    return (_Trial(seed).run(failed).is_kept for failed in sets)
 
 
 class _Counter:
