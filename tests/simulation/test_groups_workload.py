@@ -12,20 +12,17 @@ from quorate.fuzzing.trial import Failure, attempt
 from quorate.mutants.catalogue import mutant_named
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
-from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.timeline import Timeline
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.simulation.workloads.groups.programs import Program
-from support.seeded_runs import must_break, run_seed
+from support.seeded_runs import must_break, run_seed, scripted
 
 OPTIONS = ScenarioOptions(workload="groups", duration_us=3_000_000)
 
 
 def scenario(script):
     """Two groups of one node; a client's line is shortened to its number, time and step."""
-    head = "quorate scenario 1; seed 1; workload groups; groups 2; nodes 1; duration 3s; "
-    lines = re.sub(r"(?m)^(\d+) ", r"client \1 at ", (head + script).replace("; ", "\n"))
-    return parse_scenario(lines, "script")
+    return scripted(f"workload groups; groups 2; duration 3s; {script}", seed=1)
 
 
 def story(script):

@@ -6,6 +6,8 @@ import ast
 import itertools
 import re
 
+from acceptance import PREFIXES
+
 from support.tidy.source import PURE_PACKAGES, Finding, Source
 
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
@@ -40,8 +42,7 @@ SLEEP_ALLOWED = (
     "tests/conformance/",
     "tests/support/harness.py",
 )
-ACCEPTANCE_PREFIXES = "RA|PX|PL|ZB|ZK|CH|OR|GR|BL|TH"
-MISSPELT_ID = re.compile(rf"\b(?:{ACCEPTANCE_PREFIXES})(?:_| |\.)?0*[1-9][0-9]?\b(?!-)")
+MISSPELT_ID = re.compile(rf"\b(?:{PREFIXES})(?:_| |\.)?0*[1-9][0-9]?\b(?!-)")
 
 
 def unfinished(source: Source) -> list[Finding]:
