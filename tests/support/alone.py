@@ -3,6 +3,7 @@
 It is for tests that keep several nodes busy and judge them in real time. Beside other tests the
 nodes get a fraction of a core each, and the outcome says how fast the machine is.
 These tests run first and in a row, because cores idle each time that the workers must all pause.
+Tests with a time limit of their own come next: at the end of a run, cores would idle beside them.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ def _is_alone(item: pytest.Item | None) -> bool:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    items.sort(key=lambda item: not _is_alone(item))
+    items.sort(key=lambda item: (not _is_alone(item), not item.get_closest_marker("timeout")))
 
 
 # First, so that the wait does not count towards the test's time limit.

@@ -22,6 +22,10 @@ from urllib.parse import urlsplit
 
 CHROMIUM = shutil.which("chromium")
 PATIENCE_S = 120
+UNUSED_FEATURES = (
+    *("MediaRouter", "OptimizationHints", "Translate", "NetworkTimeServiceQuerying"),
+    *("WebUIOmniboxPopup", "WebUIOmniboxAimPopup"),  # pages that load even without a window
+)
 FLAGS = (
     "--headless",
     "--remote-debugging-pipe",
@@ -34,7 +38,7 @@ FLAGS = (
     "--disable-default-apps",
     "--disable-domain-reliability",
     "--disable-extensions",
-    "--disable-features=MediaRouter,OptimizationHints,Translate,NetworkTimeServiceQuerying",
+    f"--disable-features={','.join(UNUSED_FEATURES)}",
     "--disable-sync",
     "--no-first-run",
     "--no-pings",

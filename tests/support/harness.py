@@ -50,7 +50,9 @@ def end_on_sigterm() -> None:
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 
 
-def wait_until(condition: Callable[[], Any], seconds: float, what: str) -> Any:
+def wait_until(
+    condition: Callable[[], Any], seconds: float, what: str, pause_seconds: float = 0.005
+) -> Any:
     """Poll until the condition gives something true; returns that."""
     start = time.monotonic()
     while True:
@@ -61,7 +63,7 @@ def wait_until(condition: Callable[[], Any], seconds: float, what: str) -> Any:
         if waited > seconds:
             raise TimeoutError(f"after {seconds} s still not: {what}")
         # Each poll costs the nodes CPU time. Benchmarks that time a wait are off by 2 % at most.
-        time.sleep(min(max(0.005, waited / 50), 0.1))
+        time.sleep(max(pause_seconds, min(waited / 50, 0.1)))
 
 
 def environment() -> dict[str, str]:

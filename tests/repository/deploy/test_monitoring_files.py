@@ -126,6 +126,7 @@ def promtool(*arguments: str) -> None:
     done = subprocess.run(
         [PROMTOOL, *arguments],
         cwd=RULES.parent,
+        env={"GOGC": "400"},  # more memory, and fewer garbage collections
         capture_output=True,
         text=True,
         timeout=280,

@@ -16,7 +16,7 @@ from typing import Any
 from support.kubernetes.control_plane import HOST, NAMESPACE, PORT, ControlPlane
 from support.kubernetes.sandbox import Machine, Sandbox
 
-_ROUND_SECONDS = 0.5
+ROUND_SECONDS = 0.5
 _RESTART_SECONDS = 3
 _IMAGE_ENVIRON = {
     "QUORATE_DATA": "/data",
@@ -107,7 +107,7 @@ class Kubelet(threading.Thread):
         self.stops: list[tuple[str, list[str]]] = []
 
     def run(self) -> None:
-        while not self._closing.wait(_ROUND_SECONDS):
+        while not self._closing.wait(ROUND_SECONDS):
             listed = self._plane.get("pods")
             if listed is not None:
                 self._sync(listed["items"])
@@ -197,7 +197,7 @@ class Kubelet(threading.Thread):
             pod.failed_probes += 1
             probe = pod.container["livenessProbe"]
             if (
-                pod.failed_probes * _ROUND_SECONDS
+                pod.failed_probes * ROUND_SECONDS
                 > probe["periodSeconds"] * probe["failureThreshold"]
             ):
                 pod.sandbox.signal(signal.SIGKILL)

@@ -14,7 +14,7 @@ from kubernetes_manifest import CHART
 
 from support.harness import PATIENCE, wait_until
 from support.kubernetes.control_plane import NAMESPACE, ControlPlane
-from support.kubernetes.kubelet import Kubelet, Pod
+from support.kubernetes.kubelet import ROUND_SECONDS, Kubelet, Pod
 
 HOSTS = [f"quorate-{ordinal}.quorate-peers" for ordinal in range(9)]
 
@@ -39,7 +39,8 @@ class Site:
             assert self.kubelet.is_alive()
             return condition()
 
-        found = wait_until(checked, 4 * PATIENCE, what)
+        # Pods change once in a round of the kubelet, and each poll is a TLS handshake.
+        found = wait_until(checked, 4 * PATIENCE, what, pause_seconds=ROUND_SECONDS / 2)
         print(f"{time.monotonic() - self._started_at:5.0f} s: {what}")
         return found
 

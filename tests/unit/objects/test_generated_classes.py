@@ -120,14 +120,14 @@ def test_replicas_do_what_a_plain_instance_does(first: int, tmp_path: Path) -> N
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("first", range(1000, 2000, 100))
+@pytest.mark.parametrize("first", range(1000, 2000, 50))
 def test_replicas_on_two_pythons_do_what_a_plain_instance_does(first: int, tmp_path: Path) -> None:
     """The same holds for 1,000 more classes, when one of the replicas has the newest Python."""
     if not newest_python.FINISHED.exists():
         pytest.skip("quorate is not installed on the newest Python: make newest-python")
     pythons: list[str | Path] = [sys.executable] * 3
     pythons[first % 3] = newest_python.INSTALLATION / "bin" / "python"
-    check(range(first, first + 100), pythons, tmp_path)
+    check(range(first, first + 50), pythons, tmp_path)
 
 
 def _forget_undo(patch: pytest.MonkeyPatch) -> None:
