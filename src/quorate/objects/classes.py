@@ -24,6 +24,8 @@ from quorate.objects.values import Layout, Unfit
 from quorate.objects.wire import CALL_HEAD, NO_CALL, STATE_BYTES_MAX
 
 _ASKED_AT: Final = CALL_HEAD.size
+_ANALYSED: Final[dict[tuple[type, str], ObjectClass]] = {}
+"""The last result of ``analyse``. It is used once: after a refusal, a constant may be corrected."""
 
 
 def register(cls: type, *, is_checked: bool = True) -> ObjectClass:
@@ -42,20 +44,15 @@ def register(cls: type, *, is_checked: bool = True) -> ObjectClass:
 def analyse(cls: type) -> None:
     """Do the slow part of ``register``, which creates no object, for later forks to share."""
     interface = interface_of(cls)
-    _analysed(interface.cls, interface.name)
-
-
-@lru_cache(maxsize=1024)
-def _analysed(cls: Any, name: str) -> ObjectClass:
-    return ObjectClass(cls, name)
+    _ANALYSED.clear()
+    if not vars(interface.cls).get(PREVIOUS):  # an earlier version would be registered
+        _ANALYSED[interface.cls, interface.name] = ObjectClass(interface.cls, interface.name)
 
 
 @lru_cache(maxsize=1024)
 def _register(cls: Any, name: str) -> ObjectClass:
-    if previous := vars(cls).get(PREVIOUS):
-        _register(previous, name)
     try:
-        kind = _analysed(cls, name)
+        kind = _ANALYSED.pop((cls, name), None) or ObjectClass(cls, name)
         kind.check_new()
     except NameError as error:
         raise unresolved(name, error) from None
@@ -79,7 +76,7 @@ class ObjectClass:
         self.name, self.version = name, version_of(cls)
         self.interface = interface_of(cls)
         previous = vars(cls).get(PREVIOUS)
-        self.previous: ObjectClass | None = previous and _analysed(previous, name)
+        self.previous: ObjectClass | None = previous and _register(previous, name)
         if self.previous is not None and self.previous.version >= self.version:
             raise InvalidClass(f"{name}: version {self.version} cannot follow {self.previous}")
         self.code = with_constants(cls, code_of(cls))

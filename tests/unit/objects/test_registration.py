@@ -14,7 +14,7 @@ import pytest
 import quorate
 from quorate.errors import SettingsError
 from quorate.objects import blocking
-from quorate.objects.classes import ObjectClass, register
+from quorate.objects.classes import ObjectClass, analyse, register
 from quorate.objects.context import Random
 from quorate.objects.declare import DROPS
 from quorate.objects.determinism import ADVICE, findings
@@ -403,3 +403,36 @@ def test_the_blocking_classes_keep_their_fingerprints() -> None:
         "Barrier": 2272151026183828366,
     }
     assert {name: register(getattr(blocking, name)).level1.fingerprint for name in pinned} == pinned
+
+
+def test_an_analysis_creates_no_object_and_replaces_no_check() -> None:
+    """A check of determinism must be the first to run the constructor."""
+
+    class Unborn:
+        def __init__(self) -> None:
+            raise ValueError("never")
+
+        def touch(self) -> None: ...
+
+    analyse(Unborn)
+    with pytest.raises(quorate.InvalidClass, match=r"Unborn\(\) raised"):
+        register(Unborn)
+
+
+SEATS = 0
+
+
+def test_a_refused_class_is_registered_with_its_corrected_constant(monkeypatch) -> None:
+    """Its fingerprint is that of a process in which the constant was always right."""
+
+    class Hall:
+        def __init__(self) -> None:
+            self.share = 100 // SEATS
+
+        def touch(self) -> None: ...
+
+    analyse(Hall)
+    with pytest.raises(quorate.InvalidClass, match="ZeroDivisionError"):
+        register(Hall)
+    monkeypatch.setitem(globals(), "SEATS", 5)
+    assert register(Hall).fingerprint == ObjectClass(Hall, "Hall").fingerprint

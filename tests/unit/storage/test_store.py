@@ -523,6 +523,17 @@ def test_any_range_of_a_snapshot_can_be_read_for_a_peer():
     assert store.read_snapshot(meta_of(2), 0, 9)[:2] == (None, False)
 
 
+def test_the_cost_of_a_range_does_not_grow_with_the_snapshot(monkeypatch):
+    """The table of all blocks is not summed again, and a restart gives the same identity."""
+    disk = VirtualDisk()
+    store, _ = open_store(disk)
+    store.persist([Persist(1, entries=entries(1, 1))])
+    save_snapshot(store, 1, payload=b"state")
+    monkeypatch.delattr("quorate.storage.snapshot_file.pack_table")
+    before = store.read_snapshot(meta_of(1), 0, 2)
+    assert open_store(disk)[0].read_snapshot(meta_of(1), 0, 2) == before
+
+
 def test_an_empty_snapshot_is_a_snapshot():
     """A state machine may have nothing to say."""
     disk = VirtualDisk()
