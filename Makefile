@@ -54,14 +54,19 @@ $(VENV)/.run: pyproject.toml
 
 # Tests start thousands of processes. Where PYTHONDONTWRITEBYTECODE is set, each would translate
 # again what has no bytecode. Some libraries contain files that are not for this Python.
+BYTECODE := $(BIN)/python -m compileall -qq -j0
+NOT_IMPORTED := site-packages.*/(tests|mypyc?)/
+LONG_TIER := site-packages/(numpy|matplotlib|fontTools|PIL|dask|distributed|tornado|celery|redis)/
+
 $(VENV)/.test: pyproject.toml | $(VENV)/.run
 	@echo "installing what the tests need"
 	@$(PIP) --no-compile -e '.[test]'
-	@$(BIN)/python -m compileall -qq -j0 -x 'site-packages.*/(tests|mypyc?)/' \
+	@$(BYTECODE) -x '$(NOT_IMPORTED)|$(LONG_TIER)' \
 	  src tests/support tests/faults bench $(VENV)/lib || true
 	@touch $@
 
 $(VENV)/.conformance: $(VENV)/.test
+	@$(BYTECODE) -x '$(NOT_IMPORTED)' $(VENV)/lib || true
 	@$(PIP) -e '.[test,conformance]' && touch $@ || \
 	  echo "the extra 'conformance' cannot be installed here: kazoo's suite will be skipped" >&2
 
