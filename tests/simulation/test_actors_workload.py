@@ -1,14 +1,11 @@
 """The workloads of actors: scripted cases, random runs, and their scenario syntax."""
 
-import re
-
 import pytest
 
 from quorate.actors.core.activation import Activation
 from quorate.errors import BadInput
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
-from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 from support.seeded_runs import must_break, scripted
 
@@ -18,10 +15,9 @@ def scenario(script):
 
     A client's line is shortened to its number, time and step.
     """
-    head = "quorate scenario 1; seed 1; workload actors; nodes 1; duration 2s; "
+    head = "workload actors; duration 2s; "
     head += "1 0s settings hangup=100ms; 4 0s settings caller; "
-    lines = re.sub(r"(?m)^(\d+) ", r"client \1 at ", (head + script).replace("; ", "\n"))
-    return parse_scenario(lines, "script")
+    return scripted(head + script, seed=1)
 
 
 def figures(script):

@@ -1,21 +1,18 @@
 """The jobs workload: scripted cases, random runs, and its scenario syntax."""
 
-import re
-
 import pytest
 
 from quorate.errors import BadInput
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
-from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
+from support.seeded_runs import scripted
 
 
 def scenario(script):
     """A scenario of one node; a client's line is shortened to its number, time and step."""
-    head = "quorate scenario 1; seed 1; workload jobs; nodes 1; duration 10s; "
-    lines = re.sub(r"(?m)^(\d+) ", r"client \1 at ", (head + script).replace("; ", "\n"))
-    return parse_scenario(lines, "script")
+    head = "workload jobs; duration 10s; "
+    return scripted(head + script, seed=1)
 
 
 def figures(script):

@@ -2,6 +2,7 @@
 
 import re
 from contextlib import nullcontext
+from dataclasses import replace
 
 import pytest
 
@@ -14,7 +15,7 @@ from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 from support import ROOT
-from support.seeded_runs import must_break, run_seed
+from support.seeded_runs import SCRIPT_SEEDS, must_break, run_seed, scripted
 
 MUTANTS = {mutant.name: mutant for mutant in (*GROUP.mutants, *SCRIPTED.mutants)}
 LEADERLESS = "counts-hang-up-time-without-a-leader"  # violates no property, and has its own test
@@ -191,9 +192,8 @@ CASES = {
 
 def scenario(script):
     """A scenario of one node; a client's line is shortened to its number, time and step."""
-    head = "quorate scenario 1; seed 1; workload locks; nodes 1; duration 6s; "
-    lines = re.sub(r"(?m)^(\d+) ", r"client \1 at ", (head + script).replace("; ", "\n"))
-    return parse_scenario(lines, "script")
+    head = "workload locks; duration 6s; "
+    return scripted(head + script, seed=1)
 
 
 def passed(given):
@@ -237,7 +237,10 @@ def test_a_session_outlasts_a_reset_while_there_is_no_leader(is_mutated, monkeyp
         "1 3s reset; at 4s heal"
     )
     with MUTANTS[LEADERLESS].applied() if is_mutated else nullcontext():
-        passed(scenario(script))
+        for seed in range(1, SCRIPT_SEEDS if is_mutated else 4):  # it decides who leads
+            passed(replace(scenario(script), seed=seed))
+            if expired:
+                break
     assert bool(expired) is is_mutated
 
 

@@ -1,23 +1,20 @@
 """The merging workload: scripted cases and random runs."""
 
-import re
-
 import pytest
 
 from quorate.errors import BadInput
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
-from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.simulation.workloads.merging import MergingWorkload
+from support.seeded_runs import scripted
 
 
 def at_the_end(script, look):
     """What ``look`` says of each replica just before the faults end."""
-    head = "quorate scenario 1; seed 1; workload merging; nodes 5; duration 8s; "
-    lines = re.sub(r"(?m)^(\d+) ", r"client \1 at ", (head + script).replace("; ", "\n"))
+    head = "workload merging; nodes 5; duration 8s; "
     workload, found = MergingWorkload(), []
-    run = Run(parse_scenario(lines, "script"), workload=workload)
+    run = Run(scripted(head + script, seed=1), workload=workload)
     run.world.at(7_900_000, lambda: found.extend(map(look, workload.checker.uses)))
     run.run()
     return found

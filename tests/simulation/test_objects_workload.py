@@ -1,6 +1,5 @@
 """The ``objects`` workload: random runs, scripts, and the mutants that need a script."""
 
-import re
 from collections import Counter
 
 import pytest
@@ -9,9 +8,8 @@ from quorate.errors import BadInput
 from quorate.fuzzing.trial import Failure, attempt
 from quorate.mutants.objects import SCRIPTED
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
-from support.seeded_runs import must_break
+from support.seeded_runs import must_break, scripted
 
 OPTIONS = ScenarioOptions(workload="objects", duration_us=5_000_000)
 FORCE_SNAPSHOT = f"2 1.5s put /b {'x' * 999} 1; " * 20
@@ -104,9 +102,8 @@ SCRIPTS = {
 
 def scenario(script):
     """A scenario of one node; a client's line is shortened to its number, time and step."""
-    head = "quorate scenario 1; seed 1; workload objects; nodes 1; duration 4s; calm 5s; "
-    lines = re.sub(r"(?m)^(\d+) ", r"client \1 at ", (head + script).replace("; ", "\n"))
-    return parse_scenario(lines, "script")
+    head = "workload objects; duration 4s; calm 5s; "
+    return scripted(head + script, seed=1)
 
 
 def passed(given):

@@ -1,24 +1,21 @@
 """Groups that are added and removed in the simulator: operators that die, and random runs."""
 
-import re
 from collections import Counter
 
 import pytest
 
 from quorate.simulation.faults.plan import ScenarioOptions
 from quorate.simulation.run import Run
-from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.groups.steps import POINTS
-from support.seeded_runs import run_seed
+from support.seeded_runs import run_seed, scripted
 
 OPTIONS = ScenarioOptions(workload="regrouping", duration_us=3_000_000)
 
 
 def counts_of(script):
     """Two groups of one node; a client's line is shortened to its number, time and step."""
-    head = "quorate scenario 1; seed 1; workload regrouping; groups 2; nodes 1; duration 6s; "
-    lines = re.sub(r"(?m)^(\d+) ", r"client \1 at ", (head + script).replace("; ", "\n"))
-    return Counter(Run(parse_scenario(lines, "script")).run().figures)
+    head = "workload regrouping; groups 2; duration 6s; "
+    return Counter(Run(scripted(head + script, seed=1)).run().figures)
 
 
 @pytest.mark.sampled

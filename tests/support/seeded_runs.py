@@ -31,8 +31,8 @@ def run_seed(seed: int, options: ScenarioOptions) -> Outcome:
 
 def scripted(script: str, seed: int) -> Scenario:
     """Read lines joined by "; ", where ``2 1s get a`` is a step of client 2. Default: one node."""
-    # A semicolon between spaces belongs to a pipeline of the workload ``tree``.
-    text = re.sub(r"(?<! ); ", "\n", f"{FORMAT}; seed {seed}; nodes 1; {script}")
+    # A semicolon between spaces belongs to a pipeline of ``tree``, unless a client follows.
+    text = re.sub(r"(?<! ); |; (?=\d)", "\n", f"{FORMAT}; seed {seed}; nodes 1; {script}")
     return parse_scenario(re.sub(r"(?m)^(\d+) ", r"client \1 at ", text), "script")
 
 

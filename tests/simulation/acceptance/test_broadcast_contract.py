@@ -183,9 +183,15 @@ class Hasty:
 @each_engine
 def test_zb_4_hasty_engine_is_caught(engine: str) -> None:
     """ZB-4 can fail: an engine that is established when it is elected lacks deliveries."""
-    with pytest.raises(InvariantBroken, match="is undelivered"):
-        for seed in range(SEEDS):
+
+    def complaint(seed: int) -> str:
+        try:
             run(engine, seed, lambda engine: PrimaryIntegrity(Hasty(engine)))
+        except InvariantBroken as error:  # it also loses writes, which another check may see first
+            return str(error)
+        return ""
+
+    assert any("is undelivered" in complaint(seed) for seed in range(40))
 
 
 # ---- ZB-5 --------------------------------------------------------------------------------------

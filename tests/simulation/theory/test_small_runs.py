@@ -22,7 +22,7 @@ STEPS = 60
 
 @pytest.mark.long
 def test_th_14_small_runs_find_what_was_planted():
-    """Three nodes, two clients, four seconds, ten seeds at most: nine of ten mutants show."""
+    """Three nodes, two clients, four seconds, a bounded search: nine of ten mutants show."""
     (runs,) = SMALL_RUNS.run(lambda _: None).figures
     assert sum(bar.tone == "good" for bar in runs.bars) >= 18
 

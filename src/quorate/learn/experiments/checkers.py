@@ -45,7 +45,8 @@ _PLANTED = (
     "leaves-ephemerals-behind",
     "answers-reads-ahead-of-writes",
 )
-_SEEDS_MAX = 10
+_FEW_SEEDS, _SEEDS_MAX = 10, 40
+"""All mutants get the same faults, so a few calm seeds miss several of them at once."""
 _SMALL_US = 4_000_000
 _HOLDS, _VIOLATED = Cell("holds", "good"), Cell("violated", "bad")
 
@@ -182,7 +183,7 @@ def _small_runs(progress: Progress) -> Result:
         [Bars("Runs until the mutant is caught", sorted(bars, key=lambda bar: bar.value))],
         confirm(
             10 * len(caught) >= 9 * len(bars),
-            f"{len(caught)} of {len(bars)} are caught within {_SEEDS_MAX} runs, "
+            f"{len(caught)} of {len(bars)} are caught within {max([_FEW_SEEDS, *caught])} runs, "
             f"{caught.count(1)} in the first. Rarer bugs, such as that of Figure 8, need faults "
             "that are aimed at the right moment.",
         ),

@@ -25,7 +25,11 @@ class Rule(NamedTuple):
 _RAFT, _PAXOS, _ZAB = ("raft",), ("paxos",), ("zab",)
 _ALL = _RAFT + _PAXOS + _ZAB
 _LEADS = "timeout 1; wait 200ms"
-_LAGS = f"{_LEADS}; cut 1 2; write 1 x 1; wait 30ms; isolate 1; wait 290ms; timeout 2; wait 200ms"
+# Node 3 times out while nobody hears it, so that its timer cannot race that of node 2.
+_LAGS = (
+    f"{_LEADS}; cut 1 2; write 1 x 1; wait 30ms; isolate 1; cut 2 3; wait 1s; timeout 3; "
+    "wait 50ms; mend 2 3; timeout 2; wait 200ms"
+)
 _LAGS_HINT = (
     "Let a node miss a write. Cut the leader off as soon as it has answered, and let that node "
     "be the next candidate."
