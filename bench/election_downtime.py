@@ -26,7 +26,7 @@ from typing import Any
 import plots
 from results import DIRECTORY, quantile
 
-from quorate.learn.theory.election_times import Downtime, ElectionTrial, crash_leader
+from quorate.lab.lessons.theory.election_times import Downtime, ElectionTrial, crash_leader
 from support.raft_wake import raft_wake
 
 Row = dict[str, Any]

@@ -11,7 +11,7 @@ import plots
 from command_line import Progress, finish, in_virtual_time
 from results import Results
 
-from quorate.simulation.machines import trials
+from quorate.lab.simulation.machines import trials
 
 
 def plot(path: Path) -> None:

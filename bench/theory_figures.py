@@ -10,9 +10,9 @@ import statistics
 
 from results import quantile
 
-from quorate.learn.theory.flp_adversary import Adversary
-from quorate.learn.theory.partial_synchrony import stabilise
-from quorate.learn.theory.valence import BIVALENT, explore
+from quorate.lab.lessons.theory.flp_adversary import Adversary
+from quorate.lab.lessons.theory.partial_synchrony import stabilise
+from quorate.lab.lessons.theory.valence import BIVALENT, explore
 
 
 def adversary(steps: int) -> None:

@@ -123,7 +123,7 @@ def _page(menu: dict[str, Any], *, has_manual: bool) -> str:
 
 def build(out: Path) -> None:
     """Write the playground into a folder; other files in it stay."""
-    from quorate.learn.playground import menu  # late: see main
+    from quorate.lab.lessons.playground import menu  # late: see main
 
     pyodide, sources, worker = out / f"pyodide-{VERSION}", out / "quorate.zip", out / "worker.js"
     _unpack(pyodide_archive(), pyodide)

@@ -30,7 +30,7 @@ def _table(headings: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
 
 def tables() -> dict[str, str]:
     """Each table by its name on the page."""
-    from quorate.simulation.workloads.catalogue import workload_names
+    from quorate.lab.simulation.workloads.catalogue import workload_names
 
     workloads = [(f"`{name}`", description) for name, description in workload_names().items()]
     situations = [

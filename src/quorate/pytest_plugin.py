@@ -26,12 +26,12 @@ import pytest
 from quorate.errors import QuorateError, UsageError
 
 if TYPE_CHECKING:
-    from quorate.fuzzing.trial import Failure
-    from quorate.simulation.run import Outcome
+    from quorate.lab.campaigns.trial import Failure
+    from quorate.lab.simulation.run import Outcome
     from quorate.testing import QuorateServer
     from quorate.testing.actors import QuorateActors
-    from quorate.testing.machines.isolated_runs import IsolatedRuns
-    from quorate.testing.machines.specification import MachineTest
+    from quorate.lab.user_classes.isolated_runs import IsolatedRuns
+    from quorate.lab.user_classes.specification import MachineTest
 
 SEEDS = 50
 SHRINK_TIME = "30s"
@@ -137,7 +137,7 @@ def quorate_cluster(request: pytest.FixtureRequest) -> QuorateCluster:
 
 
 def _jobs(config: pytest.Config) -> int:
-    from quorate.fuzzing.pool import cores  # noqa: PLC0415 - lazy, see the module head
+    from quorate.lab.campaigns.pool import cores  # noqa: PLC0415 - lazy, see the module head
 
     jobs: int | None = config.getoption("--quorate-jobs")
     if jobs is not None:
@@ -212,10 +212,10 @@ class QuorateCluster:
             The statistics of each run.
         """
         __tracebackhide__ = True
-        from quorate.fuzzing.trial import Failure  # noqa: PLC0415
-        from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario, parse_kinds  # noqa: PLC0415
-        from quorate.testing.machines.isolated_runs import IsolatedRuns  # noqa: PLC0415 - see the module head
-        from quorate.testing.machines.loading import machine_test_of  # noqa: PLC0415
+        from quorate.lab.campaigns.trial import Failure  # noqa: PLC0415
+        from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario, parse_kinds  # noqa: PLC0415
+        from quorate.lab.user_classes.isolated_runs import IsolatedRuns  # noqa: PLC0415 - see the module head
+        from quorate.lab.user_classes.loading import machine_test_of  # noqa: PLC0415
 
         with _usage_errors_are_short():
             tested = machine_test_of(machine, **test)
@@ -255,11 +255,11 @@ class QuorateCluster:
             **test: as for ``check``.
         """
         __tracebackhide__ = True
-        from quorate.fuzzing.trial import Failure  # noqa: PLC0415
-        from quorate.simulation.scenario import SCENARIO_BYTES_MAX, parse_scenario  # noqa: PLC0415
-        from quorate.testing.machines.failure_report import report_replay  # noqa: PLC0415
-        from quorate.testing.machines.isolated_runs import IsolatedRuns  # noqa: PLC0415 - see check
-        from quorate.testing.machines.loading import machine_test_of  # noqa: PLC0415
+        from quorate.lab.campaigns.trial import Failure  # noqa: PLC0415
+        from quorate.lab.simulation.scenario import SCENARIO_BYTES_MAX, parse_scenario  # noqa: PLC0415
+        from quorate.lab.user_classes.failure_report import report_replay  # noqa: PLC0415
+        from quorate.lab.user_classes.isolated_runs import IsolatedRuns  # noqa: PLC0415 - see check
+        from quorate.lab.user_classes.loading import machine_test_of  # noqa: PLC0415
         from quorate.user_files import read_small  # noqa: PLC0415
 
         with _usage_errors_are_short():
@@ -281,7 +281,7 @@ class QuorateCluster:
             yield from range(first_seed, first_seed + (self._seeds or seeds))
 
     def _fail(self, runs: IsolatedRuns, failure: Failure, shrink_s: float) -> NoReturn:
-        from quorate.testing.machines.failure_report import report  # noqa: PLC0415 - see check
+        from quorate.lab.user_classes.failure_report import report  # noqa: PLC0415 - see check
 
         __tracebackhide__ = True
         again = f"pytest {_quoted(self._name)} --quorate-seed {failure.seed}"
@@ -305,7 +305,7 @@ def _usage_errors_are_short() -> Iterator[None]:
 
 
 def _duration_us(name: str, text: str) -> int:
-    from quorate.simulation.units import parse_duration_us  # noqa: PLC0415 - see check
+    from quorate.lab.simulation.units import parse_duration_us  # noqa: PLC0415 - see check
 
     try:
         return parse_duration_us(str(text))

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from quorate.simulation.faults.plan import ScenarioOptions
+from quorate.lab.simulation.faults.plan import ScenarioOptions
 from support import ROOT
 from support.harness import PATIENCE, is_alive, wait_until
 from support.ports import BLOCK_SIZE, HOST, free_base_port, free_ports

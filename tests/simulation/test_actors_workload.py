@@ -4,9 +4,9 @@ import pytest
 
 from quorate.actors.core.activation import Activation
 from quorate.errors import BadInput
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.seeded_runs import must_break, scripted
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorate.simulation.faults.plan import ScenarioOptions
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import FORMAT, parse_scenario
+from quorate.lab.simulation.faults.plan import ScenarioOptions
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import FORMAT, parse_scenario
 from quorate.storage.identity import load_identity
 from support.seeded_runs import run_seed
 

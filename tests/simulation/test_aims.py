@@ -10,13 +10,13 @@ from click.testing import CliRunner
 
 from quorate.cli.main import cli
 from quorate.consensus.registry import ENGINES
-from quorate.fuzzing.pages import record
-from quorate.simulation.faults import aims
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario, parse_kinds
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import Scenario, format_scenario, parse_scenario
-from quorate.simulation.situations import SITUATIONS, reached
-from quorate.simulation.workloads.catalogue import workload_named, workload_names
+from quorate.lab.campaigns.pages import record
+from quorate.lab.simulation.faults import aims
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario, parse_kinds
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import Scenario, format_scenario, parse_scenario
+from quorate.lab.simulation.situations import SITUATIONS, reached
+from quorate.lab.simulation.workloads.catalogue import workload_named, workload_names
 from support.seeded_runs import run_seed
 
 DEFAULT = ScenarioOptions(duration_us=0, engine="", is_aimed=True)

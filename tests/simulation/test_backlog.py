@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.replication import replica
-from quorate.simulation.faults.plan import ScenarioOptions
+from quorate.lab.simulation.faults.plan import ScenarioOptions
 from support.seeded_runs import run_seed
 
 

@@ -13,7 +13,7 @@ from quorate.replication import timekeeper
 from quorate.replication.log_clock import LogClock
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
-from quorate.simulation.model.clocks import WALL_ORIGIN_MS
+from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.tree.tree import Tree
 from support.ensemble import SimulatedEnsemble
 from support.virtual_client import Client

@@ -2,10 +2,10 @@
 
 import pytest
 
-from quorate.mutants.catalogue import mutant_named
-from quorate.simulation.properties import Violation
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import FORMAT, parse_scenario
+from quorate.lab.mutants.catalogue import mutant_named
+from quorate.lab.simulation.properties import Violation
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import FORMAT, parse_scenario
 
 WRITES = [f"client 1 at {number}s write a {number}" for number in range(1, 40)]
 

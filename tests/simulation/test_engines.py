@@ -7,10 +7,10 @@ from click.testing import CliRunner
 
 from quorate.cli.simulate.group import command
 from quorate.errors import BadInput
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import format_scenario, parse_scenario
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import format_scenario, parse_scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named
 
 
 @pytest.mark.sampled

@@ -6,10 +6,10 @@ contract, durability, exactly-once and what clients saw. A failing seed is named
 
 import pytest
 
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import format_scenario, parse_scenario
-from quorate.simulation.workloads.catalogue import workload_named, workload_names
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import format_scenario, parse_scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named, workload_names
 from support.seeded_runs import run_seed
 
 SEEDS = 120

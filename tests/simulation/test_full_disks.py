@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.simulation.faults.actions import Action
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.actions import Action
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.workloads.catalogue import workload_named
 
 SECOND = 1_000_000
 

@@ -7,14 +7,14 @@ from dataclasses import replace
 import pytest
 
 from quorate.errors import BadInput
-from quorate.fuzzing.shrink import shrink
-from quorate.fuzzing.trial import Failure, attempt
-from quorate.mutants.catalogue import mutant_named
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.timeline import Timeline
-from quorate.simulation.workloads.catalogue import workload_named
-from quorate.simulation.workloads.groups.programs import Program
+from quorate.lab.campaigns.shrink import shrink
+from quorate.lab.campaigns.trial import Failure, attempt
+from quorate.lab.mutants.catalogue import mutant_named
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.timeline import Timeline
+from quorate.lab.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.workloads.groups.programs import Program
 from support.seeded_runs import must_break, run_seed, scripted
 
 OPTIONS = ScenarioOptions(workload="groups", duration_us=3_000_000)

@@ -8,12 +8,12 @@ import pytest
 
 from quorate.client.core.participants import Participants
 from quorate.errors import BadInput
-from quorate.fuzzing.trial import Failure, attempt
-from quorate.mutants.locks import GROUP, SCRIPTED
-from quorate.simulation.checks.locks import LockChecker
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.scenario import parse_scenario
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.campaigns.trial import Failure, attempt
+from quorate.lab.mutants.locks import GROUP, SCRIPTED
+from quorate.lab.simulation.checks.locks import LockChecker
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.scenario import parse_scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support import ROOT
 from support.seeded_runs import SCRIPT_SEEDS, must_break, run_seed, scripted
 

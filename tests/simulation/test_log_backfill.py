@@ -6,10 +6,10 @@ import pytest
 
 from quorate.cluster.backfill import Timeouts
 from quorate.events import BACKFILL_FINISHED
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.model.host import Host
-from quorate.simulation.run import Run
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.model.host import Host
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from quorate.storage.record import RecordKind, Stamp
 from quorate.storage.recovery import segment_name
 from quorate.storage.survey import GroupFound, survey_log

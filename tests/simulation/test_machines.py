@@ -15,10 +15,10 @@ from quorate.machines.agent import Agent, Key
 from quorate.machines.coordinator import Coordinator
 from quorate.machines.records import PLAN, Replica, Report, Stage, Verb, Wish, encode
 from quorate.machines.rounds import Rounds
-from quorate.simulation.faults.draft import SECOND
-from quorate.simulation.machines import trials
-from quorate.simulation.machines.fleet import Fleet
-from quorate.simulation.properties import Violation
+from quorate.lab.simulation.faults.draft import SECOND
+from quorate.lab.simulation.machines import trials
+from quorate.lab.simulation.machines.fleet import Fleet
+from quorate.lab.simulation.properties import Violation
 from support.mutants import catches
 
 pytestmark = pytest.mark.long

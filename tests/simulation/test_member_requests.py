@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.simulation.model.links import LinkQuality
+from quorate.lab.simulation.model.links import LinkQuality
 
 from .test_addresses import SECOND, run_of
 

@@ -6,11 +6,11 @@ import pytest
 
 from quorate.consensus.engine import ChangeMembership
 from quorate.consensus.member_change import Change
-from quorate.simulation.faults.actions import Action
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.properties import Violation
-from quorate.simulation.run import Run
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.actions import Action
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.properties import Violation
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.ensemble import SimulatedEnsemble
 
 SECOND = 1_000_000

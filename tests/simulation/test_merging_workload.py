@@ -3,10 +3,10 @@
 import pytest
 
 from quorate.errors import BadInput
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.workloads.catalogue import workload_named
-from quorate.simulation.workloads.merging import MergingWorkload
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.workloads.merging import MergingWorkload
 from support.seeded_runs import scripted
 
 

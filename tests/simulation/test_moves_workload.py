@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.simulation.faults.plan import ScenarioOptions
+from quorate.lab.simulation.faults.plan import ScenarioOptions
 
 OPTIONS = ScenarioOptions(workload="moves", duration_us=3_000_000)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.simulation.faults.plan import ScenarioOptions
+from quorate.lab.simulation.faults.plan import ScenarioOptions
 
 
 @pytest.mark.long

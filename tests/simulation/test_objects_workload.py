@@ -5,10 +5,10 @@ from collections import Counter
 import pytest
 
 from quorate.errors import BadInput
-from quorate.fuzzing.trial import Failure, attempt
-from quorate.mutants.objects import SCRIPTED
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.campaigns.trial import Failure, attempt
+from quorate.lab.mutants.objects import SCRIPTED
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.seeded_runs import must_break, scripted
 
 OPTIONS = ScenarioOptions(workload="objects", duration_us=5_000_000)

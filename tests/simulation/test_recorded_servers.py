@@ -6,8 +6,8 @@ from quorate.consensus.registry import ENGINES
 from quorate.recording.checkpoint import Source
 from quorate.recording.replay import Player
 from quorate.recording.tape import read_records
-from quorate.simulation.checks import tree_log
-from quorate.simulation.faults.plan import ScenarioOptions
+from quorate.lab.simulation.checks import tree_log
+from quorate.lab.simulation.faults.plan import ScenarioOptions
 from support.seeded_runs import run_seed
 
 TURNS_PER_SEGMENT = 150

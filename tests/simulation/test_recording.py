@@ -11,18 +11,18 @@ from click.testing import CliRunner
 
 from quorate.cli.main import cli
 from quorate.consensus.inspection import Inspector
-from quorate.fuzzing.pages import ENDLESS, record, record_failure
-from quorate.fuzzing.trial import attempt, failure_of
+from quorate.lab.campaigns.pages import ENDLESS, record, record_failure
+from quorate.lab.campaigns.trial import attempt, failure_of
 from quorate.protocol.zookeeper_client import create, once, set_data
 from quorate.runpage import writer
 from quorate.runpage.labels import describe_batch
 from quorate.runpage.page import is_page, render
 from quorate.runpage.shiviz import shiviz_log
 from quorate.service.batch import Frames, Open, encode_run
-from quorate.simulation.properties import Violation, catalogue
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import parse_scenario
-from quorate.simulation.timeline import Timeline
+from quorate.lab.simulation.properties import Violation, catalogue
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import parse_scenario
+from quorate.lab.simulation.timeline import Timeline
 from support.recorded_runs import (
     LAGGING_CANDIDATE,
     OUTDATED_VOTES,
@@ -181,7 +181,7 @@ def test_a_violation_gets_a_page_that_replaces_only_a_page(simulate):
 
 def test_a_failing_seed_gets_a_page_beside_its_scenario(simulate, monkeypatch):
     """Both go to ``--out``."""
-    monkeypatch.setattr("quorate.simulation.workloads.cells.Cells.apply", None)
+    monkeypatch.setattr("quorate.lab.simulation.workloads.cells.Cells.apply", None)
     output = simulate("run --workload cells --duration 2s --faults none --out found", 1).output
     assert "page     found/quorate-0.html" in output
     assert is_page(Path("found/quorate-0.html"))

@@ -2,10 +2,10 @@
 
 import pytest
 
-from quorate.fuzzing.pages import record
-from quorate.fuzzing.trial import attempt
-from quorate.simulation.scenario import parse_scenario
-from quorate.simulation.workloads.groups.steps import path_of
+from quorate.lab.campaigns.pages import record
+from quorate.lab.campaigns.trial import attempt
+from quorate.lab.simulation.scenario import parse_scenario
+from quorate.lab.simulation.workloads.groups.steps import path_of
 from support.recorded_runs import LATE_DECIDE, TRANSFER, lines, seeded, transfer
 
 QUICK = TRANSFER.partition("at 2400ms")[0].replace("nodes 3", "nodes 1")

@@ -4,9 +4,9 @@ from collections import Counter
 
 import pytest
 
-from quorate.simulation.faults.plan import ScenarioOptions
-from quorate.simulation.run import Run
-from quorate.simulation.workloads.groups.steps import POINTS
+from quorate.lab.simulation.faults.plan import ScenarioOptions
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.workloads.groups.steps import POINTS
 from support.seeded_runs import run_seed, scripted
 
 OPTIONS = ScenarioOptions(workload="regrouping", duration_us=3_000_000)

@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.seeded_runs import run_seed
 
 SECOND = 1_000_000

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from quorate.simulation.faults import aims
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Outcome, Run
-from quorate.simulation.situations import SITUATIONS, Situation
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults import aims
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.run import Outcome, Run
+from quorate.lab.simulation.situations import SITUATIONS, Situation
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.hints import SEEDS, read_hints
 from support.seeded_runs import run_seed, scripted
 

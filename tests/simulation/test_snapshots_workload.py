@@ -6,11 +6,11 @@ import pytest
 
 from quorate.client.core import cuts
 from quorate.client.core.routing.cutter import Cutter
-from quorate.mutants.catalogue import mutant_named
-from quorate.mutants.mutant import Patches
-from quorate.mutants.views import trust_no_clock
-from quorate.simulation.faults.plan import ScenarioOptions
-from quorate.simulation.properties import Violation
+from quorate.lab.mutants.catalogue import mutant_named
+from quorate.lab.mutants.mutant import Patches
+from quorate.lab.mutants.views import trust_no_clock
+from quorate.lab.simulation.faults.plan import ScenarioOptions
+from quorate.lab.simulation.properties import Violation
 from quorate.tree.group.cut_turns import TURN_MS
 from support.seeded_runs import run_seed
 from support.snapshot_scripts import TOTAL, Story

@@ -3,10 +3,10 @@
 import pytest
 
 from quorate.cluster.backfill import Timeouts
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import FORMAT, parse_scenario
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import FORMAT, parse_scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.mutants import catches
 
 SEEDS_MAX = 200

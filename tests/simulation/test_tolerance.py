@@ -10,7 +10,7 @@ from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened, Not
 from quorate.replication.report import REPORT
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
-from quorate.simulation.model.links import LinkQuality
+from quorate.lab.simulation.model.links import LinkQuality
 from support.ensemble import SimulatedEnsemble
 from support.tolerance_trials import check_promise, survives_one_more
 

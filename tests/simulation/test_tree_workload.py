@@ -7,9 +7,9 @@ against one account of the log, and the whole history against the checker.
 import pytest
 
 from quorate.errors import BadInput
-from quorate.simulation.faults.plan import ScenarioOptions
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import parse_scenario
+from quorate.lab.simulation.faults.plan import ScenarioOptions
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import parse_scenario
 from support.seeded_runs import run_seed
 
 SEEDS = 60

@@ -14,13 +14,13 @@ from quorate.client.core.host_selector import Endpoint
 from quorate.client.values import OPEN_ACL
 from quorate.consensus.entry import Recovered
 from quorate.service.server import CoordinationServer, ServerSettings
-from quorate.simulation.checks.checkers import Checkers
-from quorate.simulation.model.client_process import ClientProcess
-from quorate.simulation.model.cluster import VirtualCluster
-from quorate.simulation.model.host import Host, MakeEngine
-from quorate.simulation.model.sockets import BufferedConnection, Route, Sockets
-from quorate.simulation.workloads.servers import build_server
-from quorate.simulation.world import World
+from quorate.lab.simulation.checks.checkers import Checkers
+from quorate.lab.simulation.model.client_process import ClientProcess
+from quorate.lab.simulation.model.cluster import VirtualCluster
+from quorate.lab.simulation.model.host import Host, MakeEngine
+from quorate.lab.simulation.model.sockets import BufferedConnection, Route, Sockets
+from quorate.lab.simulation.workloads.servers import build_server
+from quorate.lab.simulation.world import World
 from quorate.storage.store import Store
 
 CLUSTER_ID = b"simulated-ensemb"

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from quorate.consensus.settings import EngineSettings
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
-from quorate.simulation.model.links import LinkQuality
+from quorate.lab.simulation.model.links import LinkQuality
 from support.ensemble import SimulatedEnsemble
 
 BUSY = ServerSettings(replica=ReplicaSettings(resend_ms=20, digest_interval=16))

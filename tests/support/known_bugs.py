@@ -11,7 +11,7 @@ from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append
 from quorate.consensus.raft.state import RaftState
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from support.raft_cluster import RaftCluster
 from support.raft_story import replay
 

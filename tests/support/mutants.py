@@ -1,6 +1,6 @@
 """``@catches``: a scripted test also shows that it fails without the rule that it checks.
 
-A mutant of ``quorate.mutants`` is given by its name. A rule that no seed reaches has no place in
+A mutant of ``quorate.lab.mutants`` is given by its name. A rule that no seed reaches has no place in
 that catalogue, whose mutants ``quorate simulate mutants`` must all catch. Its patch stands beside
 its test, and has the same form: a function that takes ``Patches``.
 
@@ -16,8 +16,8 @@ import pytest
 
 from quorate.client.errors import NoNode
 from quorate.errors import StorageError
-from quorate.mutants.catalogue import mutant_named
-from quorate.mutants.mutant import Patch, Patches
+from quorate.lab.mutants.catalogue import mutant_named
+from quorate.lab.mutants.mutant import Patch, Patches
 
 FAILURES = (AssertionError, NoNode, StorageError, pytest.fail.Exception)
 """Any other exception means that a patch no longer fits the code."""

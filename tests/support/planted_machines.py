@@ -14,7 +14,7 @@ from time import monotonic
 from typing import ClassVar
 from zlib import crc32
 
-from quorate.testing.machines.specification import MachineTest
+from quorate.lab.user_classes.specification import MachineTest
 
 NAMES = ("mail", "scan", "bill", "sync")
 PLANTED: dict[str, tuple[MachineTest, tuple[str, ...]]] = {}

@@ -5,12 +5,12 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.fuzzing.pages import record
-from quorate.mutants.catalogue import mutant_named
+from quorate.lab.campaigns.pages import record
+from quorate.lab.mutants.catalogue import mutant_named
 from quorate.runpage.page import write_page
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.scenario import parse_scenario
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.scenario import parse_scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support import ROOT
 from support.browser import Browser
 

@@ -15,7 +15,7 @@ from support import ROOT
 
 _KEPT = ROOT / "build" / "releases"
 _RARELY_RUN = re.compile(
-    r"/src/quorate/(checking|fuzzing|learn|mutants|runpage|simulation|testing)/"
+    r"/src/quorate/(checking|fuzzing|lab|learn|mutants|runpage|simulation|testing)/"
 )
 
 

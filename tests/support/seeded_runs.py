@@ -7,15 +7,15 @@ import traceback
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.fuzzing.pages import record
-from quorate.fuzzing.trial import Failure, attempt
-from quorate.mutants.mutant import Patch, Patches
+from quorate.lab.campaigns.pages import record
+from quorate.lab.campaigns.trial import Failure, attempt
+from quorate.lab.mutants.mutant import Patch, Patches
 from quorate.runpage.page import write_page
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.properties import Violation
-from quorate.simulation.run import Outcome, Run
-from quorate.simulation.scenario import FORMAT, Scenario, parse_scenario
-from quorate.simulation.workloads.catalogue import workload_named, workload_names
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.properties import Violation
+from quorate.lab.simulation.run import Outcome, Run
+from quorate.lab.simulation.scenario import FORMAT, Scenario, parse_scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named, workload_names
 
 SCRIPT_SEEDS = 60
 

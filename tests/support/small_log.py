@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.consensus.entry import Recovered
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 

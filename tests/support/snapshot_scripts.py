@@ -6,9 +6,9 @@ import re
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
-from quorate.simulation.observer import Observer
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import parse_scenario
+from quorate.lab.simulation.observer import Observer
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import parse_scenario
 
 HEAD = "quorate scenario 1; seed 1; workload snapshots; groups 2; nodes 1; clients 8; duration 3s; "
 TOTAL = "400"

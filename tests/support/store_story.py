@@ -10,8 +10,8 @@ import random
 from dataclasses import dataclass, replace
 
 from quorate.consensus.entry import Entry, Persist, Recovered, SnapshotChunk, SnapshotMeta
-from quorate.simulation.model.disk import VirtualDisk
-from quorate.simulation.model.inode import Draw
+from quorate.lab.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.inode import Draw
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.simulation.model.disk import VirtualDisk, VirtualFile
+from quorate.lab.simulation.model.disk import VirtualDisk, VirtualFile
 
 
 def durable_file(disk: VirtualDisk, name: str, data: bytes) -> VirtualFile:

@@ -26,11 +26,11 @@ from quorate.replication.reporter import FRESH_INTERVALS
 from quorate.replication.state_machine import ApplyContext
 from quorate.replication.tolerance import QUORUM, UNREPORTED
 from quorate.replication.turn import ReplicaSettings
-from quorate.simulation.checks.checkers import Checkers
-from quorate.simulation.model.cluster import VirtualCluster
-from quorate.simulation.model.host import Host, MakeEngine
-from quorate.simulation.model.links import LinkQuality
-from quorate.simulation.world import World
+from quorate.lab.simulation.checks.checkers import Checkers
+from quorate.lab.simulation.model.cluster import VirtualCluster
+from quorate.lab.simulation.model.host import Host, MakeEngine
+from quorate.lab.simulation.model.links import LinkQuality
+from quorate.lab.simulation.world import World
 from quorate.storage.store import Store
 
 ELECTION_TIMEOUT_MS = 250

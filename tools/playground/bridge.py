@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from quorate.errors import UsageError
-from quorate.learn.playground import Playground
+from quorate.lab.lessons.playground import Playground
 
 
 class Bridge:

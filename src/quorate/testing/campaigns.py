@@ -10,15 +10,15 @@ from functools import cache
 from typing import Any
 
 from quorate.errors import UsageError
-from quorate.fuzzing.campaign import Answers, CampaignFailed, Job, NoVerdict, on_cores
-from quorate.fuzzing.executors import Workers, on_executor
-from quorate.fuzzing.pool import cores
-from quorate.fuzzing.trial import SECONDS_MAX, Failure, WorkloadOf, attempt_seed
-from quorate.simulation.faults.plan import ScenarioOptions
-from quorate.simulation.run import Outcome
-from quorate.simulation.workloads.catalogue import workload_named
-from quorate.testing.machines.loading import load_machine_test
-from quorate.testing.machines.workload import workload_of_machine
+from quorate.lab.campaigns.campaign import Answers, CampaignFailed, Job, NoVerdict, on_cores
+from quorate.lab.campaigns.executors import Workers, on_executor
+from quorate.lab.campaigns.pool import cores
+from quorate.lab.campaigns.trial import SECONDS_MAX, Failure, WorkloadOf, attempt_seed
+from quorate.lab.simulation.faults.plan import ScenarioOptions
+from quorate.lab.simulation.run import Outcome
+from quorate.lab.simulation.workloads.catalogue import workload_named
+from quorate.lab.user_classes.loading import load_machine_test
+from quorate.lab.user_classes.workload import workload_of_machine
 
 __all__ = ["CampaignFailed", "Failure", "NoVerdict", "Outcome", "ScenarioOptions", "run_seeds"]
 

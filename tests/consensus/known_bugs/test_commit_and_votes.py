@@ -25,10 +25,10 @@ from quorate.consensus.raft.messages import (
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import DiskFailed, InvariantBroken
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from quorate.replication.replica import Replica
-from quorate.simulation.model.disk import VirtualDisk
-from quorate.simulation.world import World
+from quorate.lab.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.world import World
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 from support.fake_engine import Bench

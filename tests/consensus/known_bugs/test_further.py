@@ -18,7 +18,7 @@ from quorate.consensus.raft.messages import (
 )
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from support.known_bugs import (
     batch,
     batches,

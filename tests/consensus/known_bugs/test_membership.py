@@ -15,7 +15,7 @@ from quorate.consensus.raft.leader_state import LeaderState, Round
 from quorate.consensus.raft.messages import Append, AppendReply, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from support.known_bugs import (
     batch,
     configuration_entry,

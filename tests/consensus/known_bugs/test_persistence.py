@@ -14,11 +14,11 @@ from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, DiskFailed
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from quorate.replication.replica import Replica
 from quorate.replication.turn import Channel, ReplicaSettings
-from quorate.simulation.model.disk import VirtualDisk
-from quorate.simulation.world import World
+from quorate.lab.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.world import World
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 from support.known_bugs import (

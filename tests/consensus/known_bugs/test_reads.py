@@ -9,7 +9,7 @@ import pytest
 from quorate.consensus.engine import ReadBarrier, Received
 from quorate.consensus.raft.messages import HeartbeatReply, ReadReply, ReadRequest
 from quorate.consensus.raft.state import RaftState
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from support.fake_engine import Bench
 from support.known_bugs import (
     carry_over,

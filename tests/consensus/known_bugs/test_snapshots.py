@@ -13,9 +13,9 @@ from quorate.consensus.raft.messages import Append, AppendReply, InstallChunk, I
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import DiskFailed
-from quorate.mutants.mutant import Patches
-from quorate.simulation.model.disk import VirtualDisk
-from quorate.simulation.world import World
+from quorate.lab.mutants.mutant import Patches
+from quorate.lab.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.world import World
 from quorate.storage import store as store_module
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store

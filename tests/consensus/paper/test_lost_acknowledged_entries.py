@@ -6,7 +6,7 @@ from quorate.consensus.engine import Received
 from quorate.consensus.progress import Progress
 from quorate.consensus.raft import sending
 from quorate.consensus.raft.messages import AppendRejected
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from support.mutants import catches
 from support.raft_cluster import RaftCluster
 from support.study_cluster import led_by_1, propose_to

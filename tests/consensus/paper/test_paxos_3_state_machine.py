@@ -8,7 +8,7 @@ from quorate.consensus.study.paxos import recovery
 from quorate.consensus.study.paxos.engine import WINDOW
 from quorate.consensus.study.paxos.messages import Accept
 from quorate.consensus.study.paxos.synod import Proposal
-from quorate.mutants.catalogue import mutant_named
+from quorate.lab.mutants.catalogue import mutant_named
 from support.mutants import catches
 from support.study_cluster import kinds, led_by_1, propose_to, take_over
 

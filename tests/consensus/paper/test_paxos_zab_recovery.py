@@ -15,7 +15,7 @@ from quorate.consensus.study.paxos import engine as paxos
 from quorate.consensus.study.paxos.acceptances import Mark, still_needed
 from quorate.consensus.study.paxos.messages import Accept, Prepare, Promise
 from quorate.consensus.study.zab.messages import AckEpoch
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from support.known_bugs import settle_with_disks
 from support.mutants import catches
 from support.raft_cluster import RaftCluster

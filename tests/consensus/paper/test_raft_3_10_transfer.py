@@ -13,7 +13,7 @@ from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import UsageError
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from support.known_bugs import settle_with_disks
 from support.mutants import catches
 from support.raft_cluster import RaftCluster, add, remove

@@ -11,7 +11,7 @@ from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append, RemovalNotice, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from support.known_bugs import sent
 from support.mutants import catches
 from support.raft_cluster import Letter, RaftCluster, add, remove, replace

@@ -25,7 +25,7 @@ from quorate.consensus.raft.messages import (
 )
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from support.mutants import catches
 from support.raft_cluster import RaftCluster
 

@@ -14,7 +14,7 @@ from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import AppendReply, VoteReply
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from support.mutants import catches, must_fail
 from support.raft_cluster import RaftCluster, add, remove
 

@@ -14,7 +14,7 @@ import pytest
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.raft import leader, sending, snapshots, voting
 from quorate.consensus.raft.state import RaftState, Role
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from support.known_bugs import goes_as_written
 from support.mutants import must_fail
 from support.raft_story import compare

@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorate.mutants.catalogue import mutant_named
+from quorate.lab.mutants.catalogue import mutant_named
 from quorate.runpage.page import write_page
-from quorate.simulation.workloads.groups.steps import path_of
+from quorate.lab.simulation.workloads.groups.steps import path_of
 from support.recorded_runs import LATE_DECIDE, transfer
 
 pytestmark = pytest.mark.process

@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from quorate.learn.catalogue import STORIES, lesson_named
-from quorate.learn.experiment import render_result
-from quorate.learn.story import tell
+from quorate.lab.lessons.catalogue import STORIES, lesson_named
+from quorate.lab.lessons.experiment import render_result
+from quorate.lab.lessons.story import tell
 from quorate.runpage.page import write_page
 from support.legibility import cut_off
 

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from quorate.learn.playground import Playground
+from quorate.lab.lessons.playground import Playground
 from support import ROOT
 from support.legibility import cut_off
 

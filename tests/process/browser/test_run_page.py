@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.consensus.raft.messages import VoteReply
-from quorate.fuzzing.pages import record
+from quorate.lab.campaigns.pages import record
 from quorate.runpage import writer
 from quorate.runpage.page import write_page
 from support.legibility import canvas_texts, cut_off

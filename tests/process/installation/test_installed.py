@@ -24,7 +24,7 @@ import pytest
 from quorate import connect_sync
 from quorate.cli.main import cli
 from quorate.cli.shell.group import COMMANDS as SHELL_COMMANDS
-from quorate.simulation.workloads.catalogue import workload_names
+from quorate.lab.simulation.workloads.catalogue import workload_names
 from support import ROOT
 from support.harness import PATIENCE, Cluster, Node, run_quorate, wait_until
 from support.installation import Installation, check_is_current, install_wheel
@@ -590,7 +590,7 @@ COINS = """
 from dataclasses import dataclass
 
 import quorate
-from quorate.testing.machines.specification import MachineTest
+from quorate.lab.user_classes.specification import MachineTest
 
 
 @dataclass

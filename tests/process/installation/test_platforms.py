@@ -212,7 +212,7 @@ def test_the_simulator_on_windows(windows: System) -> None:
 def test_a_run_that_takes_too_long_is_ended_on_windows(windows: System) -> None:
     """Without an alarm signal."""
     program = (
-        "from quorate.fuzzing.trial import *\n"
+        "from quorate.lab.campaigns.trial import *\n"
         "verdict = attempt_seed(1, ScenarioOptions(duration_us=10**9), seconds_max=1)\n"
         "print(type(verdict).__name__)"
     )

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from quorate.fuzzing import batch
+from quorate.lab.campaigns import batch
 from quorate.testing import campaigns
 from quorate.testing.campaigns import CampaignFailed, Failure, ScenarioOptions, run_seeds
 from support import ROOT
@@ -31,7 +31,7 @@ def processes():
 # A lambda of the main program is not run in further interpreters, which makes seeds cheap.
 MACHINES = """
 import os, signal, threading
-from quorate.testing.machines.specification import MachineTest
+from quorate.lab.user_classes.specification import MachineTest
 
 class Quiet:
     def __init__(self, _=None): self.count = 0
@@ -170,7 +170,7 @@ def test_a_seed_that_ignores_its_time_limit_loses_its_process(programs, monkeypa
     """The worker prints where it was."""
     monkeypatch.setattr(campaigns, "STUCK_SECONDS", 0.2)
     options = ScenarioOptions(workload=f"{programs.directory}/machines.py:DEAF")
-    monkeypatch.setattr("quorate.fuzzing.pool.TRIES", 1)
+    monkeypatch.setattr("quorate.lab.campaigns.pool.TRIES", 1)
     (lost,) = run_seeds([7], options, seconds_max=0.2)
     assert "its worker died" in lost.cause
     assert "most recent call first" in capfd.readouterr().err

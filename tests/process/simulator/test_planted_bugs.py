@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.testing.machines.loading import load_machine_test
+from quorate.lab.user_classes.loading import load_machine_test
 from support import ROOT, planted_classes, planted_machines
 
 pytestmark = pytest.mark.process

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import UsageError
-from quorate.fuzzing.pool import ProcessFailed, in_forks, in_interpreters
-from quorate.fuzzing.trial import attempt_seed
-from quorate.simulation.faults.plan import ScenarioOptions
-from quorate.testing.machines.loading import load_machine_test
+from quorate.lab.campaigns.pool import ProcessFailed, in_forks, in_interpreters
+from quorate.lab.campaigns.trial import attempt_seed
+from quorate.lab.simulation.faults.plan import ScenarioOptions
+from quorate.lab.user_classes.loading import load_machine_test
 from support import ROOT
 from support.harness import PATIENCE, is_alive, wait_until
 

@@ -8,10 +8,10 @@ import sys
 
 import pytest
 
-from quorate.fuzzing.trial import Failure, attempt
-from quorate.simulation.scenario import parse_scenario
-from quorate.testing.machines.loading import load_machine_test
-from quorate.testing.machines.workload import workload_of_machine
+from quorate.lab.campaigns.trial import Failure, attempt
+from quorate.lab.simulation.scenario import parse_scenario
+from quorate.lab.user_classes.loading import load_machine_test
+from quorate.lab.user_classes.workload import workload_of_machine
 from support import ROOT
 
 PAGE = ROOT / "docs" / "simulation.md"

@@ -21,10 +21,10 @@ from quorate.errors import InvariantBroken
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.service.server import ServerSettings
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.model.host import WrapEngine
-from quorate.simulation.run import Run
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.model.host import WrapEngine
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.ensemble import SimulatedEnsemble
 from support.ensemble_stories import (
     BUSY,

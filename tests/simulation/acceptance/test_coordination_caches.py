@@ -9,10 +9,10 @@ from quorate.client.core import requests
 from quorate.client.core.cache import CacheCore, Writer
 from quorate.client.errors import NoAuth
 from quorate.client.values import AclEntry
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.workloads.caches import parse_step
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.workloads.caches import parse_step
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.ensemble import SimulatedClient
 from support.ensemble_stories import started
 from support.mutants import catches

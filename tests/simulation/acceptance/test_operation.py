@@ -9,7 +9,7 @@ import pytest
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import check, create, delete, get, multi, set_data
 from quorate.service.server import ServerSettings
-from quorate.simulation.properties import Violation
+from quorate.lab.simulation.properties import Violation
 from support.ensemble_stories import (
     SMALL_SNAPSHOTS,
     agree,

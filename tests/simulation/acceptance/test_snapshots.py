@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.mutants.catalogue import mutant_named
-from quorate.simulation.properties import Violation
+from quorate.lab.mutants.catalogue import mutant_named
+from quorate.lab.simulation.properties import Violation
 from support.snapshot_scripts import TOTAL, Story
 
 

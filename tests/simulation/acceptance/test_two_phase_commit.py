@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorate.simulation.observer import Observer
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import parse_scenario
+from quorate.lab.simulation.observer import Observer
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import parse_scenario
 
 SCENARIO = """\
 quorate scenario 1

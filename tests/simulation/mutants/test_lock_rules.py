@@ -1,7 +1,7 @@
 """Rules of locks that the simulator's checkers do not reach: here the test plays the service.
 
 Each scenario passes as the code is, and fails with its mutant. The other mutants of locks are in
-``quorate.mutants.locks``.
+``quorate.lab.mutants.locks``.
 """
 
 from itertools import product

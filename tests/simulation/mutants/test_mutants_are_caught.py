@@ -11,14 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from quorate.fuzzing.trial import Failure, Verdict, attempt
-from quorate.mutants.catalogue import mutant_named, mutants
-from quorate.mutants.mutant import Mutant
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.properties import Violation, catalogue
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import Scenario
-from quorate.simulation.workloads.catalogue import workload_named, workload_names
+from quorate.lab.campaigns.trial import Failure, Verdict, attempt
+from quorate.lab.mutants.catalogue import mutant_named, mutants
+from quorate.lab.mutants.mutant import Mutant
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.properties import Violation, catalogue
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import Scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named, workload_names
 from support import ROOT, hints
 from support.seeded_runs import scripted
 

@@ -6,7 +6,7 @@ from quorate.cluster.auto_id import confirm_membership
 from quorate.cluster.joining import JoinSettings
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Entry, EntryKind, Persist
-from quorate.simulation.model import host
+from quorate.lab.simulation.model import host
 from support.mutants import catches
 from support.scripted_node import OWN, ScriptedNode
 

@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import InvariantBroken
-from quorate.fuzzing.trial import Failure, attempt
-from quorate.mutants.catalogue import mutant_named
-from quorate.simulation.checks.client_guarantees import SessionChecker
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import parse_scenario
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.campaigns.trial import Failure, attempt
+from quorate.lab.mutants.catalogue import mutant_named
+from quorate.lab.simulation.checks.client_guarantees import SessionChecker
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import parse_scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.hints import read_hints
 from support.seeded_runs import scripted
 

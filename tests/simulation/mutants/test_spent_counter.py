@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.mutants.catalogue import mutant_named
-from quorate.mutants.hunt import Caught, Survived, hunt
+from quorate.lab.mutants.catalogue import mutant_named
+from quorate.lab.mutants.hunt import Caught, Survived, hunt
 from quorate.protocol import recipe_layout as layout
 from quorate.tree import requests
 

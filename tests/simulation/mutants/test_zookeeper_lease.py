@@ -14,7 +14,7 @@ from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease import Lease
 from quorate.protocol.jute import Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import STAT, OpCode, encode_reply
-from quorate.simulation.world import World
+from quorate.lab.simulation.world import World
 from support.mutants import catches, must_fail
 from support.scripted_service import Story
 

@@ -6,12 +6,12 @@ So the checkers of the simulator run against such a system, and must reject it.
 
 import pytest
 
-from quorate.learn.experiments.checkers import Workload42
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.properties import Kind, Violation
-from quorate.simulation.run import Run
-from quorate.simulation.workloads.catalogue import workload_named
-from quorate.simulation.workloads.cells import CellsWorkload
+from quorate.lab.lessons.experiments.checkers import Workload42
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.properties import Kind, Violation
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.workloads.cells import CellsWorkload
 
 CALM = ScenarioOptions(workload="cells", nodes=3, duration_us=5_000_000, faults=())
 FAULTY = ScenarioOptions(workload="cells", nodes=3, duration_us=10_000_000)

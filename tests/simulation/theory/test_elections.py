@@ -9,7 +9,7 @@ import pytest
 
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import SettingsError
-from quorate.learn.theory.election_times import ElectionTrial, crash_leader
+from quorate.lab.lessons.theory.election_times import ElectionTrial, crash_leader
 from support.raft_wake import raft_wake
 
 

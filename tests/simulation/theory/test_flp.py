@@ -6,10 +6,10 @@ import pytest
 
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
-from quorate.learn.theory.bare_engines import BareCluster
-from quorate.learn.theory.flp_adversary import Adversary
-from quorate.learn.theory.partial_synchrony import stabilise
-from quorate.learn.theory.single_decree import (
+from quorate.lab.lessons.theory.bare_engines import BareCluster
+from quorate.lab.lessons.theory.flp_adversary import Adversary
+from quorate.lab.lessons.theory.partial_synchrony import stabilise
+from quorate.lab.lessons.theory.single_decree import (
     Move,
     apply,
     canonical,
@@ -19,7 +19,7 @@ from quorate.learn.theory.single_decree import (
     moves,
     run,
 )
-from quorate.learn.theory.valence import BIVALENT, explore
+from quorate.lab.lessons.theory.valence import BIVALENT, explore
 
 FAIR_LIMIT_MS = 3_000
 """Ten of the longest election timeouts."""
@@ -190,7 +190,7 @@ def test_valence_never_comes_back_th_3(graph):
 
 def test_acceptors_that_forget_their_promise_are_seen_th_3(monkeypatch):
     """Without promises the explorer finds two decisions: the checker can fail."""
-    from quorate.learn.theory import single_decree
+    from quorate.lab.lessons.theory import single_decree
 
     def accept_anything(proposer, acceptor, number):
         return real(proposer, acceptor._replace(promised=0), number)

@@ -9,11 +9,11 @@ from click.testing import CliRunner
 from quorate.cli.learn import terminal
 from quorate.cli.main import cli
 from quorate.errors import InvariantBroken, UsageError
-from quorate.learn.catalogue import EXPERIMENTS, LESSONS, STORIES, lesson_named
-from quorate.learn.figures import NARROW_PX, Bar, Bars, draw
-from quorate.learn.scripted_run import ScriptedRun
-from quorate.learn.story import Step, narrate, tell
-from quorate.mutants.catalogue import mutant_named
+from quorate.lab.lessons.catalogue import EXPERIMENTS, LESSONS, STORIES, lesson_named
+from quorate.lab.lessons.figures import NARROW_PX, Bar, Bars, draw
+from quorate.lab.lessons.scripted_run import ScriptedRun
+from quorate.lab.lessons.story import Step, narrate, tell
+from quorate.lab.mutants.catalogue import mutant_named
 from support import ROOT
 
 DOCS = ROOT / "docs"
@@ -99,14 +99,14 @@ def test_the_first_lesson_says_why_consensus_is_needed():
 
 def test_the_first_lesson_fails_if_the_backup_never_takes_over(monkeypatch):
     """Its verdicts come from the runs."""
-    monkeypatch.setattr("quorate.learn.theory.primary_backup.TIMEOUT_MS", 10**9)
+    monkeypatch.setattr("quorate.lab.lessons.theory.primary_backup.TIMEOUT_MS", 10**9)
     with pytest.raises(InvariantBroken, match="contradicts its conclusion"):
         LESSONS[0].run(lambda _: None)
 
 
 def test_an_experiment_fails_when_the_code_contradicts_it(monkeypatch):
     """If classes were no longer checked, the lesson on determinism would not claim it."""
-    monkeypatch.setattr("quorate.learn.experiments.state_machines.register", id)
+    monkeypatch.setattr("quorate.lab.lessons.experiments.state_machines.register", id)
     with pytest.raises(InvariantBroken, match="contradicts its conclusion"):
         lesson_named("determinism").run(lambda _: None)
 

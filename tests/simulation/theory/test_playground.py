@@ -8,12 +8,12 @@ import sys
 import pytest
 
 from quorate.errors import UsageError
-from quorate.learn import playground
-from quorate.learn.catalogue import STORIES, lesson_named
-from quorate.learn.play.language import VERBS, parse
-from quorate.learn.play.rules import RULES
-from quorate.learn.playground import Playground, menu
-from quorate.learn.story import tell
+from quorate.lab.lessons import playground
+from quorate.lab.lessons.catalogue import STORIES, lesson_named
+from quorate.lab.lessons.play.language import VERBS, parse
+from quorate.lab.lessons.play.rules import RULES
+from quorate.lab.lessons.playground import Playground, menu
+from quorate.lab.lessons.story import tell
 
 ENGINES = ("raft", "paxos", "zab")
 LEADS = "timeout 1; wait 200ms"
@@ -325,11 +325,11 @@ def test_it_needs_nothing_that_a_browser_lacks():
 import sys, threading
 sys.modules.update(dict.fromkeys("msgspec click h11 uvloop sqlite3 multiprocessing".split()))
 threading.Thread.start = None
-from quorate.learn.playground import Playground
+from quorate.lab.lessons.playground import Playground
 print(Playground("zab", without="reads-without-a-quorum").do("wait"))
 print(Playground(story="figure-8").do("wait"), Playground(story="paxos").do("wait"))
-assert not {"ssl", "socket", "asyncio", "quorate.mutants.catalogue"} & sys.modules.keys()
-import quorate.learn.stories.transactions
+assert not {"ssl", "socket", "asyncio", "quorate.lab.mutants.catalogue"} & sys.modules.keys()
+import quorate.lab.lessons.stories.transactions
 Playground(story="calm")
 """
     done = subprocess.run(

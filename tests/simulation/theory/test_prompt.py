@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from quorate.cli.learn.prompt import Prompt
 from quorate.cli.main import cli
 from quorate.errors import UsageError
-from quorate.learn.play.language import VERBS
+from quorate.lab.lessons.play.language import VERBS
 
 
 def play(commands, *arguments):

@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from quorate.consensus.engine import Received
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.properties import Kind, Violation
-from quorate.simulation.run import Run
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.properties import Kind, Violation
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.workloads.catalogue import workload_named
 
 CALM = ScenarioOptions(workload="cells", nodes=3, duration_us=2_000_000, faults=())
 SCENARIO = replace(draw_scenario(1, CALM, workload_named), calm_us=1_000_000)

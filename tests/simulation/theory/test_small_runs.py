@@ -13,8 +13,8 @@ import random
 import pytest
 
 from quorate.errors import DiskFailed
-from quorate.learn.experiments.checkers import SMALL_RUNS
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.lessons.experiments.checkers import SMALL_RUNS
+from quorate.lab.simulation.model.disk import VirtualDisk
 from support.store_story import Node, random_step
 
 STEPS = 60

@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.errors import InvariantBroken
-from quorate.learn.experiments.true_time import (
+from quorate.lab.lessons.experiments.true_time import (
     EPSILON_MS,
     TRUE_TIME,
     TrueTime,

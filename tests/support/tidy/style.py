@@ -32,7 +32,8 @@ AVOIDED_WORDS = {
 }
 RAFT_WORDS = frozenset(["term", "terms", "voted", "appendentries", "requestvote"])
 ENGINE_NEUTRAL = re.compile(
-    r"src/quorate/(consensus/(engine|entry|registry)\.py|(replication|storage|simulation|fuzzing|testing)/)"
+    r"src/quorate/(consensus/(engine|entry|registry)\.py|(replication|storage|testing)/"
+    r"|lab/(simulation|campaigns|user_classes)/)"
 )
 
 SLEEP_ALLOWED = (

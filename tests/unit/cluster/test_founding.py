@@ -6,7 +6,7 @@ from quorate.cluster.addresses import BACKOFF_MS_MAX
 from quorate.cluster.founding import LISTEN_SECONDS, _Founder, check_peer_cluster, found
 from quorate.cluster.founding_paxos import Founding
 from quorate.errors import WrongDirectory
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.identity import NOT_FOUNDED, Identity
 from support.mutants import catches
 from support.tasks import PEER, Script

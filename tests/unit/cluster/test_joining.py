@@ -5,7 +5,7 @@ import pytest
 from quorate.cluster.incarnations import INCARNATION_MAX
 from quorate.cluster.joining import JoinSettings, ask_permission, ask_until_accepted
 from quorate.errors import NoQuorum, SettingsError, WrongDirectory
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.identity import load_identity
 from support.tasks import PEER, Script
 

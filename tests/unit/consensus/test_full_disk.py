@@ -7,7 +7,7 @@ from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.raft import engine
 from quorate.consensus.raft.messages import Append, AppendReply, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from quorate.storage import space
 from support.mutants import catches
 from support.raft_cluster import RaftCluster

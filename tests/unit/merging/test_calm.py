@@ -15,12 +15,12 @@ from click.testing import CliRunner
 from quorate import merging
 from quorate.cli.main import cli
 from quorate.errors import InvalidClass
-from quorate.learn.carts import CLICKS, REPLICAS, Destructive, Disorderly, Monotone, ordered
+from quorate.lab.lessons.carts import CLICKS, REPLICAS, Destructive, Disorderly, Monotone, ordered
 from quorate.merging import calm
 from quorate.merging.rules import Channel, Program, Table
-from quorate.mutants.calm import analysis_misses_a_negation
+from quorate.lab.mutants.calm import analysis_misses_a_negation
 from quorate.objects.loading import import_classes
-from quorate.simulation.rules import Peers
+from quorate.lab.simulation.rules import Peers
 from support import ROOT
 from support.mutants import catches
 

@@ -7,7 +7,7 @@ import pytest
 
 from quorate.errors import InvalidClass, UsageError
 from quorate.merging.rules import Channel, Output, Program, Scratch, Table
-from quorate.simulation.rules import Peers
+from quorate.lab.simulation.rules import Peers
 from support import ROOT
 
 

@@ -21,7 +21,7 @@ from quorate.node.disk.read_ahead import CHUNKS_AHEAD, read_ahead
 from quorate.node.disk.scrub_thread import ScrubThread
 from quorate.node.disk.snapshot_thread import SnapshotThread
 from quorate.node.exit_codes import EXIT_DISK, exit_code
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 

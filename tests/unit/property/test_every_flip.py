@@ -13,7 +13,7 @@ import pytest
 
 from quorate.consensus.entry import Entry, Persist, Recovered, SnapshotMeta
 from quorate.errors import CorruptData, WrongDirectory
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.inspection import Verdict, inspect_directory
 from support.small_log import open_store, payload
 

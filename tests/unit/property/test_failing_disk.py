@@ -14,7 +14,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from quorate.errors import CorruptData, DiskFailed, DiskFull, InvariantBroken
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from support.store_story import Node, random_step
 
 LIVES_MAX = 6
@@ -149,5 +149,5 @@ def test_a_disk_that_does_not_own_up_to_its_lies_is_caught(monkeypatch):
 @pytest.mark.long
 def test_rot_that_does_not_spare_the_newest_write_is_caught(monkeypatch):
     """The other exception is needed too: damage of the newest group passes for a torn write."""
-    monkeypatch.setattr("quorate.simulation.model.inode.Inode.guarded", lambda self: [])
+    monkeypatch.setattr("quorate.lab.simulation.model.inode.Inode.guarded", lambda self: [])
     assert_caught(2_000)

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.errors import InvariantBroken
-from quorate.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import Patches
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import COUNTER_MODE, RECIPE_MODE
 from quorate.protocol.groups import ABSENT_ZXID, SPREAD, TransactionId

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from quorate.consensus.entry import Entry
 from quorate.errors import DiskFailed, QuorateError
-from quorate.simulation.model.disk import VirtualDisk, VirtualFile
+from quorate.lab.simulation.model.disk import VirtualDisk, VirtualFile
 from quorate.storage import store
 from quorate.storage.snapshot import PayloadWriter
 from quorate.storage.wal import Wal

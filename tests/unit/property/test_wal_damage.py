@@ -13,7 +13,7 @@ import pytest
 
 from quorate.consensus.entry import Entry, Persist, Recovered, SnapshotMeta
 from quorate.errors import CorruptData, WrongDirectory
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage import recovery
 from quorate.storage.record import (
     SEGMENT_HEADER_BYTES,

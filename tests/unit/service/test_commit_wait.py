@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.mutants import views as mutants
+from quorate.lab.mutants import views as mutants
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.integers import header_at
 from quorate.protocol.zookeeper import OpCode

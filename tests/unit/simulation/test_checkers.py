@@ -13,10 +13,10 @@ from quorate.consensus.entry import (
     SnapshotMeta,
 )
 from quorate.replication.state_machine import ApplyContext
-from quorate.simulation.checks.checkers import Checkers
-from quorate.simulation.checks.consensus import EngineChecker
-from quorate.simulation.checks.shadow_log import ShadowLog
-from quorate.simulation.properties import Kind, Violation, catalogue
+from quorate.lab.simulation.checks.checkers import Checkers
+from quorate.lab.simulation.checks.consensus import EngineChecker
+from quorate.lab.simulation.checks.shadow_log import ShadowLog
+from quorate.lab.simulation.properties import Kind, Violation, catalogue
 
 BATCH, NOOP = EntryKind.BATCH, EntryKind.NOOP
 

@@ -25,11 +25,11 @@ from quorate.errors import CallFailed, NotYet, UsageError
 from quorate.objects import monotonic_ms
 from quorate.objects.interface import interface_of
 from quorate.replication.state_machine import ApplyContext
-from quorate.simulation.properties import Violation
-from quorate.simulation.world import Rng
-from quorate.testing.machines.call_syntax import format_call, parse_call
-from quorate.testing.machines.loading import machine_test_of
-from quorate.testing.machines.specification import words_of
+from quorate.lab.simulation.properties import Violation
+from quorate.lab.simulation.world import Rng
+from quorate.lab.user_classes.call_syntax import format_call, parse_call
+from quorate.lab.user_classes.loading import machine_test_of
+from quorate.lab.user_classes.specification import words_of
 from support import planted_classes
 from support.planted_classes import Paid, SoldOut, Stock, TakesUnknownItem
 

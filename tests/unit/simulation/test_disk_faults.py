@@ -7,7 +7,7 @@ import random
 import pytest
 
 from quorate.errors import DiskFailed
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from support.stored_files import content, durable_file
 
 LOG = "wal-1.q"

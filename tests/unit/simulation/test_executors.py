@@ -13,8 +13,8 @@ import pytest
 from quorate.cli.simulate import progress
 from quorate.cli.simulate.places import workers_at
 from quorate.errors import UsageError
-from quorate.fuzzing import batch, executors
-from quorate.fuzzing.executors import Workers
+from quorate.lab.campaigns import batch, executors
+from quorate.lab.campaigns.executors import Workers
 from quorate.testing.campaigns import CampaignFailed, NoVerdict, Outcome, ScenarioOptions, run_seeds
 
 OPTIONS = ScenarioOptions(workload="cells", duration_us=1_000_000)

@@ -6,10 +6,10 @@ import pytest
 
 from quorate.client.core.watching import WatchInbox
 from quorate.client.values import EventKind
-from quorate.simulation.checks import groups
-from quorate.simulation.checks.group_history import ABSENT, Change, Ledger
-from quorate.simulation.checks.groups import GroupChecker, Watcher
-from quorate.simulation.properties import Violation
+from quorate.lab.simulation.checks import groups
+from quorate.lab.simulation.checks.group_history import ABSENT, Change, Ledger
+from quorate.lab.simulation.checks.groups import GroupChecker, Watcher
+from quorate.lab.simulation.properties import Violation
 
 
 class Story:

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import UsageError
-from quorate.fuzzing import journal as journal_module
-from quorate.fuzzing.journal import JournalFailed, open_journal
-from quorate.fuzzing.trial import Failure
-from quorate.simulation.properties import Kind, Property
-from quorate.simulation.run import Outcome
-from quorate.simulation.scenario import Scenario
+from quorate.lab.campaigns import journal as journal_module
+from quorate.lab.campaigns.journal import JournalFailed, open_journal
+from quorate.lab.campaigns.trial import Failure
+from quorate.lab.simulation.properties import Kind, Property
+from quorate.lab.simulation.run import Outcome
+from quorate.lab.simulation.scenario import Scenario
 
 OPTIONS = {"nodes": None, "duration": "1s"}
 BROKEN = Property("one leader", Kind.SAFETY, "There is one.", "a paper")

@@ -9,12 +9,12 @@ import pytest
 
 from quorate.checking.models.register import Register
 from quorate.errors import UsageError
-from quorate.fuzzing.trial import Failure, attempt
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.scenario import format_scenario, parse_scenario
-from quorate.testing.machines.loading import load_machine_test
-from quorate.testing.machines.specification import MachineTest, request_of, words_of
-from quorate.testing.machines.workload import workload_of_machine
+from quorate.lab.campaigns.trial import Failure, attempt
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.scenario import format_scenario, parse_scenario
+from quorate.lab.user_classes.loading import load_machine_test
+from quorate.lab.user_classes.specification import MachineTest, request_of, words_of
+from quorate.lab.user_classes.workload import workload_of_machine
 
 SEEDS = range(12)
 
@@ -305,8 +305,8 @@ def test_machines_are_found_by_name(tmp_path):
     """By file or module; what is missing is reported, and what is there."""
     file = tmp_path / "mine.py"
     file.write_text(
-        "from quorate.testing.machines.workload import MachineTest\n"
-        "from quorate.simulation.workloads.cells import Cells\n"
+        "from quorate.lab.user_classes.workload import MachineTest\n"
+        "from quorate.lab.simulation.workloads.cells import Cells\n"
         "CELLS = MachineTest(Cells, lambda rng: b'1 write a 1')\n"
     )
     assert load_machine_test(f"{file}:CELLS").name == "Cells"

@@ -8,10 +8,10 @@ import pytest
 
 from quorate.errors import InvariantBroken
 from quorate.protocol import peer
-from quorate.simulation.model import links
-from quorate.simulation.model.links import LinkQuality, receive_damaged
-from quorate.simulation.model.network import HELD_MESSAGES_MAX, VirtualNetwork
-from quorate.simulation.world import World
+from quorate.lab.simulation.model import links
+from quorate.lab.simulation.model.links import LinkQuality, receive_damaged
+from quorate.lab.simulation.model.network import HELD_MESSAGES_MAX, VirtualNetwork
+from quorate.lab.simulation.world import World
 
 NODES = (1, 2, 3, 4, 5)
 PERFECT = LinkQuality()

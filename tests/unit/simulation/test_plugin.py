@@ -9,20 +9,20 @@ from pathlib import Path
 import pytest
 
 # Imported here so that the inner test runs, which restore sys.modules, import them only once.
-import quorate.testing.machines.failure_report  # noqa: F401
-from quorate.fuzzing.pages import record
-from quorate.fuzzing.trial import Failure, attempt
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.scenario import Scenario
-from quorate.testing.machines.loading import load_machine_test
-from quorate.testing.machines.workload import workload_of_machine
+import quorate.lab.user_classes.failure_report  # noqa: F401
+from quorate.lab.campaigns.pages import record
+from quorate.lab.campaigns.trial import Failure, attempt
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.scenario import Scenario
+from quorate.lab.user_classes.loading import load_machine_test
+from quorate.lab.user_classes.workload import workload_of_machine
 from support import ROOT
 
 pytest_plugins = ["pytester"]
 
 BANK = ROOT / "examples" / "bank" / "test_bank.py"
 COUNTER = """
-    from quorate.testing.machines.specification import MachineTest
+    from quorate.lab.user_classes.specification import MachineTest
 
     class Counter:
         def __init__(self):

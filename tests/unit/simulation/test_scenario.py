@@ -7,19 +7,19 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.errors import BadInput, SettingsError
-from quorate.simulation.faults.actions import ACTIONS, usage
-from quorate.simulation.faults.plan import (
+from quorate.lab.simulation.faults.actions import ACTIONS, usage
+from quorate.lab.simulation.faults.plan import (
     KINDS,
     PLOT_KINDS,
     ScenarioOptions,
     draw_scenario,
     parse_kinds,
 )
-from quorate.simulation.faults.plots import PLOTS, claim
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import FORMAT, Scenario, format_scenario, parse_scenario
-from quorate.simulation.units import format_duration, parse_duration_us
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.faults.plots import PLOTS, claim
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import FORMAT, Scenario, format_scenario, parse_scenario
+from quorate.lab.simulation.units import format_duration, parse_duration_us
+from quorate.lab.simulation.workloads.catalogue import workload_named
 
 HEAD = f"{FORMAT}\nseed 1\nworkload cells\n"
 

@@ -7,21 +7,21 @@ from dataclasses import replace
 import pytest
 
 from quorate.errors import UsageError
-from quorate.fuzzing.shrink import _pairs, _with_nodes, shrink
-from quorate.fuzzing.trial import Failure, attempt
+from quorate.lab.campaigns.shrink import _pairs, _with_nodes, shrink
+from quorate.lab.campaigns.trial import Failure, attempt
 from quorate.replication import outbox
-from quorate.simulation.faults.actions import Action
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.model.links import LinkQuality
-from quorate.simulation.properties import Kind, Property
-from quorate.simulation.scenario import (
+from quorate.lab.simulation.faults.actions import Action
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.model.links import LinkQuality
+from quorate.lab.simulation.properties import Kind, Property
+from quorate.lab.simulation.scenario import (
     RunSettings,
     Scenario,
     Step,
     format_scenario,
     parse_scenario,
 )
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.workloads.catalogue import workload_named
 
 BROKEN = Property("a rule", Kind.SAFETY, "it holds", "nobody")
 OTHER = Property("another rule", Kind.SAFETY, "it holds", "nobody")

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from quorate.errors import CorruptData, DiskFailed
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.recovery import segment_numbers
 from quorate.storage.settings import StorageSettings
 from support.store_story import SMALL, Node

@@ -1,8 +1,8 @@
 """A run is told as it happens: what a node does when its log is damaged, too."""
 
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import FORMAT, parse_scenario
-from quorate.simulation.timeline import Timeline
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import FORMAT, parse_scenario
+from quorate.lab.simulation.timeline import Timeline
 
 DAMAGED = "\n".join(
     [

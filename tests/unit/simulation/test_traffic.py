@@ -5,14 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.fuzzing.trial import Failure, attempt
+from quorate.lab.campaigns.trial import Failure, attempt
 from quorate.replication.batch import encode_sub_batch
 from quorate.replication.turn import Channel
-from quorate.simulation.checks.retransmission import TrafficChecker
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.properties import Violation
-from quorate.simulation.scenario import RunSettings, Scenario, parse_scenario
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.simulation.checks.retransmission import TrafficChecker
+from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.lab.simulation.properties import Violation
+from quorate.lab.simulation.scenario import RunSettings, Scenario, parse_scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.seeded_runs import run_seed
 
 SECOND = 1_000_000

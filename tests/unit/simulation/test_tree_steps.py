@@ -3,9 +3,9 @@
 import pytest
 
 from quorate.protocol.zookeeper import ANY_VERSION
-from quorate.simulation.scenario import Scenario
-from quorate.simulation.workloads.tree_plan import draw_steps
-from quorate.simulation.workloads.tree_steps import (
+from quorate.lab.simulation.scenario import Scenario
+from quorate.lab.simulation.workloads.tree_plan import draw_steps
+from quorate.lab.simulation.workloads.tree_steps import (
     EPHEMERAL,
     SEEN,
     SEQUENTIAL,
@@ -15,7 +15,7 @@ from quorate.simulation.workloads.tree_steps import (
     parse_step,
     resolve,
 )
-from quorate.simulation.world import Rng
+from quorate.lab.simulation.world import Rng
 
 
 def parse(text):

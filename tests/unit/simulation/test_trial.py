@@ -9,12 +9,12 @@ import threading
 import pytest
 
 from quorate.errors import InvariantBroken
-from quorate.fuzzing.trial import Failure, attempt_seed, verdict_of
-from quorate.simulation.faults.plan import ScenarioOptions
-from quorate.simulation.workloads.cells import Cells
-from quorate.simulation.world import World
-from quorate.testing.machines.specification import MachineTest
-from quorate.testing.machines.workload import workload_of_machine
+from quorate.lab.campaigns.trial import Failure, attempt_seed, verdict_of
+from quorate.lab.simulation.faults.plan import ScenarioOptions
+from quorate.lab.simulation.workloads.cells import Cells
+from quorate.lab.simulation.world import World
+from quorate.lab.user_classes.specification import MachineTest
+from quorate.lab.user_classes.workload import workload_of_machine
 
 SHORT = ScenarioOptions(duration_us=1_000_000, nodes=3)
 
@@ -33,7 +33,7 @@ def test_an_outcome_survives_json_and_leaves_no_timer():
 
 def test_too_many_events_are_a_failure_that_survives_json(monkeypatch):
     """Property, detail, time and scenario come back."""
-    monkeypatch.setattr("quorate.simulation.world.EVENTS_MAX", 100)
+    monkeypatch.setattr("quorate.lab.simulation.world.EVENTS_MAX", 100)
     failure = attempt_seed(1, SHORT)
     assert "no end after 100 events" in failure.detail
     assert through_json(failure) == failure

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import UsageError
-from quorate.fuzzing import sources
-from quorate.fuzzing.sources import user_code
-from quorate.testing.machines.loading import load_machine_test
+from quorate.lab.campaigns import sources
+from quorate.lab.campaigns.sources import user_code
+from quorate.lab.user_classes.loading import load_machine_test
 
 SHOP = """
 import json, click

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.errors import BadInput, UsageError
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.backup import BackupHead, read_backup, write_backup
 from quorate.storage.identity import load_identity, save_identity
 from quorate.storage.settings import StorageSettings

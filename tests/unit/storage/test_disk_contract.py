@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.errors import DiskFailed
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.real_disk import RealDisk
 
 

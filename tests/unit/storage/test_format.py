@@ -9,7 +9,7 @@ import pytest
 
 from quorate.consensus.entry import Entry, Persist, SnapshotMeta
 from quorate.errors import WrongDirectory
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.identity import (
     COPY_NAME,
     PEERS_MAX,

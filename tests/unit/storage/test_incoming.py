@@ -9,7 +9,7 @@ import pytest
 
 from quorate.consensus.entry import PartialSnapshot, Persist, SnapshotChunk, SnapshotMeta
 from quorate.errors import CorruptData, DiskFailed
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 from support.mutants import catches

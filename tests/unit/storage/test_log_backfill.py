@@ -10,7 +10,7 @@ import pytest
 
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered, SnapshotMeta
 from quorate.errors import CorruptData, DiskFailed
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.gaps import EntryRange, entries_between
 from quorate.storage.identity import load_identity
 from quorate.storage.inspection import Verdict, inspect_directory

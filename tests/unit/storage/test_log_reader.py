@@ -7,7 +7,7 @@ import random
 import pytest
 
 from quorate.consensus.entry import Entry, Persist, SnapshotChunk, SnapshotMeta
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage import marks
 from quorate.storage.gaps import EntryRange, Place
 from support.small_log import open_store

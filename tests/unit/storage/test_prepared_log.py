@@ -9,7 +9,7 @@ import pytest
 
 from quorate.consensus.entry import Entry, Persist
 from quorate.errors import DiskFailed, DiskFull
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.wal import NEXT_NAME, ZEROS_CHUNK_BYTES
 from support.small_log import open_store

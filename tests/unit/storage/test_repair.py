@@ -11,7 +11,7 @@ import pytest
 
 from quorate.consensus.entry import Damage, Entry, Persist, Recovered, SnapshotChunk, SnapshotMeta
 from quorate.errors import CorruptData, DiskFailed, UnknownFormat, Unreadable
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.inspection import Verdict, inspect_directory
 from quorate.storage.record import (
     GROUP_HEADER_BYTES,

@@ -12,7 +12,7 @@ import pytest
 
 from quorate.consensus.entry import Entry, Persist, SnapshotMeta
 from quorate.errors import CorruptData, OutOfResources
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.disk import Disk
 from quorate.storage.real_disk import RealDisk
 from quorate.storage.settings import StorageSettings

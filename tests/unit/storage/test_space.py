@@ -8,7 +8,7 @@ import pytest
 
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotChunk, SnapshotMeta
 from quorate.errors import DiskFull
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.space import SpaceGauge, Write, need_of, next_write
 from quorate.storage.store import Store

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.consensus.entry import Entry, Persist, Recovered, SnapshotChunk, SnapshotMeta
 from quorate.errors import CorruptData, DiskFailed, InvariantBroken, StorageError, WrongDirectory
-from quorate.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.real_disk import RealDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store

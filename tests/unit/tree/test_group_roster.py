@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.mutants import regrouping
+from quorate.lab.mutants import regrouping
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.directory import Servers, encode_directory
 from quorate.protocol.groups import SPREAD

@@ -6,7 +6,7 @@ from struct import pack
 
 import pytest
 
-from quorate.mutants import views as mutants
+from quorate.lab.mutants import views as mutants
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.cuts import VIEW_IDLE_MS, VIEWS_MAX, CutAnswer
 from quorate.protocol.groups import SPREAD, STAT_CURSOR, read_page

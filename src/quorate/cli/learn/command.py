@@ -19,12 +19,12 @@ from quorate.cli.live import Live
 from quorate.cli.options import FILE
 from quorate.compiling.sources import reexec_with_sources
 from quorate.errors import UsageError
-from quorate.learn.catalogue import LESSONS, lesson_named
-from quorate.learn.experiment import render_result
-from quorate.learn.figures import draw
-from quorate.learn.playground import NODES_MAX
-from quorate.learn.story import Story, tell
-from quorate.learn.words import TITLES
+from quorate.lab.lessons.catalogue import LESSONS, lesson_named
+from quorate.lab.lessons.experiment import render_result
+from quorate.lab.lessons.figures import draw
+from quorate.lab.lessons.playground import NODES_MAX
+from quorate.lab.lessons.story import Story, tell
+from quorate.lab.lessons.words import TITLES
 from quorate.runpage.page import render
 
 

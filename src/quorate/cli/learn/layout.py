@@ -10,10 +10,10 @@ from itertools import zip_longest
 
 import click
 
-from quorate.learn.figures import Cell, Rows, Tone, narrowed, wrap
-from quorate.learn.run_state import Node, node_name
-from quorate.learn.story import Moment
-from quorate.learn.words import word, zxid_of
+from quorate.lab.lessons.figures import Cell, Rows, Tone, narrowed, wrap
+from quorate.lab.lessons.run_state import Node, node_name
+from quorate.lab.lessons.story import Moment
+from quorate.lab.lessons.words import word, zxid_of
 from quorate.runpage.writer import GROUP_STRIDE
 
 _WIDTH_MAX = 100

@@ -13,13 +13,13 @@ import click
 
 from quorate.cli.learn.layout import NodeTable, legend, show_rows, show_text
 from quorate.errors import UsageError
-from quorate.learn.figures import Cell
-from quorate.learn.play.language import VERBS, usage
-from quorate.learn.play.rules import RULES
-from quorate.learn.playground import Playground
-from quorate.learn.run_state import node_name
-from quorate.learn.story import Moment
-from quorate.learn.words import TITLES
+from quorate.lab.lessons.figures import Cell
+from quorate.lab.lessons.play.language import VERBS, usage
+from quorate.lab.lessons.play.rules import RULES
+from quorate.lab.lessons.playground import Playground
+from quorate.lab.lessons.run_state import node_name
+from quorate.lab.lessons.story import Moment
+from quorate.lab.lessons.words import TITLES
 from quorate.printable import printable
 from quorate.runpage.page import render
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import click
 
 from quorate.cli.learn.layout import NodeTable, columns, legend, show_rows, show_text
-from quorate.learn.catalogue import EXPERIMENTS, LESSONS, STORIES
-from quorate.learn.experiment import Experiment, Result
-from quorate.learn.figures import Cell
-from quorate.learn.story import Narration, Story
-from quorate.learn.words import in_words_of
+from quorate.lab.lessons.catalogue import EXPERIMENTS, LESSONS, STORIES
+from quorate.lab.lessons.experiment import Experiment, Result
+from quorate.lab.lessons.figures import Cell
+from quorate.lab.lessons.story import Narration, Story
+from quorate.lab.lessons.words import in_words_of
 
 
 def show_lessons() -> None:

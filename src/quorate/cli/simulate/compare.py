@@ -1,4 +1,4 @@
-"""``quorate simulate compare``: the engines side by side (``learn/engine_costs.py``)."""
+"""``quorate simulate compare``: the engines side by side (``lab/lessons/engine_costs.py``)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import click
 from quorate.cli.columns import print_table
 from quorate.cli.live import Live
 from quorate.cli.options import json_option, print_json
-from quorate.learn.engine_costs import Figures, each_figure
+from quorate.lab.lessons.engine_costs import Figures, each_figure
 
 _NUMBERS = ("writes", "messages", "bytes", "syncs", "elections", "recovery")
 

@@ -10,12 +10,12 @@ import click
 
 from quorate.cli.columns import print_table
 from quorate.cli.options import json_option, print_json
-from quorate.simulation.faults.actions import ACTIONS, method_name, usage
-from quorate.simulation.faults.plan import KINDS, PLOT_KINDS
-from quorate.simulation.faults.plots import claim
-from quorate.simulation.model.cluster import VirtualCluster
-from quorate.simulation.properties import Kind
-from quorate.simulation.workloads.catalogue import all_properties
+from quorate.lab.simulation.faults.actions import ACTIONS, method_name, usage
+from quorate.lab.simulation.faults.plan import KINDS, PLOT_KINDS
+from quorate.lab.simulation.faults.plots import claim
+from quorate.lab.simulation.model.cluster import VirtualCluster
+from quorate.lab.simulation.properties import Kind
+from quorate.lab.simulation.workloads.catalogue import all_properties
 
 _WIDTH = 100
 _NAME_WIDTH = 32
@@ -35,7 +35,7 @@ def claim_of(action: str) -> str:
 @json_option
 def properties(as_json: bool) -> None:
     """List the properties that runs are checked against."""
-    import_module("quorate.testing.machines.class_checker")  # late, because it loads msgspec
+    import_module("quorate.lab.user_classes.class_checker")  # late, because it loads msgspec
     known = all_properties()
     if as_json:
         print_json([{**one._asdict(), "kind": one.kind.value} for one in known])

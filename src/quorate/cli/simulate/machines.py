@@ -8,9 +8,9 @@ import click
 
 from quorate.cli.live import Live
 from quorate.cli.options import json_option, print_json
-from quorate.fuzzing.pool import cores, in_interpreters
-from quorate.simulation.machines.trials import run_seed
-from quorate.simulation.properties import Violation
+from quorate.lab.campaigns.pool import cores, in_interpreters
+from quorate.lab.simulation.machines.trials import run_seed
+from quorate.lab.simulation.properties import Violation
 
 
 def _try_seed(seed: int) -> tuple[int, str]:

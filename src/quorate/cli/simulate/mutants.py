@@ -1,4 +1,4 @@
-"""``quorate simulate mutants``: mutation testing of the safety rules (``mutants/``)."""
+"""``quorate simulate mutants``: mutation testing of the safety rules (``lab/mutants/``)."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
 from quorate.compiling.sources import reexec_with_sources
 from quorate.errors import UsageError
-from quorate.fuzzing.pages import ENDLESS, record
-from quorate.mutants.campaign import Campaign, CampaignBudget, CampaignProgress
-from quorate.mutants.catalogue import mutant_named, mutants
-from quorate.mutants.hunt import UNMUTATED, Caught, Found
-from quorate.mutants.mutant import Mutant
-from quorate.simulation.faults.plan import draw_scenario
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.lab.campaigns.pages import ENDLESS, record
+from quorate.lab.mutants.campaign import Campaign, CampaignBudget, CampaignProgress
+from quorate.lab.mutants.catalogue import mutant_named, mutants
+from quorate.lab.mutants.hunt import UNMUTATED, Caught, Found
+from quorate.lab.mutants.mutant import Mutant
+from quorate.lab.simulation.faults.plan import draw_scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named
 
 
 @click.command("mutants", short_help="Check that removing any safety rule is detected.")

@@ -11,9 +11,9 @@ import click
 from quorate.cli.options import naming
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import UsageError
-from quorate.simulation.faults.plan import AMBUSH, MEMBERSHIP, ScenarioOptions, parse_kinds
-from quorate.simulation.faults.plots import LEFT_ALONE
-from quorate.simulation.scenario import (
+from quorate.lab.simulation.faults.plan import AMBUSH, MEMBERSHIP, ScenarioOptions, parse_kinds
+from quorate.lab.simulation.faults.plots import LEFT_ALONE
+from quorate.lab.simulation.scenario import (
     CLIENTS_MAX,
     GROUPS_MAX,
     NODES_MAX,
@@ -21,9 +21,9 @@ from quorate.simulation.scenario import (
     Scenario,
     parse_scenario,
 )
-from quorate.simulation.units import format_duration, parse_duration_us
-from quorate.simulation.workloads.catalogue import workload_named, workload_names
-from quorate.simulation.workloads.workload import Workload
+from quorate.lab.simulation.units import format_duration, parse_duration_us
+from quorate.lab.simulation.workloads.catalogue import workload_named, workload_names
+from quorate.lab.simulation.workloads.workload import Workload
 from quorate.user_files import read_small
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from typing import NamedTuple
 import click
 
 from quorate.errors import UsageError
-from quorate.fuzzing.pages import record_failure
-from quorate.fuzzing.trial import Failure, WorkloadOf
+from quorate.lab.campaigns.pages import record_failure
+from quorate.lab.campaigns.trial import Failure, WorkloadOf
 from quorate.runpage.page import is_page, render, write_page
 from quorate.runpage.shiviz import shiviz_log
 from quorate.runpage.writer import RunWriter

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from typing import Any
 
 from quorate.errors import UsageError
-from quorate.fuzzing.dask_workers import DaskWorkers, connect
-from quorate.fuzzing.executors import Workers
-from quorate.testing.machines.loading import import_named
+from quorate.lab.campaigns.dask_workers import DaskWorkers, connect
+from quorate.lab.campaigns.executors import Workers
+from quorate.lab.user_classes.loading import import_named
 
 _FORMS = "write dask://HOST:PORT, or MODULE:NAME or FILE.py:NAME of an executor"
 

@@ -18,10 +18,10 @@ import quorate
 from quorate.cli.columns import print_table
 from quorate.cli.live import bar
 from quorate.cli.simulate import situations
-from quorate.fuzzing.trial import Failure, Verdict
-from quorate.simulation.run import Outcome
-from quorate.simulation.scenario import Scenario
-from quorate.simulation.units import format_duration
+from quorate.lab.campaigns.trial import Failure, Verdict
+from quorate.lab.simulation.run import Outcome
+from quorate.lab.simulation.scenario import Scenario
+from quorate.lab.simulation.units import format_duration
 
 _GIT_SECONDS = 5.0
 CLUSTER_COUNTERS = {

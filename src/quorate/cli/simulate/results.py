@@ -24,11 +24,11 @@ from quorate.cli.simulate.report import (
     write_scenario,
 )
 from quorate.cli.simulate.stopping import StopSignals
-from quorate.fuzzing.campaign import NoVerdict
-from quorate.fuzzing.journal import Journal
-from quorate.fuzzing.pages import record
-from quorate.fuzzing.trial import Failure, Verdict, attempt
-from quorate.simulation.faults.plan import draw_scenario
+from quorate.lab.campaigns.campaign import NoVerdict
+from quorate.lab.campaigns.journal import Journal
+from quorate.lab.campaigns.pages import record
+from quorate.lab.campaigns.trial import Failure, Verdict, attempt
+from quorate.lab.simulation.faults.plan import draw_scenario
 from quorate.testing import campaigns
 
 PAGES_MAX = 10

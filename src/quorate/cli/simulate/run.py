@@ -17,11 +17,11 @@ from quorate.cli.simulate.places import workers_at
 from quorate.cli.simulate.results import Recorder, Runs, show_report
 from quorate.cli.simulate.stopping import Stopped, StopSignals
 from quorate.errors import QuorateError, UsageError
-from quorate.fuzzing.campaign import Answers
-from quorate.fuzzing.journal import open_journal
-from quorate.fuzzing.sources import user_code
+from quorate.lab.campaigns.campaign import Answers
+from quorate.lab.campaigns.journal import open_journal
+from quorate.lab.campaigns.sources import user_code
 from quorate.printable import printable_lines
-from quorate.simulation.units import format_duration
+from quorate.lab.simulation.units import format_duration
 from quorate.testing import campaigns
 
 UNFINISHED = 3

@@ -20,16 +20,16 @@ from quorate.cli.simulate.report import (
     write_scenario,
 )
 from quorate.errors import UsageError
-from quorate.fuzzing import shrink as shrinking
-from quorate.fuzzing.pages import record
-from quorate.fuzzing.trial import Failure, attempt
-from quorate.simulation.faults.plan import draw_scenario
-from quorate.simulation.run import Run
-from quorate.simulation.scenario import Scenario, format_scenario
-from quorate.simulation.timeline import Timeline, TraceLine
+from quorate.lab.campaigns import shrink as shrinking
+from quorate.lab.campaigns.pages import record
+from quorate.lab.campaigns.trial import Failure, attempt
+from quorate.lab.simulation.faults.plan import draw_scenario
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import Scenario, format_scenario
+from quorate.lab.simulation.timeline import Timeline, TraceLine
 from quorate.testing import campaigns
-from quorate.testing.machines.isolated_runs import IsolatedRuns
-from quorate.testing.machines.loading import load_machine_test
+from quorate.lab.user_classes.isolated_runs import IsolatedRuns
+from quorate.lab.user_classes.loading import load_machine_test
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 

@@ -10,9 +10,9 @@ import click
 
 from quorate.cli.columns import print_table
 from quorate.cli.options import json_option, print_json
-from quorate.simulation.run import Outcome
-from quorate.simulation.situations import SITUATIONS, Situation
-from quorate.simulation.workloads.catalogue import workload_names
+from quorate.lab.simulation.run import Outcome
+from quorate.lab.simulation.situations import SITUATIONS, Situation
+from quorate.lab.simulation.workloads.catalogue import workload_names
 
 _WIDTH = 100
 

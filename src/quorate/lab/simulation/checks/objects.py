@@ -1,0 +1,321 @@
+"""Checks replicated objects against plain ones that are never encoded, replayed or restored.
+
+The checker watches a reference replica (``object_copies.py``). It runs each command that this tries
+on a copy of its plain object, and keeps the copy if the command returns. Callers must be told what
+the checker saw, unless some node had a wrong copy of the object meanwhile.
+"""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from dataclasses import dataclass, fields
+from typing import Any, Final
+
+from quorate.errors import NotYet, Refused
+from quorate.objects.context import HERE
+from quorate.objects.declare import version_of
+from quorate.objects.interface import interface_of
+from quorate.objects.wire import OUT_OF_STEPS, PARKED, WITHDRAWN, pack_call
+from quorate.protocol.zookeeper import Permission
+from quorate.lab.simulation.properties import safety
+from quorate.lab.simulation.workloads.object_classes import TEXTS, Stock, StockV1
+from quorate.tree.state import State
+from quorate.tree.znode import data_of
+
+NAME: Final = b"Stock"
+WAITS: Final = "waits"
+RUNS_AWAY: Final = "runs away"
+REST_MS: Final = 500
+DOCS: Final = "documentation: objects"
+
+
+@dataclass(eq=False, slots=True)
+class Call:
+    """One call of a client.
+
+    Attributes:
+        token: unique in the run.
+        outcome: in the log: its result, its error as text, or ``WAITS``; None if it was not tried.
+        position: of its change among all changes.
+        is_abandoned: the caller has started to withdraw it.
+        is_denied: the caller was told that it did not happen.
+        is_suspect: while it was open, some node had a wrong copy of its object.
+    """
+
+    token: int
+    path: bytes
+    verb: str
+    arguments: list[Any]
+    outcome: int | str | None = None
+    position: int = 0
+    session_id: int = 0
+    is_abandoned: bool = False
+    is_denied: bool = False
+    is_suspect: bool = False
+
+    def __str__(self) -> str:
+        arguments = ", ".join(map(repr, self.arguments))
+        return f"call {self.token}, {self.path.decode()} {self.verb}({arguments})"
+
+    def read(self, answer: bytes) -> Any:
+        """An answer in the form of ``outcome``."""
+        if answer[:1] == PARKED:
+            return WAITS
+        if answer == OUT_OF_STEPS:
+            return RUNS_AWAY
+        try:
+            return interface_of(Stock).methods[self.verb].read(answer)
+        except Exception as error:
+            return repr(error)
+
+
+def set_fields(origin: int) -> dict[str, Any]:
+    """What a client sets an object to."""
+    return {"left": {"x": 2}, "origin": origin}
+
+
+def _seen(it: StockV1) -> tuple[object, ...]:
+    return *it.look(), it.tally, it.alias, it.alias is it.tally
+
+
+def _has_items_for(it: StockV1, call: Call) -> bool:
+    return call.verb != "hold" and it.left.get(call.arguments[0], -1) >= call.arguments[1]
+
+
+class ObjectChecker:
+    """Checks what the reference does with calls, and what callers are told.
+
+    Attributes:
+        calls: by token.
+        plain: the objects as they must be stored, by path.
+        text: of the class, in the log.
+        converted: how many switches have met existing objects.
+        unusable: paths whose calls may have failed without being run.
+    """
+
+    def __init__(self, state: State) -> None:
+        self.calls: list[Call] = []
+        self.plain: dict[bytes, StockV1] = {}
+        self.text: Any = None
+        self.converted = 0
+        self.unusable: set[bytes] = set()
+        self._state = state
+        self._since = b""  # the switch, as a call
+        self._parked: list[Call] = []  # oldest first
+        self._asleep: set[bytes] = set()  # their parked calls wait for the leader's timer
+        self._position = 0
+        self._looks: dict[tuple[bytes, object], tuple[int, int]] = {}  # first and last position
+        self._seen: dict[bytes, int] = {}
+        self._spun_ms = -REST_MS
+
+    # ---- the plain objects ---------------------------------------------------------------------
+
+    def current(self, path: bytes, text: Any = None) -> StockV1 | None:
+        """A copy of an object under this text of the class; None if it cannot be converted."""
+        text = text or self.text
+        it = deepcopy(self.plain[path]) if path in self.plain else text()
+        if version_of(type(it)) > version_of(text):  # no text has a way back
+            return None
+        if version_of(type(it)) < version_of(text):
+            with HERE.of(self._since):
+                return None if it.is_sealed else text.upgrade(it)
+        new: StockV1 = text(**{each.name: getattr(it, each.name) for each in fields(StockV1)})
+        return new
+
+    def _try(self, call: Call) -> tuple[int | str, StockV1 | None]:
+        """The outcome of a call, and the object after it if that has changed."""
+        if call.verb == "spin":
+            return RUNS_AWAY, None
+        after = self.current(call.path)
+        try:
+            return getattr(after, call.verb)(*call.arguments), after
+        except NotYet:
+            return WAITS, None
+        except (Refused, KeyError) as error:
+            return repr(error), None
+
+    def could_run(self, call: Call) -> bool:
+        """Whether a parked call waits for items that its object has."""
+        it = self.current(call.path) if call in self._parked else None
+        return it is not None and _has_items_for(it, call)
+
+    def _keep(self, path: bytes, it: StockV1) -> None:
+        self.plain[path] = it
+        self._position += 1
+        if (shown := self.current(path)) is None:
+            self.unusable.add(path)
+            return
+        key = (path, shown.look())
+        self._looks[key] = (self._looks.get(key, (self._position,))[0], self._position)
+
+    # ---- the reference -------------------------------------------------------------------------
+
+    def on_tried(
+        self, path: bytes, packed: bytes, answer: bytes, session_id: int, token: int
+    ) -> None:
+        """The reference has tried a command."""
+        self.follow()
+        call = self.calls[token]
+        self.commands_happen_once(call)
+        self.calls_run_only_with_their_rights(call)
+        self.runaway_methods_rest(call)
+        with HERE.of(packed):
+            expected, after = self._try(call)
+        self.objects_behave_like_plain_ones(f"{call} gives", call.read(answer), expected)
+        was_parked, call.outcome, call.session_id = call in self._parked, expected, session_id
+        if was_parked:
+            self._asleep.discard(path)
+        if expected == WAITS and not was_parked:
+            self._parked.append(call)
+            self._keep(path, self.plain.get(path) or self.text())
+        elif expected != WAITS and was_parked:
+            older = self._parked[: self._parked.index(call)]
+            with HERE.of(packed):
+                self.parked_calls_are_served_in_order(call, [c for c in older if c.path == path])
+            self._parked.remove(call)
+        if after is not None:
+            self._keep(path, after)
+            call.position = self._position
+        self.denied_calls_never_happen(call)
+
+    def follow(self) -> None:
+        """Take over what happened without a command: switches, conversions, sets, withdrawals."""
+        state = self._state
+        active = state.classes.get(NAME)
+        if active is not None and active.kind.cls is not self.text:
+            self.text, self._since = active.kind.cls, pack_call(b"", state.time_ms, 0, 0)
+            self.converted += bool(self.plain)
+            self._asleep.update(self.plain if active.lineage else ())
+            for path, it in self.plain.items():
+                self._keep(path, it)
+        for path, it in self.plain.items():
+            instance = state.objects[path].instance
+            if instance.is_outdated:
+                continue
+            if (origin := instance.living().origin) != it.origin:
+                self._keep(path, self.text(**set_fields(origin)))
+            elif type(it) is not self.text:
+                self.plain[path] = self.current(path) or it
+        for call in list(self._parked):
+            child = state.znodes.get(b"%s/call-%x-%d" % (call.path, call.session_id, call.token))
+            self.parked_calls_last_as_long_as_their_session(call, child is not None)
+            if child is None or (data_of(child) == WITHDRAWN and call.path in self.unusable):
+                self._parked.remove(call)
+
+    def compare(self) -> None:
+        """Check the reference between two runs of the log."""
+        self.follow()
+        objects = self._state.objects
+        self.objects_behave_like_plain_ones("the tree has", sorted(objects), sorted(self.plain))
+        for path, it in self.plain.items():
+            instance = objects[path].instance
+            if not instance.is_audited:  # level 1 separates shared references at every base
+                living = instance.living()
+                it.alias = it.tally if living.alias is living.tally else list(living.alias)
+            if not instance.is_outdated:
+                found = _seen(instance.living())
+                self.objects_behave_like_plain_ones(f"{path.decode()} is", found, _seen(it))
+        self.no_parked_call_could_run()
+
+    def adopt(self, path: bytes, it: StockV1 | None) -> None:
+        """Go on from another copy of an object, which has won a repair."""
+        self.plain.pop(path, None)
+        self._parked = [call for call in self._parked if call.path != path]
+        if it is None:
+            return
+        self._keep(path, it)
+        self._asleep.add(path)
+        znodes = self._state.znodes
+        children: list[Any] = [(znodes[each], each) for each in self._state.children_of(path)]
+        for child, child_path in sorted(children, key=lambda pair: pair[0].czxid):
+            if child.data[:1] == PARKED:
+                call = self.calls[int(child_path.rpartition(b"-")[2])]
+                call.outcome, call.session_id, call.is_suspect = WAITS, child.ephemeral_owner, True
+                self._parked.append(call)
+
+    @safety("dissertation §6.3")
+    def commands_happen_once(self, call: Call) -> str | None:
+        """A command is tried again only while it is parked."""
+        if call.outcome is None or call in self._parked:
+            return None
+        return f"{call} is tried again after its outcome {call.outcome!r}"
+
+    @safety(DOCS)
+    def objects_behave_like_plain_ones(self, what: str, found: object, plain: object) -> str | None:
+        """Answers and fields equal those of a plain object that undoes each command that raises."""
+        return None if found == plain else f"{what} {found} instead of {plain}"
+
+    @safety(DOCS)
+    def calls_run_only_with_their_rights(self, call: Call) -> str | None:
+        """A command, parked or not, runs only while the ACL of its object lets its caller write."""
+        znode = self._state.objects.get(call.path)
+        if znode is None or not znode.instance.is_audited:
+            return None
+        return None if znode.acl.permits(int(Permission.WRITE), ()) else f"{call} is forbidden"
+
+    @safety(DOCS)
+    def runaway_methods_rest(self, call: Call) -> str | None:
+        """A method that has used up its budget does not run again at once."""
+        if call.verb != "spin":
+            return None
+        rested_ms, self._spun_ms = self._state.time_ms - self._spun_ms, self._state.time_ms
+        return f"{call} runs after {rested_ms} ms" if rested_ms < REST_MS else None
+
+    @safety(DOCS)
+    def parked_calls_are_served_in_order(self, call: Call, older: list[Call]) -> str | None:
+        """A parked call is answered only if all older ones of its object still have to wait."""
+        return next((f"{call} overtakes {c}" for c in older if self._try(c)[0] != WAITS), None)
+
+    @safety(DOCS)
+    def no_parked_call_could_run(self) -> str | None:
+        """A command answers, in the same batch, all parked calls that it lets succeed."""
+        for call in self._parked:
+            it = self.plain[call.path]
+            if call.path not in self._asleep and _has_items_for(it, call):
+                return f"{call} still waits at {it.left}"
+        return None
+
+    @safety(DOCS)
+    def parked_calls_last_as_long_as_their_session(self, call: Call, exists: bool) -> str | None:
+        """A parked call ends with its session, and before that only if its caller withdraws it."""
+        if call.session_id not in self._state.sessions:
+            return f"{call} has outlived its session" if exists else None
+        return None if exists or call.is_abandoned or call.is_suspect else f"{call} is lost"
+
+    # ---- callers -------------------------------------------------------------------------------
+
+    def seen_position(self, path: bytes) -> int:
+        """Of the newest state of this object that any caller knows of."""
+        return self._seen.get(path, 0)
+
+    @safety("Herlihy & Wing 1990")
+    def callers_get_their_outcome(self, call: Call, told: int | str) -> str | None:
+        """A caller gets the result or the error that its command had in the log."""
+        if told == call.outcome:
+            self._seen[call.path] = max(call.position, self.seen_position(call.path))
+            return None
+        return None if call.is_suspect else f"{call} was told {told}, not {call.outcome}"
+
+    @safety(DOCS)
+    def denied_calls_never_happen(self, call: Call) -> str | None:
+        """A call that was withdrawn or reported as not done has no effect, before or after."""
+        has_happened = isinstance(call.outcome, int) and not call.is_suspect
+        return f"{call} returned {call.outcome}" if call.is_denied and has_happened else None
+
+    @safety(DOCS)
+    def sound_objects_are_served(self, call: Call, reason: str) -> str | None:
+        """A call fails unrun only if its own object is frozen, forbidden or cannot be converted."""
+        return None if call.path in self.unusable or call.is_suspect else f"{call}: {reason}"
+
+    @safety("Herlihy & Wing 1990")
+    def queries_are_current(self, call: Call, told: object, least: int) -> str | None:
+        """A query sees a state that existed, and none older than any caller knew when it began."""
+        if call.is_suspect or (call.verb, told) == ("stare", RUNS_AWAY):
+            return None
+        first, last = self._looks.get((call.path, told), (0, -1))
+        if told in [text().look() for text in TEXTS]:  # also before the object exists
+            first, last = 0, max(last, 0)
+        if last < least:
+            return f"{call} saw {told} after change {least} was known"
+        self._seen[call.path] = max(first, self.seen_position(call.path))
+        return None

@@ -1,0 +1,123 @@
+"""The ``jobs`` workload's steps: their syntax, and how a run draws them.
+
+Settings and the faults of clients are those of ``lock_steps.py``. Each run draws its own profile
+(swarm testing), and most faults hit the job's leader. docs/workloads.md describes the verbs.
+
+Invariant: the same rng and scenario give the same steps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorate.lab.simulation.faults.draft import MS, SECOND
+from quorate.lab.simulation.scenario import Scenario, Step
+from quorate.lab.simulation.units import parse_duration_us
+from quorate.lab.simulation.workloads import lock_steps
+from quorate.lab.simulation.workloads.lock_plan import StepPlan
+from quorate.lab.simulation.workloads.lock_steps import FAULTS, LockStep
+from quorate.lab.simulation.world import Rng
+
+JOB: Final = "/job"
+INTRUSIONS: Final = ("erase", "garble", "postdate", "depose", "forbid")
+
+_OPTIONS: Final[dict[str, tuple[str, ...]]] = {
+    "job": ("every=", "work=", "all", "skip"),
+    "leave": ("for=",),
+    "clock": ("ahead=", "behind="),
+    **dict.fromkeys(INTRUSIONS, ()),
+    "forbid": ("for=",),
+}
+
+
+def parse_step(words: Sequence[str]) -> LockStep:
+    """Parse a step."""
+    verb, *rest = words
+    if verb in ("settings", *FAULTS):
+        return lock_steps.parse_step(words)
+    if verb not in _OPTIONS:
+        known = ", ".join(("settings", *_OPTIONS, *FAULTS))
+        raise ValueError(f"unknown step {verb!r}; known: {known}")
+    path = rest.pop(0) if rest[:1] == [JOB] else ""
+    options = {}
+    for word in rest:
+        name, equals, text = word.partition("=")
+        if name + equals not in _OPTIONS[verb]:
+            known = ", ".join((JOB, *_OPTIONS[verb]))
+            raise ValueError(f"{verb} has no option {word!r}; known: {known}")
+        options[name] = parse_duration_us(text) if equals else 1
+    if options.get("every", MS) < MS:
+        raise ValueError("every must be at least 1ms")
+    return LockStep(verb, path, options)
+
+
+def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
+    """Draw the steps of all clients, by time."""
+    return _Plan(rng, scenario).draw() if scenario.clients else []
+
+
+class _Plan(StepPlan):
+    def __init__(self, rng: Rng, scenario: Scenario) -> None:
+        super().__init__(rng, scenario)
+        self._periods = rng.some(("100ms", "300ms", "700ms", "2s"), rng.pick((1, 1, 2)))
+        self._work = rng.pick(("10ms", "10ms", "200ms", "1s", "5s"))
+        self._missed = rng.pick(("", "", "all", "skip"))
+
+    def draw(self) -> list[Step]:
+        rng, scenario = self._rng, self._scenario
+        for client in range(1, scenario.clients + 1):
+            options = [f"timeout={rng.pick(('1.5s', '1.5s', '3s'))}"]
+            options += [each for each in ("hangup=100ms", "request=1s") if rng.chance(0.3)]
+            options += [each for each in ("proxy", "unnumbered") if rng.chance(0.3)]
+            self._add(0, client, f"settings {' '.join(options)}")
+            self._job(rng.draw(SECOND), client)
+        kinds = (self._fault, self._fault, self._lost_reply, self._leave, self._clock, self._job)
+        rarer = (self._intrusion, self._deposal, self._lapse, self._lost_reply)
+        chosen = rng.some((*kinds, *rarer), rng.between(1, 5))
+        for _ in range(scenario.duration_us // rng.pick((700 * MS, 1_500 * MS, 3 * SECOND))):
+            rng.pick(chosen)(rng.draw(scenario.duration_us), self._client())
+        return sorted(self._steps, key=lambda step: step.at_us)
+
+    def _target(self) -> str:
+        return JOB if self._rng.chance(0.8) else ""
+
+    def _job(self, at_us: int, client: int) -> None:
+        every = self._rng.pick(self._periods)
+        self._add(at_us, client, f"job every={every} work={self._work} {self._missed}")
+
+    def _leave(self, at_us: int, client: int) -> None:
+        self._add(at_us, client, f"leave {self._target()} for={self._span(2_000)}")
+
+    def _clock(self, at_us: int, client: int) -> None:
+        rng = self._rng
+        error = self._span(2_000) if rng.chance(0.6) else rng.pick(("7200s", "31536000s"))
+        self._add(at_us, client, f"clock {self._target()} {rng.pick(('ahead', 'behind'))}={error}")
+
+    def _fault(self, at_us: int, client: int) -> None:
+        verb = self._rng.pick((*FAULTS, "kill", "pause", "cut", "close"))
+        lag = f" by={self._span(50, 500)}" if verb == "lag" else ""
+        self._add(at_us, client, f"{verb} {self._target()} for={self._span(500, 4_000)}{lag}")
+
+    def _lost_reply(self, at_us: int, client: int) -> None:
+        """Slow the leader down, so that the next fault finds one of its requests in flight."""
+        rng = self._rng
+        self._add(at_us, client, f"lag {JOB} for=2s by={self._span(100, 300)}")
+        at_us += rng.draw(2 * SECOND)
+        verb = rng.pick(("deafen", "deafen", "stall", "pause", "leave"))
+        self._add(at_us, client, f"{verb} {JOB} for={self._span(3_000)}")
+        if rng.chance(0.6):
+            self._add(at_us + rng.draw(300 * MS), client, f"reset {JOB}")
+
+    def _deposal(self, at_us: int, client: int) -> None:
+        """Let a slow leader's writes arrive when it no longer leads."""
+        self._add(at_us, client, f"lag {JOB} for=3s by={self._span(100, 300)}")
+        self._add(at_us + self._rng.draw(SECOND), client, "depose")
+
+    def _lapse(self, at_us: int, client: int) -> None:
+        """Let the leader's lease run out while its session lives."""
+        self._add(at_us, client, f"deafen {JOB} for={self._rng.between(1_200, 1_800)}ms")
+
+    def _intrusion(self, at_us: int, client: int) -> None:
+        verb = self._rng.pick(INTRUSIONS)
+        self._add(at_us, client, f"forbid for={self._span(3_000)}" if verb == "forbid" else verb)

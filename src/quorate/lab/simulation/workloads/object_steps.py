@@ -1,0 +1,136 @@
+"""The steps of the ``objects`` workload: their syntax, and how a seed draws them.
+
+docs/workloads.md describes the verbs.
+
+Invariant: the same rng and scenario give the same steps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+from typing import Any, Final
+
+from quorate.lab.simulation.faults.draft import MS, SECOND
+from quorate.lab.simulation.scenario import Scenario, Step
+from quorate.lab.simulation.units import parse_duration_us, parse_whole
+from quorate.lab.simulation.workloads.lock_steps import PATH
+from quorate.lab.simulation.world import Rng
+
+FAULTS: Final = ("kill", "pause", "deafen")
+INSTALLS: Final = ("downgrade", "upgrade", "edit")
+"""In the order of ``object_classes.TEXTS``."""
+CHOICES: Final = {
+    "EFFECT": ("value", "refusal", "wait", "spin"),
+    "WHEN": ("live", "replay", "always"),
+}
+USAGE: Final = {
+    **dict.fromkeys(("put", "take", "grab"), "PATH ITEM COUNT"),
+    "hold": "PATH MILLISECONDS",
+    "pad": "PATH BYTES",
+    **dict.fromkeys(("seal", "look", "withdraw", "spin", "stare", "split"), "PATH"),
+    **dict.fromkeys(("set", "forbid", "permit"), "PATH"),
+    **dict.fromkeys(("shaky", "first"), "PATH ITEM COUNT NODE EFFECT WHEN"),
+    **dict.fromkeys(FAULTS, "TIME"),
+    **dict.fromkeys((*INSTALLS, "renew"), "NODE TIME"),
+}
+NUMBER_MAX: Final = 100_000
+
+_PATHS: Final = ("/a", "/a", "/b")
+
+
+def parse_step(words: Sequence[str]) -> tuple[str, list[Any]]:
+    """The verb of a step, and its arguments."""
+    verb, *rest = words
+    if verb not in USAGE:
+        raise ValueError(f"unknown step {verb!r}; known: {', '.join(USAGE)}")
+    names = USAGE[verb].split()
+    if len(rest) != len(names):
+        raise ValueError(f"write {verb} {USAGE[verb]}")
+    return verb, list(map(_argument, names, rest))
+
+
+def _argument(name: str, text: str) -> str | int:
+    if name == "PATH" and not PATH.fullmatch(text):
+        raise ValueError("PATH must be directly below the root, such as /stock")
+    if name in CHOICES and text not in CHOICES[name]:
+        raise ValueError(f"{name} must be one of {', '.join(CHOICES[name])}")
+    if name in ("PATH", "ITEM", *CHOICES):
+        return text
+    if name == "TIME":
+        if (duration_us := parse_duration_us(text)) < 0:
+            raise ValueError("TIME must be at least 0s")
+        return duration_us
+    if not 0 <= (number := parse_whole(text)) <= NUMBER_MAX:
+        raise ValueError(f"{name} must be 0 to {NUMBER_MAX}")
+    return number
+
+
+def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
+    """Draw calls, faults of clients, rolling restarts with other code, and faults of the class."""
+    steps: list[Step] = []
+    duration_us = scenario.duration_us
+
+    def add(at_us: int, *texts: str) -> None:
+        if scenario.clients and at_us < duration_us:
+            client = rng.between(1, scenario.clients)
+            steps.extend(Step(at_us, client, tuple(text.split())) for text in texts)
+
+    def times(*gaps_ms: int) -> list[int]:
+        return [rng.draw(duration_us) for _ in range(duration_us // (rng.pick(gaps_ms) * MS))]
+
+    add(0, f"pad /a {rng.pick((0, 1_000, 1_000))}")
+    for at_us in times(100, 200):
+        add(at_us, *(_call(rng) for _ in range(rng.between(1, 3))))
+    for at_us in times(500, 2_000):
+        fault = f"{rng.pick((*FAULTS, 'deafen'))} {rng.draw(rng.pick((100, 500, 2_000)))}ms"
+        add(at_us, _call(rng), fault, f"withdraw {rng.pick(_PATHS)}")
+    nodes = range(1, scenario.nodes + scenario.spares + 1)
+
+    def roll(verb: str, quarter: int) -> None:
+        for place, node in enumerate(rng.some(nodes, len(nodes)), quarter * len(nodes)):
+            add(place * duration_us // (4 * len(nodes)), f"{verb} {node} {rng.draw(100)}ms")
+
+    roll(rng.pick(("upgrade", "upgrade", "edit")), 1)
+    if rng.chance(0.3):
+        roll("renew", rng.draw(4))
+    for quarter in (2, 3):
+        if rng.chance(0.4):
+            roll(rng.pick(INSTALLS), quarter)
+    if rng.chance(0.3):
+        add(rng.between(duration_us // 2, duration_us), f"downgrade {rng.pick(nodes)} 10ms")
+    if rng.chance(0.1):
+        add(duration_us // 4, "seal /b")
+        add(duration_us // 2 + rng.draw(SECOND), "seal /b")
+    for at_us, texts in _mishaps(rng, scenario):
+        add(at_us, *texts)
+    add(max(0, duration_us - 100 * MS), "hold /b 200", "hold /b 1")  # only a timer can wake this
+    return sorted(steps, key=lambda step: step.at_us)
+
+
+def _mishaps(rng: Rng, scenario: Scenario) -> Iterator[tuple[int, list[str]]]:
+    """Runaways, changes by an operator, and commands that differ on all nodes or on one."""
+    moment = partial(rng.draw, max(1, scenario.duration_us))
+    for verb in ("spin", "stare", "set", "split"):
+        for _ in range(rng.pick((0, 0, 0, 1, 2))):
+            yield moment(), [f"{verb} {rng.pick(_PATHS)}"] * rng.between(1, 2)
+    if rng.chance(0.3):
+        yield (at_us := moment()), ["hold /a 100", "hold /a 1", "forbid /a"]
+        yield at_us + rng.draw(SECOND // 2), ["permit /a"]
+    odd, effects = rng.between(1, scenario.nodes), rng.some(CHOICES["EFFECT"], 3)
+    for number in range(scenario.duration_us * rng.pick((0, 0, 1, 4, 4)) // (2 * SECOND)):
+        what = f"{rng.pick(_PATHS)} {rng.pick('xy')} {rng.pick((0, 0, 1, 9))}"
+        when = rng.pick(CHOICES["WHEN"])
+        yield moment(), [f"shaky {what} {odd} {rng.pick(effects)} {when}"]
+        # A node that alone does not create an object has another parent znode, and stops.
+        if "spin" not in effects and rng.chance(0.3):
+            yield moment(), [f"first /new{number} x 0 {odd} {rng.pick(('value', 'wait'))} {when}"]
+
+
+def _call(rng: Rng) -> str:
+    verb = rng.pick(("put", "put", "take", "take", "take", "grab", "hold", "look", "withdraw"))
+    text = f"{verb} {rng.pick(_PATHS)}"
+    if verb in ("put", "take", "grab"):
+        item = rng.pick("xy" if verb == "put" else "xxyyz")
+        return f"{text} {item} {rng.between(1, 3)}"
+    return f"{text} {rng.pick((20, 200))}" if verb == "hold" else text
