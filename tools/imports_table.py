@@ -26,8 +26,10 @@ def packages() -> list[str]:
     """All packages, the top layer first; one that is in no layer comes last."""
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     layers = settings["tool"]["importlinter"]["contracts"][0]["layers"]
-    layered = re.findall(r"quorate\.(\w+)", " ".join(layers))
+    layered = re.findall(r"quorate\.([\w.]+)", " ".join(layers))
     found = sorted(path.parent.name for path in SOURCE.glob("*/__init__.py"))
+    found.remove("lab")
+    found += sorted(f"lab.{path.parent.name}" for path in SOURCE.glob("lab/*/__init__.py"))
     return [name for name in dict.fromkeys([*layered, *found]) if name in found]
 
 
@@ -37,7 +39,7 @@ def subject(package: str) -> str:
     Raises:
         ValueError: it has none.
     """
-    path = SOURCE / package / "__init__.py"
+    path = SOURCE / package.replace(".", "/") / "__init__.py"
     if not (docstring := ast.get_docstring(ast.parse(path.read_text(encoding="utf-8")))):
         raise ValueError(f"{path} needs a docstring for {PAGE.name}")
     return docstring.splitlines()[0].replace("``", "`")
@@ -65,7 +67,8 @@ def table() -> str:
                 importer=f"quorate.{name}", imported=f"quorate.{other}", as_packages=True
             )
         ]
-        lines.append(f"| `{name}/` | {subject(name)} | {listed(imported, names[row + 1 :])} |\n")
+        folder = name.replace(".", "/")
+        lines.append(f"| `{folder}/` | {subject(name)} | {listed(imported, names[row + 1 :])} |\n")
     return "".join(lines)
 
 

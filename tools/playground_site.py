@@ -94,10 +94,11 @@ def _unpack(archive: Path, folder: Path) -> None:
 def _pack_sources(path: Path) -> None:
     """Pack the bridge, and each part of quorate that running all stories has imported."""
     package = ROOT / "src" / "quorate"
-    parts = {name.split(".")[1] for name in sys.modules if name.startswith("quorate.")}
     files = {"bridge.py": PAGE / "bridge.py"}
     for file in sorted(package.rglob("*.py")):
-        if file.relative_to(package).parts[0].removesuffix(".py") in {*parts, "__init__"}:
+        names = file.relative_to(package.parent).with_suffix("").parts
+        part = ".".join(names[: 3 if names[1] == "lab" else 2])
+        if part.removesuffix(".__init__") in sys.modules:
             files[file.relative_to(package.parent).as_posix()] = file
     with zipfile.ZipFile(path, "w") as packed:
         for name, file in files.items():  # without dates, so that equal sources give an equal file

@@ -28,10 +28,10 @@ from quorate.errors import QuorateError, UsageError
 if TYPE_CHECKING:
     from quorate.lab.campaigns.trial import Failure
     from quorate.lab.simulation.run import Outcome
-    from quorate.testing import QuorateServer
-    from quorate.testing.actors import QuorateActors
     from quorate.lab.user_classes.isolated_runs import IsolatedRuns
     from quorate.lab.user_classes.specification import MachineTest
+    from quorate.testing import QuorateServer
+    from quorate.testing.actors import QuorateActors
 
 SEEDS = 50
 SHRINK_TIME = "30s"

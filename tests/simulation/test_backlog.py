@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.replication import replica
 from quorate.lab.simulation.faults.plan import ScenarioOptions
+from quorate.replication import replica
 from support.seeded_runs import run_seed
 
 

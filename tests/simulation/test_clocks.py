@@ -7,13 +7,13 @@ from dataclasses import replace
 import pytest
 
 from quorate.errors import ReleaseTooOld
+from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.protocol.zookeeper import TTL_OWNER, OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.replication import timekeeper
 from quorate.replication.log_clock import LogClock
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
-from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.tree.tree import Tree
 from support.ensemble import SimulatedEnsemble
 from support.virtual_client import Client

@@ -11,14 +11,14 @@ from quorate.client.core.routing.procedure import Role, Send
 from quorate.client.errors import NoAuth
 from quorate.client.values import OPEN_ACL
 from quorate.errors import QuorateError
-from quorate.machines.agent import Agent, Key
-from quorate.machines.coordinator import Coordinator
-from quorate.machines.records import PLAN, Replica, Report, Stage, Verb, Wish, encode
-from quorate.machines.rounds import Rounds
 from quorate.lab.simulation.faults.draft import SECOND
 from quorate.lab.simulation.machines import trials
 from quorate.lab.simulation.machines.fleet import Fleet
 from quorate.lab.simulation.properties import Violation
+from quorate.machines.agent import Agent, Key
+from quorate.machines.coordinator import Coordinator
+from quorate.machines.records import PLAN, Replica, Report, Stage, Verb, Wish, encode
+from quorate.machines.rounds import Rounds
 from support.mutants import catches
 
 pytestmark = pytest.mark.long

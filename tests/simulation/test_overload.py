@@ -3,11 +3,11 @@
 import pytest
 
 from quorate.consensus.raft.messages import Heartbeat
+from quorate.lab.simulation.model.links import LinkQuality
 from quorate.protocol.zookeeper_client import create, set_data
 from quorate.replication.turn import Channel
 from quorate.service.fair_queue import PIPELINE_CROWDS_MAX
 from quorate.service.settings import ServiceSettings
-from quorate.lab.simulation.model.links import LinkQuality
 from support.ensemble import SimulatedEnsemble
 from support.virtual_client import Client
 

@@ -12,13 +12,13 @@ from quorate.client.core.routing.supervisor import Supervisor
 from quorate.client.errors import BadVersion, Conflict, NoAuth, NoNode
 from quorate.client.values import OPEN_ACL, READ_ACL
 from quorate.errors import OutcomeUnknown, UsageError
-from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.sockets import Route
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import parse_scenario
 from quorate.lab.simulation.workloads.groups.namespace import SECRET
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
+from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX
 from quorate.tree.group import listings
 
 QUOTA = ("/zookeeper/quota/p", "/zookeeper/quota/p/zookeeper_limits")

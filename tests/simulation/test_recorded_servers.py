@@ -3,11 +3,11 @@
 import pytest
 
 from quorate.consensus.registry import ENGINES
+from quorate.lab.simulation.checks import tree_log
+from quorate.lab.simulation.faults.plan import ScenarioOptions
 from quorate.recording.checkpoint import Source
 from quorate.recording.replay import Player
 from quorate.recording.tape import read_records
-from quorate.lab.simulation.checks import tree_log
-from quorate.lab.simulation.faults.plan import ScenarioOptions
 from support.seeded_runs import run_seed
 
 TURNS_PER_SEGMENT = 150

@@ -13,16 +13,16 @@ from quorate.cli.main import cli
 from quorate.consensus.inspection import Inspector
 from quorate.lab.campaigns.pages import ENDLESS, record, record_failure
 from quorate.lab.campaigns.trial import attempt, failure_of
+from quorate.lab.simulation.properties import Violation, catalogue
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import parse_scenario
+from quorate.lab.simulation.timeline import Timeline
 from quorate.protocol.zookeeper_client import create, once, set_data
 from quorate.runpage import writer
 from quorate.runpage.labels import describe_batch
 from quorate.runpage.page import is_page, render
 from quorate.runpage.shiviz import shiviz_log
 from quorate.service.batch import Frames, Open, encode_run
-from quorate.lab.simulation.properties import Violation, catalogue
-from quorate.lab.simulation.run import Run
-from quorate.lab.simulation.scenario import parse_scenario
-from quorate.lab.simulation.timeline import Timeline
 from support.recorded_runs import (
     LAGGING_CANDIDATE,
     OUTDATED_VOTES,

@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 
 from quorate.consensus.configuration import Configuration
+from quorate.lab.simulation.model.links import LinkQuality
 from quorate.replication import reporter, tolerance
 from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened, NoteIncarnation
 from quorate.replication.report import REPORT
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
-from quorate.lab.simulation.model.links import LinkQuality
 from support.ensemble import SimulatedEnsemble
 from support.tolerance_trials import check_promise, survives_one_more
 

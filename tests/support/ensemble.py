@@ -13,7 +13,6 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.values import OPEN_ACL
 from quorate.consensus.entry import Recovered
-from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.cluster import VirtualCluster
@@ -21,6 +20,7 @@ from quorate.lab.simulation.model.host import Host, MakeEngine
 from quorate.lab.simulation.model.sockets import BufferedConnection, Route, Sockets
 from quorate.lab.simulation.workloads.servers import build_server
 from quorate.lab.simulation.world import World
+from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.storage.store import Store
 
 CLUSTER_ID = b"simulated-ensemb"

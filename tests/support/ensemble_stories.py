@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from quorate.consensus.settings import EngineSettings
+from quorate.lab.simulation.model.links import LinkQuality
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
-from quorate.lab.simulation.model.links import LinkQuality
 from support.ensemble import SimulatedEnsemble
 
 BUSY = ServerSettings(replica=ReplicaSettings(resend_ms=20, digest_interval=16))

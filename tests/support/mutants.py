@@ -1,6 +1,6 @@
 """``@catches``: a scripted test also shows that it fails without the rule that it checks.
 
-A mutant of ``quorate.lab.mutants`` is given by its name. A rule that no seed reaches has no place in
+A mutant of ``lab/mutants/`` is given by its name. A rule that no seed reaches has no place in
 that catalogue, whose mutants ``quorate simulate mutants`` must all catch. Its patch stands beside
 its test, and has the same form: a function that takes ``Patches``.
 

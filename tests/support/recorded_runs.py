@@ -7,10 +7,10 @@ from pathlib import Path
 
 from quorate.lab.campaigns.pages import record
 from quorate.lab.mutants.catalogue import mutant_named
-from quorate.runpage.page import write_page
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.scenario import parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
+from quorate.runpage.page import write_page
 from support import ROOT
 from support.browser import Browser
 

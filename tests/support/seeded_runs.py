@@ -10,12 +10,12 @@ from pathlib import Path
 from quorate.lab.campaigns.pages import record
 from quorate.lab.campaigns.trial import Failure, attempt
 from quorate.lab.mutants.mutant import Patch, Patches
-from quorate.runpage.page import write_page
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.properties import Violation
 from quorate.lab.simulation.run import Outcome, Run
 from quorate.lab.simulation.scenario import FORMAT, Scenario, parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named, workload_names
+from quorate.runpage.page import write_page
 
 SCRIPT_SEEDS = 60
 

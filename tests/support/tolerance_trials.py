@@ -21,16 +21,16 @@ from quorate.consensus.entry import Recovered
 from quorate.consensus.member_change import MemberRole
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES, has_fixed_membership
 from quorate.consensus.settings import EngineSettings
-from quorate.replication.replica import Replica
-from quorate.replication.reporter import FRESH_INTERVALS
-from quorate.replication.state_machine import ApplyContext
-from quorate.replication.tolerance import QUORUM, UNREPORTED
-from quorate.replication.turn import ReplicaSettings
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.model.cluster import VirtualCluster
 from quorate.lab.simulation.model.host import Host, MakeEngine
 from quorate.lab.simulation.model.links import LinkQuality
 from quorate.lab.simulation.world import World
+from quorate.replication.replica import Replica
+from quorate.replication.reporter import FRESH_INTERVALS
+from quorate.replication.state_machine import ApplyContext
+from quorate.replication.tolerance import QUORUM, UNREPORTED
+from quorate.replication.turn import ReplicaSettings
 from quorate.storage.store import Store
 
 ELECTION_TIMEOUT_MS = 250

@@ -1,8 +1,8 @@
 """Tasks: pure generators that yield a step whenever they need time, the network or randomness.
 
 A *runner* performs each step, and resumes the task with the result or throws the error into it.
-``node/runner.py`` does that with asyncio, ``lab/simulation/model/runner.py`` in virtual time. Tasks use
-the functions of this module, always with ``yield from``::
+``node/runner.py`` does that with asyncio, ``lab/simulation/model/runner.py`` in virtual time. Tasks
+use the functions of this module, always with ``yield from``::
 
     def ask_until_answered(address: str, own: Hello) -> Task[Message]:
         while True:

@@ -26,9 +26,9 @@ from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import DiskFailed, InvariantBroken
 from quorate.lab.mutants.mutant import Patches
-from quorate.replication.replica import Replica
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.world import World
+from quorate.replication.replica import Replica
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 from support.fake_engine import Bench

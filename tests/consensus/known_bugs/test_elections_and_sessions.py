@@ -7,11 +7,11 @@ from quorate.consensus.raft import engine, voting
 from quorate.consensus.raft.messages import VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.lab.mutants.mutant import Patches
-from quorate.protocol.zookeeper import OpCode
-from quorate.protocol.zookeeper_client import check, create, delete, get, multi, set_data
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.workloads.catalogue import workload_named
+from quorate.protocol.zookeeper import OpCode
+from quorate.protocol.zookeeper_client import check, create, delete, get, multi, set_data
 from quorate.tree import multi as tree_multi
 from support.ensemble import SimulatedEnsemble
 from support.fake_engine import Bench

@@ -15,10 +15,10 @@ from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, DiskFailed
 from quorate.lab.mutants.mutant import Patches
-from quorate.replication.replica import Replica
-from quorate.replication.turn import Channel, ReplicaSettings
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.world import World
+from quorate.replication.replica import Replica
+from quorate.replication.turn import Channel, ReplicaSettings
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 from support.known_bugs import (

@@ -3,8 +3,8 @@
 import pytest
 
 from quorate.lab.mutants.catalogue import mutant_named
-from quorate.runpage.page import write_page
 from quorate.lab.simulation.workloads.groups.steps import path_of
+from quorate.runpage.page import write_page
 from support.recorded_runs import LATE_DECIDE, transfer
 
 pytestmark = pytest.mark.process

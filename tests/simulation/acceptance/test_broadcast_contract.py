@@ -18,13 +18,13 @@ from quorate.consensus.registry import ENGINES
 from quorate.consensus.settings import EngineSettings
 from quorate.consensus.study.paxos.engine import WINDOW
 from quorate.errors import InvariantBroken
-from quorate.protocol.zookeeper import OpCode
-from quorate.protocol.zookeeper_client import create, get, set_data
-from quorate.service.server import ServerSettings
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.model.host import WrapEngine
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.workloads.catalogue import workload_named
+from quorate.protocol.zookeeper import OpCode
+from quorate.protocol.zookeeper_client import create, get, set_data
+from quorate.service.server import ServerSettings
 from support.ensemble import SimulatedEnsemble
 from support.ensemble_stories import (
     BUSY,

@@ -6,10 +6,10 @@ from statistics import median
 
 import pytest
 
+from quorate.lab.simulation.properties import Violation
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import check, create, delete, get, multi, set_data
 from quorate.service.server import ServerSettings
-from quorate.lab.simulation.properties import Violation
 from support.ensemble_stories import (
     SMALL_SNAPSHOTS,
     agree,

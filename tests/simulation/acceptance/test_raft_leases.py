@@ -28,13 +28,13 @@ from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
 from quorate.lab.mutants.mutant import Patches
+from quorate.lab.simulation.checks.consensus import EngineChecker
+from quorate.lab.simulation.model.links import LinkQuality
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.lab.simulation.checks.consensus import EngineChecker
-from quorate.lab.simulation.model.links import LinkQuality
 from support.ensemble import SimulatedEnsemble
 from support.ensemble_stories import cut_off, others, settle
 from support.mutants import must_fail

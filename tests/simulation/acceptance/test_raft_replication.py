@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from quorate.lab.simulation.model.links import LinkQuality
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.replication import origins, outbox
-from quorate.lab.simulation.model.links import LinkQuality
 from support.ensemble_stories import SMALL_SNAPSHOTS, agree, followers, started
 from support.virtual_client import Client
 

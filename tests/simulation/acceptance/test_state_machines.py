@@ -11,13 +11,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.protocol import zookeeper_client as wire
-from quorate.replication.state_machine import ApplyContext
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.properties import Violation
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.workloads.catalogue import workload_named
 from quorate.lab.simulation.workloads.cells import Cells, CellsWorkload
+from quorate.protocol import zookeeper_client as wire
+from quorate.replication.state_machine import ApplyContext
 from quorate.tree.sessions import Owner
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree

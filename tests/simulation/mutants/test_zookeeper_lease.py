@@ -12,9 +12,9 @@ import pytest
 from quorate.client.core import lease, requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease import Lease
+from quorate.lab.simulation.world import World
 from quorate.protocol.jute import Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import STAT, OpCode, encode_reply
-from quorate.lab.simulation.world import World
 from support.mutants import catches, must_fail
 from support.scripted_service import Story
 

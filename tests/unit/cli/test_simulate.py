@@ -12,11 +12,11 @@ from quorate import __version__
 from quorate.cli.main import cli
 from quorate.cli.simulate import report
 from quorate.errors import UsageError
-from quorate.replication import outbox
 from quorate.lab.simulation.faults.actions import ACTIONS
 from quorate.lab.simulation.faults.plan import KINDS, PLOT_KINDS
 from quorate.lab.simulation.properties import catalogue
 from quorate.lab.simulation.scenario import parse_scenario
+from quorate.replication import outbox
 
 ONE = ("run", "--first-seed", "3", "--duration", "1s", "--nodes", "3")
 

@@ -16,11 +16,11 @@ from quorate import merging
 from quorate.cli.main import cli
 from quorate.errors import InvalidClass
 from quorate.lab.lessons.carts import CLICKS, REPLICAS, Destructive, Disorderly, Monotone, ordered
+from quorate.lab.mutants.calm import analysis_misses_a_negation
+from quorate.lab.simulation.rules import Peers
 from quorate.merging import calm
 from quorate.merging.rules import Channel, Program, Table
-from quorate.lab.mutants.calm import analysis_misses_a_negation
 from quorate.objects.loading import import_classes
-from quorate.lab.simulation.rules import Peers
 from support import ROOT
 from support.mutants import catches
 

@@ -6,8 +6,8 @@ import runpy
 import pytest
 
 from quorate.errors import InvalidClass, UsageError
-from quorate.merging.rules import Channel, Output, Program, Scratch, Table
 from quorate.lab.simulation.rules import Peers
+from quorate.merging.rules import Channel, Output, Program, Scratch, Table
 from support import ROOT
 
 

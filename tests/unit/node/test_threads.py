@@ -13,6 +13,7 @@ import pytest
 from quorate.consensus.engine import ReadSnapshot, SnapshotRead
 from quorate.consensus.entry import Entry, Persist, SnapshotMeta
 from quorate.errors import CorruptData, DiskFailed, DiskFull, OutOfResources
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.node.admin.measures import Measures
 from quorate.node.disk import snapshot_thread
 from quorate.node.disk.latency_watch import DiskWatch
@@ -21,7 +22,6 @@ from quorate.node.disk.read_ahead import CHUNKS_AHEAD, read_ahead
 from quorate.node.disk.scrub_thread import ScrubThread
 from quorate.node.disk.snapshot_thread import SnapshotThread
 from quorate.node.exit_codes import EXIT_DISK, exit_code
-from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 

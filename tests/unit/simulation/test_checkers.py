@@ -12,11 +12,11 @@ from quorate.consensus.entry import (
     SnapshotChunk,
     SnapshotMeta,
 )
-from quorate.replication.state_machine import ApplyContext
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.checks.consensus import EngineChecker
 from quorate.lab.simulation.checks.shadow_log import ShadowLog
 from quorate.lab.simulation.properties import Kind, Violation, catalogue
+from quorate.replication.state_machine import ApplyContext
 
 BATCH, NOOP = EntryKind.BATCH, EntryKind.NOOP
 

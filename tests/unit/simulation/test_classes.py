@@ -22,14 +22,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.errors import CallFailed, NotYet, UsageError
-from quorate.objects import monotonic_ms
-from quorate.objects.interface import interface_of
-from quorate.replication.state_machine import ApplyContext
 from quorate.lab.simulation.properties import Violation
 from quorate.lab.simulation.world import Rng
 from quorate.lab.user_classes.call_syntax import format_call, parse_call
 from quorate.lab.user_classes.loading import machine_test_of
 from quorate.lab.user_classes.specification import words_of
+from quorate.objects import monotonic_ms
+from quorate.objects.interface import interface_of
+from quorate.replication.state_machine import ApplyContext
 from support import planted_classes
 from support.planted_classes import Paid, SoldOut, Stock, TakesUnknownItem
 

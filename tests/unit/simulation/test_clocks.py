@@ -6,7 +6,12 @@ import itertools
 
 import pytest
 
-from quorate.lab.simulation.model.clocks import DRIFT_PPM_MAX, WALL_ORIGIN_MS, DiskTiming, VirtualClock
+from quorate.lab.simulation.model.clocks import (
+    DRIFT_PPM_MAX,
+    WALL_ORIGIN_MS,
+    DiskTiming,
+    VirtualClock,
+)
 from quorate.lab.simulation.world import World
 
 SECOND_US = 1_000_000

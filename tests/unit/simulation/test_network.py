@@ -7,11 +7,11 @@ import itertools
 import pytest
 
 from quorate.errors import InvariantBroken
-from quorate.protocol import peer
 from quorate.lab.simulation.model import links
 from quorate.lab.simulation.model.links import LinkQuality, receive_damaged
 from quorate.lab.simulation.model.network import HELD_MESSAGES_MAX, VirtualNetwork
 from quorate.lab.simulation.world import World
+from quorate.protocol import peer
 
 NODES = (1, 2, 3, 4, 5)
 PERFECT = LinkQuality()

@@ -9,7 +9,6 @@ import pytest
 from quorate.errors import UsageError
 from quorate.lab.campaigns.shrink import _pairs, _with_nodes, shrink
 from quorate.lab.campaigns.trial import Failure, attempt
-from quorate.replication import outbox
 from quorate.lab.simulation.faults.actions import Action
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.model.links import LinkQuality
@@ -22,6 +21,7 @@ from quorate.lab.simulation.scenario import (
     parse_scenario,
 )
 from quorate.lab.simulation.workloads.catalogue import workload_named
+from quorate.replication import outbox
 
 BROKEN = Property("a rule", Kind.SAFETY, "it holds", "nobody")
 OTHER = Property("another rule", Kind.SAFETY, "it holds", "nobody")

@@ -6,13 +6,13 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.lab.campaigns.trial import Failure, attempt
-from quorate.replication.batch import encode_sub_batch
-from quorate.replication.turn import Channel
 from quorate.lab.simulation.checks.retransmission import TrafficChecker
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.properties import Violation
 from quorate.lab.simulation.scenario import RunSettings, Scenario, parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
+from quorate.replication.batch import encode_sub_batch
+from quorate.replication.turn import Channel
 from support.seeded_runs import run_seed
 
 SECOND = 1_000_000

@@ -1,9 +1,9 @@
 """The account that answers are held against: a model of the tree, and what nodes heard."""
 
-from quorate.protocol.zookeeper import EventType
 from quorate.lab.simulation.checks.tree_log import SessionActivity
 from quorate.lab.simulation.checks.tree_model import ModelTree, place_after
 from quorate.lab.simulation.workloads.tree_steps import parse_step
+from quorate.protocol.zookeeper import EventType
 
 
 def perform(tree, session, text):

@@ -2,7 +2,6 @@
 
 import pytest
 
-from quorate.protocol.zookeeper import ANY_VERSION
 from quorate.lab.simulation.scenario import Scenario
 from quorate.lab.simulation.workloads.tree_plan import draw_steps
 from quorate.lab.simulation.workloads.tree_steps import (
@@ -16,6 +15,7 @@ from quorate.lab.simulation.workloads.tree_steps import (
     resolve,
 )
 from quorate.lab.simulation.world import Rng
+from quorate.protocol.zookeeper import ANY_VERSION
 
 
 def parse(text):

@@ -20,8 +20,8 @@ from quorate.errors import QuorateError, UsageError
 from quorate.lab.campaigns.campaign import Answers
 from quorate.lab.campaigns.journal import open_journal
 from quorate.lab.campaigns.sources import user_code
-from quorate.printable import printable_lines
 from quorate.lab.simulation.units import format_duration
+from quorate.printable import printable_lines
 from quorate.testing import campaigns
 
 UNFINISHED = 3

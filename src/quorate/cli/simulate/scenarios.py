@@ -27,9 +27,9 @@ from quorate.lab.simulation.faults.plan import draw_scenario
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import Scenario, format_scenario
 from quorate.lab.simulation.timeline import Timeline, TraceLine
-from quorate.testing import campaigns
 from quorate.lab.user_classes.isolated_runs import IsolatedRuns
 from quorate.lab.user_classes.loading import load_machine_test
+from quorate.testing import campaigns
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 

@@ -14,10 +14,6 @@ from typing import Any
 from quorate.consensus.engine import Engine
 from quorate.consensus.entry import Recovered
 from quorate.lab.campaigns.trial import Failure, Verdict, WorkloadOf, attempt
-from quorate.replication.state_machine import ApplyContext
-from quorate.runpage.labels import Namer, describe_batch
-from quorate.runpage.transactions import Transactions
-from quorate.runpage.writer import GROUP_STRIDE, RunWriter
 from quorate.lab.simulation.model.cluster import VirtualCluster
 from quorate.lab.simulation.model.host import Host, WrapEngine
 from quorate.lab.simulation.observer import Observer
@@ -26,6 +22,10 @@ from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import Scenario, Step, format_scenario
 from quorate.lab.simulation.situations import SITUATIONS
 from quorate.lab.simulation.workloads.catalogue import workload_named
+from quorate.replication.state_machine import ApplyContext
+from quorate.runpage.labels import Namer, describe_batch
+from quorate.runpage.transactions import Transactions
+from quorate.runpage.writer import GROUP_STRIDE, RunWriter
 
 ENDLESS = "runs come to an end"
 """A run that violates this property must not be repeated without a time limit."""

@@ -18,11 +18,11 @@ from typing import NamedTuple
 from quorate.consensus.engine import Engine
 from quorate.consensus.entry import Recovered
 from quorate.consensus.registry import ENGINES
-from quorate.replication.turn import Channel
 from quorate.lab.simulation.faults.actions import parse_action
 from quorate.lab.simulation.observer import Observer
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import RunSettings, Scenario, Step
+from quorate.replication.turn import Channel
 
 NODES = (1, 2, 3)
 WRITES_FROM_US, FAULT_AT_US, WRITES_UNTIL_US, END_US = 1_000_000, 1_500_000, 3_000_000, 3_500_000

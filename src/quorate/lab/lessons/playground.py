@@ -37,8 +37,8 @@ from quorate.lab.lessons.stories.catalogue import STORY_MODULES, story_named
 from quorate.lab.lessons.story import Moment, Story, tell, tell_steps
 from quorate.lab.lessons.words import TITLES, in_words_of, word
 from quorate.lab.mutants.mutant import Mutant
-from quorate.runpage.writer import MESSAGES_KEPT
 from quorate.lab.simulation.properties import Violation
+from quorate.runpage.writer import MESSAGES_KEPT
 
 NODES_MAX = 7
 SEED_MAX = 2**32 - 1

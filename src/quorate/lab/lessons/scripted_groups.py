@@ -14,14 +14,14 @@ from typing import Any
 from quorate.consensus.entry import Recovered
 from quorate.lab.lessons.run_state import Request
 from quorate.lab.lessons.scripted_run import ScriptedRun, drawing, scenario_for
-from quorate.runpage.writer import GROUP_STRIDE
-from quorate.service.server import CoordinationServer
 from quorate.lab.simulation.faults.actions import Action
 from quorate.lab.simulation.model.host import Host, MakeEngine
 from quorate.lab.simulation.scenario import Step
 from quorate.lab.simulation.workloads.groups.namespace import balance_in
 from quorate.lab.simulation.workloads.groups.steps import path_of
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
+from quorate.runpage.writer import GROUP_STRIDE
+from quorate.service.server import CoordinationServer
 from quorate.storage.store import Store
 
 SCENARIO = replace(scenario_for(3), workload="groups", groups=2, clients=3)

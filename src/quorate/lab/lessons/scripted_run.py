@@ -19,8 +19,6 @@ from quorate.errors import InvariantBroken
 from quorate.lab.campaigns.pages import Recorder
 from quorate.lab.lessons.run_state import Node, Request, RunState
 from quorate.lab.lessons.words import Standing, standing
-from quorate.replication.replica import Replica
-from quorate.runpage.writer import GROUP_STRIDE
 from quorate.lab.simulation.faults.actions import Action
 from quorate.lab.simulation.model.cluster import VirtualCluster
 from quorate.lab.simulation.model.host import Host, MakeEngine
@@ -29,6 +27,8 @@ from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import CLIENTS_MAX, RunSettings, Scenario, Step
 from quorate.lab.simulation.workloads.cells import CellsWorkload
 from quorate.lab.simulation.world import Rng
+from quorate.replication.replica import Replica
+from quorate.runpage.writer import GROUP_STRIDE
 from quorate.storage.store import Store
 
 TIMEOUT_MS = 300

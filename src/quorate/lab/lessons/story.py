@@ -19,9 +19,9 @@ from quorate.lab.lessons.run_state import Node, Request
 from quorate.lab.lessons.scripted_run import LATENCY_US, ScriptedRun, scenario_for
 from quorate.lab.lessons.words import Standing
 from quorate.lab.mutants.mutant import Group, Mutant
-from quorate.runpage.writer import RunWriter
 from quorate.lab.simulation.properties import Violation
 from quorate.lab.simulation.scenario import Scenario
+from quorate.runpage.writer import RunWriter
 
 
 class Step(NamedTuple):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.merging.calm import programs
 from quorate.lab.mutants.mutant import Group, Patches
+from quorate.merging.calm import programs
 
 GROUP = Group("The CALM analysis")
 

@@ -15,10 +15,10 @@ from quorate.consensus.raft.state import RaftState
 from quorate.errors import DiskFailed
 from quorate.lab.mutants.mutant import Group as MutantGroup
 from quorate.lab.mutants.mutant import Patches
-from quorate.protocol import peer
 from quorate.lab.simulation.model import host, links
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import SMALL_STORAGE, Host
+from quorate.protocol import peer
 from quorate.storage import record, recovery, snapshot_file, store
 from quorate.storage.record import (
     GROUP_HEADER_BYTES,

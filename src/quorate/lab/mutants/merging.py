@@ -7,8 +7,8 @@ from typing import Any
 from quorate.client.core.merging.ledger import Ledger
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.merging.replicas import Replicas
-from quorate.merging.lattices import Max
 from quorate.lab.mutants.mutant import Group, Patches
+from quorate.merging.lattices import Max
 from quorate.protocol import merging_rows
 from quorate.protocol.merging import Answer
 from quorate.tree import merging

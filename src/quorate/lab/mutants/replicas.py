@@ -6,13 +6,13 @@ from typing import Any
 
 from quorate.consensus.entry import Entry
 from quorate.lab.mutants.mutant import Group, Patches
+from quorate.lab.simulation.workloads.cells import Cells
 from quorate.replication.digests import DigestAgreement
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.outbox import Outbox
 from quorate.replication.proposer import Proposer
 from quorate.replication.replica import Replica
 from quorate.replication.state_machine import ApplyContext
-from quorate.lab.simulation.workloads.cells import Cells
 
 GROUP = Group("replicas")
 

@@ -11,11 +11,11 @@ from quorate.consensus.raft.follower_state import IncomingSnapshot
 from quorate.consensus.raft.messages import InstallChunk
 from quorate.consensus.raft.state import RaftState
 from quorate.lab.mutants.mutant import Group, Patches
+from quorate.lab.simulation.workloads.cells import Cells
 from quorate.replication import replicated
 from quorate.replication.log_state import LogState
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.outbox import Outbox
-from quorate.lab.simulation.workloads.cells import Cells
 
 GROUP = Group("snapshots")
 

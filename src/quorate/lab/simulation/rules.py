@@ -6,8 +6,8 @@ from collections import defaultdict
 from typing import Any
 
 from quorate.errors import UsageError
-from quorate.merging.rules import Evaluator, Fact, Program, Row, State
 from quorate.lab.simulation.world import Rng
+from quorate.merging.rules import Evaluator, Fact, Program, Row, State
 
 
 class Peers:

@@ -21,7 +21,6 @@ from typing import Any
 from quorate.consensus.engine import Engine
 from quorate.consensus.registry import check_steps
 from quorate.errors import BadInput
-from quorate.runpage.writer import GROUP_STRIDE
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.faults.actions import Action, format_action, method_name
 from quorate.lab.simulation.model.cluster import Costs, VirtualCluster
@@ -34,6 +33,7 @@ from quorate.lab.simulation.situations import reached
 from quorate.lab.simulation.workloads.catalogue import workload_named
 from quorate.lab.simulation.workloads.workload import Stage, Workload
 from quorate.lab.simulation.world import GroupWorld, World
+from quorate.runpage.writer import GROUP_STRIDE
 
 CLUSTER_ID = b"simulated-cluste"
 CALM_STEP_US = 200_000

@@ -32,7 +32,13 @@ from urllib.parse import quote, unquote
 
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import BadInput
-from quorate.lab.simulation.faults.actions import FOUNDED, Action, format_action, nodes_of, parse_action
+from quorate.lab.simulation.faults.actions import (
+    FOUNDED,
+    Action,
+    format_action,
+    nodes_of,
+    parse_action,
+)
 from quorate.lab.simulation.units import format_duration, parse_duration_us, parse_whole
 
 FORMAT = "quorate scenario 1"

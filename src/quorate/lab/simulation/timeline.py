@@ -12,10 +12,10 @@ from typing import NamedTuple
 
 from quorate.consensus.engine import Effects, Engine
 from quorate.consensus.entry import Recovered
-from quorate.runpage.writer import watched
 from quorate.lab.simulation.observer import Observer
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import Step
+from quorate.runpage.writer import watched
 
 
 class TraceLine(NamedTuple):

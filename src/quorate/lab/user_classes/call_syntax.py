@@ -20,10 +20,10 @@ from typing import Any, get_args, get_origin, get_type_hints
 from zoneinfo import ZoneInfo
 
 from quorate.errors import UsageError
+from quorate.lab.user_classes.state_text import attributes_of, is_standard
 from quorate.objects.interface import Interface, Method
 from quorate.objects.values.format import COLLECTIONS, MAPPINGS, SCALARS
 from quorate.objects.values.leaves import LEAVES
-from quorate.lab.user_classes.state_text import attributes_of, is_standard
 
 _STANDARD: dict[str, Any] = {
     kind.__name__: kind for kind in (*SCALARS, *COLLECTIONS, *MAPPINGS, *LEAVES, bytearray)

@@ -14,11 +14,6 @@ from types import FrameType
 from typing import Any
 
 from quorate.lab.campaigns.tracebacks import where
-from quorate.objects.context import HERE
-from quorate.objects.instance import Instance
-from quorate.objects.metering import OutOfSteps
-from quorate.objects.running import Unusable
-from quorate.objects.wire import FAILED, NO_CALL, OUT_OF_STEPS, STATE_BYTES_MAX
 from quorate.lab.simulation.properties import safety
 from quorate.lab.user_classes.divergence_lines import EVENTS_MAX
 from quorate.lab.user_classes.state_text import (
@@ -29,6 +24,11 @@ from quorate.lab.user_classes.state_text import (
     text_of,
 )
 from quorate.lab.user_classes.user_code import source_line
+from quorate.objects.context import HERE
+from quorate.objects.instance import Instance
+from quorate.objects.metering import OutOfSteps
+from quorate.objects.running import Unusable
+from quorate.objects.wire import FAILED, NO_CALL, OUT_OF_STEPS, STATE_BYTES_MAX
 
 _CONTRACT = "the contract of replicated classes"
 _DEEP = 100

@@ -13,13 +13,6 @@ from zlib import crc32
 
 from quorate.errors import CallFailed, NotYet, UsageError
 from quorate.lab.campaigns.trial import Overdue
-from quorate.objects import codec
-from quorate.objects.active import running
-from quorate.objects.classes import register
-from quorate.objects.instance import Instance
-from quorate.objects.interface import Interface, Method
-from quorate.objects.wire import FAILED, PARKED, RAISED, pack_call
-from quorate.replication.state_machine import ApplyContext
 from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.lab.simulation.world import Rng
 from quorate.lab.user_classes.call_syntax import format_call, method_named, parse_call
@@ -29,6 +22,13 @@ from quorate.lab.user_classes.replay_processes import Processes
 from quorate.lab.user_classes.specification import MachineTest
 from quorate.lab.user_classes.state_text import clip
 from quorate.lab.user_classes.user_code import Stuck
+from quorate.objects import codec
+from quorate.objects.active import running
+from quorate.objects.classes import register
+from quorate.objects.instance import Instance
+from quorate.objects.interface import Interface, Method
+from quorate.objects.wire import FAILED, PARKED, RAISED, pack_call
+from quorate.replication.state_machine import ApplyContext
 
 PARKED_MAX = 6
 """With more parked calls the oldest caller gives up."""

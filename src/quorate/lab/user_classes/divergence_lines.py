@@ -14,9 +14,9 @@ from types import FrameType
 from typing import Any, NamedTuple
 from zlib import crc32
 
-from quorate.objects.context import HERE
 from quorate.lab.user_classes.state_text import attributes_of, leaves_of, parts_of
 from quorate.lab.user_classes.user_code import is_users, statement_at
+from quorate.objects.context import HERE
 
 EVENTS_MAX = 500
 """Maximum number of lines recorded for one command."""

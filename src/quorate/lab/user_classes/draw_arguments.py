@@ -40,10 +40,10 @@ from zoneinfo import ZoneInfo
 import msgspec
 
 from quorate.errors import UsageError
-from quorate.objects.interface import Method
 from quorate.lab.simulation.world import Rng
 from quorate.lab.user_classes.call_syntax import format_call
 from quorate.lab.user_classes.state_text import is_standard
+from quorate.objects.interface import Method
 
 Draw: TypeAlias = Callable[[Rng], Any]
 EXAMPLES = 50

@@ -13,11 +13,11 @@ from quorate.errors import QuorateError
 from quorate.lab.campaigns.pages import record_failure
 from quorate.lab.campaigns.pool import in_fork
 from quorate.lab.campaigns.trial import Failure
-from quorate.runpage.page import write_page
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import RunSettings, Scenario, format_scenario
 from quorate.lab.simulation.timeline import Timeline, TraceLine
 from quorate.lab.user_classes.isolated_runs import IsolatedRuns, guarded_fork
+from quorate.runpage.page import write_page
 
 LINES_MAX = 30
 SEEN_LINES_MAX = 13

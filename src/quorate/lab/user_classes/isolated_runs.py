@@ -29,7 +29,6 @@ from quorate.lab.campaigns.trial import (
     time_limit,
     verdict_of,
 )
-from quorate.platforms import IS_POSIX
 from quorate.lab.simulation.run import Outcome
 from quorate.lab.simulation.scenario import Scenario, format_scenario, parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
@@ -37,6 +36,7 @@ from quorate.lab.user_classes.machine_checker import MachineChecker
 from quorate.lab.user_classes.specification import MachineTest
 from quorate.lab.user_classes.user_code import Stuck
 from quorate.lab.user_classes.workload import workload_of_machine
+from quorate.platforms import IS_POSIX
 
 STUCK_CPU_S = 3.0
 

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from quorate.errors import UsageError
-from quorate.objects.declare import IS_QUERY
 from quorate.lab.user_classes.import_references import import_file
 from quorate.lab.user_classes.specification import METHODS, MachineTest
+from quorate.objects.declare import IS_QUERY
 
 
 def machine_test_of(machine: Any, **test: Any) -> MachineTest:

@@ -14,13 +14,13 @@ from dataclasses import astuple
 from typing import Any, NamedTuple, TypeVar
 
 from quorate.lab.campaigns.tracebacks import where
-from quorate.replication.state_machine import ApplyContext, StateMachine
 from quorate.lab.simulation.properties import Finding, Violation, safety
 from quorate.lab.user_classes.divergence_causes import after_a_restart, between_processes
 from quorate.lab.user_classes.replay_processes import Processes
 from quorate.lab.user_classes.specification import MachineTest
 from quorate.lab.user_classes.state_text import Fields, contrast, differences, fields_of, text_of
 from quorate.lab.user_classes.user_code import Stuck, first_use, mentions, shared_state, subject_of
+from quorate.replication.state_machine import ApplyContext, StateMachine
 
 CHUNK_BYTES = 61
 COPIED_BYTES_PER_COMMAND = 8_192

@@ -28,13 +28,13 @@ from typing import Any, TypeVar
 
 from quorate.lab.campaigns.pool import answer_and_exit, in_fork
 from quorate.lab.campaigns.tracebacks import where
-from quorate.objects.context import HERE
-from quorate.replication.state_machine import ApplyContext
 from quorate.lab.simulation.properties import Violation
 from quorate.lab.user_classes.divergence_lines import Tracer, checksum
 from quorate.lab.user_classes.import_references import resolve
 from quorate.lab.user_classes.state_text import fields_of, text_of
 from quorate.lab.user_classes.user_code import kept_outside, shared_state, shared_values, subject_of
+from quorate.objects.context import HERE
+from quorate.replication.state_machine import ApplyContext
 
 COMMANDS_TRACED = 12
 ORIGIN_S = 1_700_000_000
@@ -209,8 +209,8 @@ def _load(reference: str) -> Any:
 def _analyse_class(target: partial[Any]) -> None:
     """Else each fork would analyse a replicated class, which takes longer than most logs do."""
     # Like the target, these are imported after the surroundings have been replaced.
-    from quorate.objects.classes import analyse  # noqa: PLC0415
     from quorate.lab.user_classes.class_machine import ClassMachine  # noqa: PLC0415
+    from quorate.objects.classes import analyse  # noqa: PLC0415
 
     if target.func is ClassMachine:
         with suppress(Exception):  # the fork meets it again, and answers with it

@@ -25,8 +25,8 @@ from typing import Any, NamedTuple
 
 from quorate.errors import QuorateError
 from quorate.lab.campaigns.pool import answer_of, import_path
-from quorate.platforms import require_posix
 from quorate.lab.user_classes.import_references import refer
+from quorate.platforms import require_posix
 
 INTERPRETERS = 5
 """Five hash seeds give a set of two strings the same order once in 16 times."""

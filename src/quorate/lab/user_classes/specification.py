@@ -17,11 +17,11 @@ from typing import Any
 from quorate.checking.model import Model
 from quorate.checking.models.catalogue import model_named
 from quorate.errors import UsageError
-from quorate.replication.state_machine import StateMachine
 from quorate.lab.simulation.world import Rng
 from quorate.lab.user_classes.replay_processes import Processes
 from quorate.lab.user_classes.state_text import clip
 from quorate.lab.user_classes.user_code import subject_of
+from quorate.replication.state_machine import StateMachine
 
 _PLAIN = re.compile(r"[!\"$-~]+(?: [!\"$-~]+)*")  # printable, single blanks, no #
 METHODS = ("apply", "snapshot", "restore", "digest")

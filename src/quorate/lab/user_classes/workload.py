@@ -21,18 +21,18 @@ from quorate.consensus.entry import Recovered
 from quorate.errors import UsageError
 from quorate.lab.campaigns.tracebacks import where
 from quorate.lab.campaigns.trial import WorkloadOf
-from quorate.replication.replica import Replica
-from quorate.replication.state_machine import ApplyContext
 from quorate.lab.simulation.model.host import Host, MakeEngine
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.workloads.replicas import ReplicaWorkload, bursts
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.lab.simulation.world import Rng
-from quorate.storage.store import Store
 from quorate.lab.user_classes.machine_checker import MachineChecker
 from quorate.lab.user_classes.replay_processes import Processes
 from quorate.lab.user_classes.specification import MachineTest, request_of, words_of
+from quorate.replication.replica import Replica
+from quorate.replication.state_machine import ApplyContext
+from quorate.storage.store import Store
 
 SHARE_OF_QUESTIONS = 0.3
 COMMAND_BYTES_MAX = 100_000

@@ -15,13 +15,13 @@ from quorate.lab.lessons.experiments.linearizability import timeline
 from quorate.lab.lessons.figures import Bar, Bars, Cell, Table
 from quorate.lab.mutants.catalogue import mutant_named
 from quorate.lab.mutants.hunt import Caught, hunt
-from quorate.replication.state_machine import ApplyContext
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.properties import Kind, Violation
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.workloads.catalogue import all_properties, workload_named
 from quorate.lab.simulation.workloads.cells import Cells, CellsWorkload
+from quorate.replication.state_machine import ApplyContext
 
 _PLANTED = (
     "wins-with-less-than-a-majority",

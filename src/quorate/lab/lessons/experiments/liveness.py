@@ -10,7 +10,12 @@ from typing import Any
 from quorate.consensus.engine import Engine
 from quorate.consensus.registry import inspector
 from quorate.lab.lessons.experiment import Experiment, Progress, Result, confirm
-from quorate.lab.lessons.experiments.cut_off_replicas import FIRES, FLUSHED, WAITS, count_on_both_sides
+from quorate.lab.lessons.experiments.cut_off_replicas import (
+    FIRES,
+    FLUSHED,
+    WAITS,
+    count_on_both_sides,
+)
 from quorate.lab.lessons.figures import Bar, Bars, Cell, Cycle, Table, Tone
 from quorate.lab.lessons.run_state import Request
 from quorate.lab.lessons.scripted_run import FIRST_MS, SECOND_MS, ScriptedRun, scenario_for

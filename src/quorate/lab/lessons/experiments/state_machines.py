@@ -11,6 +11,12 @@ from zlib import crc32
 from quorate.consensus.entry import Recovered
 from quorate.lab.lessons.experiment import Experiment, Progress, Result, confirm
 from quorate.lab.lessons.figures import Cell, Table
+from quorate.lab.simulation.faults.actions import Action
+from quorate.lab.simulation.model.host import Host, MakeEngine
+from quorate.lab.simulation.properties import Violation
+from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import Scenario, Step
+from quorate.lab.simulation.workloads.cells import Cells, CellsWorkload
 from quorate.objects import InvalidClass, Refused, command, now
 from quorate.objects.active import running
 from quorate.objects.classes import register
@@ -18,12 +24,6 @@ from quorate.objects.instance import Instance
 from quorate.objects.wire import NO_CALL, RESULT, pack_call
 from quorate.replication.replica import Replica
 from quorate.replication.state_machine import ApplyContext
-from quorate.lab.simulation.faults.actions import Action
-from quorate.lab.simulation.model.host import Host, MakeEngine
-from quorate.lab.simulation.properties import Violation
-from quorate.lab.simulation.run import Run
-from quorate.lab.simulation.scenario import Scenario, Step
-from quorate.lab.simulation.workloads.cells import Cells, CellsWorkload
 from quorate.storage.store import Store
 
 _HOUR_MS = 3_600_000

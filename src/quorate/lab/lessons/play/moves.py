@@ -14,11 +14,11 @@ from quorate.lab.lessons.play.language import VERBS, Command
 from quorate.lab.lessons.run_state import node_name
 from quorate.lab.lessons.scripted_run import ScriptedRun
 from quorate.lab.lessons.words import word
-from quorate.replication.controls import LinkOpened
-from quorate.runpage.writer import GROUP_STRIDE
 from quorate.lab.simulation.faults.actions import Action
 from quorate.lab.simulation.model.network import VirtualNetwork
 from quorate.lab.simulation.observer import Observer
+from quorate.replication.controls import LinkOpened
+from quorate.runpage.writer import GROUP_STRIDE
 
 TIME_MAX_US = 300_000_000
 STEP_MAX_US = 1_000_000

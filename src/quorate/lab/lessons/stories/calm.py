@@ -5,14 +5,22 @@ from __future__ import annotations
 from functools import partial
 
 from quorate.consensus.inspection import MessageView, Purpose
-from quorate.lab.lessons.carts import CLICKS, REPLICAS, Cart, Destructive, Disorderly, Monotone, ordered
+from quorate.lab.lessons.carts import (
+    CLICKS,
+    REPLICAS,
+    Cart,
+    Destructive,
+    Disorderly,
+    Monotone,
+    ordered,
+)
 from quorate.lab.lessons.run_state import Request
 from quorate.lab.lessons.scripted_run import FIRST_MS, ScriptedRun
 from quorate.lab.lessons.story import Breach, Script, Step, Story
-from quorate.merging.calm import analyse
-from quorate.merging.rules import Evaluator, Fact, State
 from quorate.lab.mutants.calm import GROUP
 from quorate.lab.simulation.properties import Kind, Property, Violation
+from quorate.merging.calm import analyse
+from quorate.merging.rules import Evaluator, Fact, State
 
 _CLICK_MS = 80
 _DELAYS_MS = {("2", 1): 130, ("3", 3): 190}  # by replica and click

@@ -14,11 +14,11 @@ from typing import Any, Final, NamedTuple
 
 from quorate.actors.classes import ActorClass
 from quorate.errors import DidNotHappen
+from quorate.lab.simulation.properties import liveness, safety
+from quorate.lab.simulation.world import World
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import Actor, folder_of, partition_of
 from quorate.protocol.actor_records import Letter, Record, State
-from quorate.lab.simulation.properties import liveness, safety
-from quorate.lab.simulation.world import World
 from quorate.tree.tree import Tree
 
 ACCOUNTS: Final = ("ann", "ben", "cat", "dee", "eli", "fay")

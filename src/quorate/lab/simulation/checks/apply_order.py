@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from quorate.replication.state_machine import ApplyContext, StateMachine
 from quorate.lab.simulation.properties import safety
+from quorate.replication.state_machine import ApplyContext, StateMachine
 
 Origin = tuple[int, int]
 """(node, incarnation) whose clients sent a batch."""

@@ -14,10 +14,10 @@ from types import SimpleNamespace
 
 from quorate.client.core.parties import PartyCore
 from quorate.errors import OutcomeUnknown, QuorateError
-from quorate.protocol.extensions import OWN_SESSION_PREFIX
-from quorate.protocol.zookeeper import EventType, decode_event
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.properties import safety
+from quorate.protocol.extensions import OWN_SESSION_PREFIX
+from quorate.protocol.zookeeper import EventType, decode_event
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches, Kind
 

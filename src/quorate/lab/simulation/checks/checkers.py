@@ -6,7 +6,6 @@ from typing import Any
 
 from quorate.consensus.engine import Engine
 from quorate.consensus.entry import Damage
-from quorate.replication.state_machine import StateMachine
 from quorate.lab.simulation.checks.apply_order import ApplicationChecker
 from quorate.lab.simulation.checks.consensus import EngineChecker
 from quorate.lab.simulation.checks.durability import DurabilityChecker
@@ -14,6 +13,7 @@ from quorate.lab.simulation.checks.identity import IdentityChecker
 from quorate.lab.simulation.checks.member_requests import RequestChecker
 from quorate.lab.simulation.checks.membership import MembershipChecker
 from quorate.lab.simulation.properties import liveness, safety
+from quorate.replication.state_machine import StateMachine
 
 
 class ConductChecker:

@@ -14,13 +14,13 @@ from bisect import bisect_left
 from itertools import pairwise
 from typing import Any, Final
 
-from quorate.protocol.zookeeper import ErrorCode, EventType, Stat
-from quorate.protocol.zookeeper_client import Reply
 from quorate.lab.simulation.checks.tree_log import TreeLog
 from quorate.lab.simulation.checks.tree_model import Facts, place_after
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.workloads.tree_sessions import Request, SimulatedSession, Watch
 from quorate.lab.simulation.workloads.tree_steps import READS, SEQUENTIAL, WRITES
+from quorate.protocol.zookeeper import ErrorCode, EventType, Stat
+from quorate.protocol.zookeeper_client import Reply
 
 ZOOKEEPER: Final = "ZooKeeper §2.3"
 WATCHES: Final = "ZooKeeper §2.1"

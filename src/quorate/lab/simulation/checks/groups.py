@@ -14,11 +14,11 @@ from quorate.checking.models.transactions import MultiRegister
 from quorate.checking.verdict import Answer, Budget, Verdict
 from quorate.client.core.watching import WatchInbox
 from quorate.client.values import EventKind, Znode
-from quorate.protocol.shards import is_within
-from quorate.protocol.zookeeper import ErrorCode
 from quorate.lab.simulation.checks.group_history import ABSENT, Call, Change, Ledger
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.properties import liveness, safety
+from quorate.protocol.shards import is_within
+from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.group.group import Group
 
 CONFIGURATIONS_MAX: Final = 50_000

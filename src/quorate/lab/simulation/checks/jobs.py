@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from quorate.client.core.job import Claim, JobCore, Term
-from quorate.protocol import job_record
-from quorate.protocol.job_record import FAILED, OK, RUNNING, JobRecord, Occurrence
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.world import World
+from quorate.protocol import job_record
+from quorate.protocol.job_record import FAILED, OK, RUNNING, JobRecord, Occurrence
 from quorate.tree.tree import Tree
 
 EARLY_MAX_MS: Final = 120_000

@@ -17,13 +17,13 @@ from quorate.client.core.participant import Stage
 from quorate.client.core.session import CLOSE_TIMEOUT_MS
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown
-from quorate.replication.counters import ReplicaStatistics
 from quorate.lab.simulation.checks.barriers import BarrierChecker, Party
 from quorate.lab.simulation.checks.locks import Attempt, Child, LockChecker
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.cluster import VirtualCluster
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.properties import liveness
+from quorate.replication.counters import ReplicaStatistics
 
 SAMPLE_US: Final = 50_000
 SLACK_US: Final = 500_000

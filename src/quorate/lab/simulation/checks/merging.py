@@ -7,10 +7,10 @@ from typing import Final
 
 from quorate import merging
 from quorate.client.core.merging.replica import ReplicaCore
-from quorate.merging.state import copy_of
-from quorate.protocol import merging_rows as rows
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.properties import safety
+from quorate.merging.state import copy_of
+from quorate.protocol import merging_rows as rows
 from quorate.tree.tree import Tree
 
 PATH: Final = "/tally"

@@ -11,14 +11,14 @@ from collections import defaultdict
 from copy import copy
 from typing import Any, NamedTuple
 
+from quorate.lab.simulation.checks.objects import DOCS, NAME, ObjectChecker
+from quorate.lab.simulation.properties import safety
+from quorate.lab.simulation.scenario import NODES_MAX
 from quorate.objects.host import Host
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Run, encode_run, read_runs
 from quorate.service.service import ClientService
 from quorate.service.settings import ServiceSettings
-from quorate.lab.simulation.checks.objects import DOCS, NAME, ObjectChecker
-from quorate.lab.simulation.properties import safety
-from quorate.lab.simulation.scenario import NODES_MAX
 from quorate.tree.audits import HASH_BYTES, NO_HASH, SEAL, SETTLE, Audit, hash_of, hash_of_state
 from quorate.tree.classes import Switch
 from quorate.tree.state import State

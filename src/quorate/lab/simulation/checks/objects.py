@@ -12,13 +12,13 @@ from dataclasses import dataclass, fields
 from typing import Any, Final
 
 from quorate.errors import NotYet, Refused
+from quorate.lab.simulation.properties import safety
 from quorate.objects.context import HERE
 from quorate.objects.declare import version_of
 from quorate.objects.interface import interface_of
 from quorate.objects.wire import OUT_OF_STEPS, PARKED, WITHDRAWN, pack_call
 from quorate.protocol.zookeeper import Permission
-from quorate.lab.simulation.properties import safety
-from quorate.lab.simulation.workloads.object_classes import TEXTS, Stock, StockV1
+from quorate.simulation.workloads.object_classes import TEXTS, Stock, StockV1
 from quorate.tree.state import State
 from quorate.tree.znode import data_of
 

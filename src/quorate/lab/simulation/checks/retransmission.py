@@ -14,9 +14,9 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterator
 from typing import Any
 
+from quorate.lab.simulation.properties import safety
 from quorate.replication.batch import iterate_sub_batches
 from quorate.replication.turn import Channel
-from quorate.lab.simulation.properties import safety
 
 Item = tuple[Hashable, int]
 """What is sent, and its size in bytes."""

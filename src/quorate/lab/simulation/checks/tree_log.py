@@ -14,14 +14,14 @@ from collections import deque
 from dataclasses import dataclass
 from typing import Any, Final
 
+from quorate.lab.simulation.checks.tree_model import ModelTree, Outcome
+from quorate.lab.simulation.properties import safety
+from quorate.lab.simulation.workloads.tree_sessions import Request
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode
 from quorate.replication.state_machine import ApplyContext
 from quorate.replication.turn import Channel
 from quorate.service.batch import Attach, Expire, Frames, Open, read_runs
 from quorate.service.server import CoordinationServer, ServerTurn
-from quorate.lab.simulation.checks.tree_model import ModelTree, Outcome
-from quorate.lab.simulation.properties import safety
-from quorate.lab.simulation.workloads.tree_sessions import Request
 
 TICK_MS: Final = 10
 FAST_TICK_MS: Final = 11

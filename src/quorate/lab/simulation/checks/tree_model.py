@@ -15,8 +15,8 @@ from bisect import bisect_right
 from copy import copy
 from typing import Any, Final, NamedTuple
 
-from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode, EventType
 from quorate.lab.simulation.workloads.tree_steps import EPHEMERAL, SEQUENTIAL, Ask
+from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode, EventType
 
 Changes = list[tuple[int, int]]
 """Watch events as (zxid, EventType), in order."""

@@ -16,10 +16,6 @@ from quorate.client.core.routing.procedure import Procedure
 from quorate.client.core.routing.router import Router
 from quorate.cluster.addresses import cluster_text
 from quorate.consensus.member_change import MemberRole
-from quorate.machines.agent import TICK_MS, Agent, Key, Launch, Memory
-from quorate.machines.placement import first_plan
-from quorate.machines.records import Lead, Machine, Plan, Stage, encode
-from quorate.machines.rounds import PATIENCE_MS, Rounds, credentials
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.checks.machines import MachineChecker
 from quorate.lab.simulation.model.client_process import ClientProcess
@@ -34,6 +30,10 @@ from quorate.lab.simulation.workloads.groups.processes import NodeSupervisor
 from quorate.lab.simulation.workloads.node_settings import server_settings
 from quorate.lab.simulation.workloads.servers import build_server
 from quorate.lab.simulation.world import GroupWorld, World
+from quorate.machines.agent import TICK_MS, Agent, Key, Launch, Memory
+from quorate.machines.placement import first_plan
+from quorate.machines.records import Lead, Machine, Plan, Stage, encode
+from quorate.machines.rounds import PATIENCE_MS, Rounds, credentials
 from quorate.storage.identity import Identity, save_identity
 
 NODES_MAX: Final = 30

@@ -15,12 +15,12 @@ from quorate.client.core.routing.reshard import reshard
 from quorate.client.core.routing.router import Router
 from quorate.client.values import OPEN_ACL
 from quorate.errors import QuorateError
+from quorate.lab.simulation.faults.draft import SECOND
+from quorate.lab.simulation.machines.fleet import Fleet, Hardware
 from quorate.machines.records import Verb, Wish
 from quorate.machines.rounds import submit
 from quorate.protocol.groups import SPREAD
 from quorate.protocol.shards import ROOT_GROUP
-from quorate.lab.simulation.faults.draft import SECOND
-from quorate.lab.simulation.machines.fleet import Fleet, Hardware
 
 CORE: Final = Hardware(write_us=1_000, message_us=100)
 CLIENTS: Final = 8

@@ -32,15 +32,15 @@ from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.cluster.steps import Message
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
-from quorate.protocol.peer import Hello
-from quorate.replication.controls import LinkClosed, LinkOpened
-from quorate.replication.stored_incarnations import known_incarnations
 from quorate.lab.simulation.checks.identity import IdentityChecker
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.member_tasks import MemberTasks, Supervision
 from quorate.lab.simulation.model.network import VirtualNetwork
 from quorate.lab.simulation.model.peer_ports import CONNECT_US, Machine, PeerPorts
 from quorate.lab.simulation.world import World
+from quorate.protocol.peer import Hello
+from quorate.replication.controls import LinkClosed, LinkOpened
+from quorate.replication.stored_incarnations import known_incarnations
 
 PROBES_US = (5_000_000, 7_000_000, 9_000_000, 11_000_000)
 """Times of TCP keepalive probes on a silent connection; the last one closes it."""

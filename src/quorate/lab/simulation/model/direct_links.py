@@ -13,12 +13,12 @@ from functools import partial
 
 from quorate.cluster.steps import Message
 from quorate.errors import WrongDirectory
-from quorate.protocol.peer import Hello
-from quorate.replication.controls import LinkClosed, LinkOpened
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.network import VirtualNetwork
 from quorate.lab.simulation.model.peer_ports import PeerPorts
 from quorate.lab.simulation.world import World
+from quorate.protocol.peer import Hello
+from quorate.replication.controls import LinkClosed, LinkOpened
 
 REDIAL_US = 20_000
 

@@ -51,11 +51,6 @@ from quorate.errors import (
     WasRemoved,
     WrongDirectory,
 )
-from quorate.replication.controls import ReplicaControl, SnapshotFailed
-from quorate.replication.replica import Replica
-from quorate.replication.turn import Channel, SnapshotJob, Turn
-from quorate.service.controls import CommitWaitOver
-from quorate.service.server import CoordinationServer
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.faults.ambush import FORWARDS, SNAPSHOTS
 from quorate.lab.simulation.model.clocks import DiskTiming, VirtualClock
@@ -70,6 +65,11 @@ from quorate.lab.simulation.model.start_up import (
 )
 from quorate.lab.simulation.observer import Observer
 from quorate.lab.simulation.world import World
+from quorate.replication.controls import ReplicaControl, SnapshotFailed
+from quorate.replication.replica import Replica
+from quorate.replication.turn import Channel, SnapshotJob, Turn
+from quorate.service.controls import CommitWaitOver
+from quorate.service.server import CoordinationServer
 from quorate.storage.identity import Identity, load_identity
 from quorate.storage.notes import REMOVED_NAME, check_not_retired
 from quorate.storage.repair import MARKER_NAME

@@ -16,13 +16,13 @@ from quorate.cluster.node_ids import MemberRows
 from quorate.cluster.steps import Task, sleep
 from quorate.consensus.engine import ChangeMembership, ChangeOutcome, MembershipAnswer
 from quorate.errors import QuorateError, SettingsError, WasRemoved
-from quorate.protocol.peer import Hello
-from quorate.service.controls import Control
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.operator import Operator
 from quorate.lab.simulation.model.start_up import first_configuration, join_settings
 from quorate.lab.simulation.world import World
+from quorate.protocol.peer import Hello
+from quorate.service.controls import Control
 
 _CHECK_SECONDS = 0.25
 _RESTART_US = 1_000_000

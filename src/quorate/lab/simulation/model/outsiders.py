@@ -23,12 +23,12 @@ from typing import NamedTuple
 from quorate.cluster.incarnations import before_era_after
 from quorate.consensus.configuration import Configuration
 from quorate.errors import UsageError
-from quorate.replication.stored_incarnations import newest_used
 from quorate.lab.simulation.checks.checkers import Checkers, OutsideCheckers
 from quorate.lab.simulation.model.dialled_links import DialledLinks
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Build, Host, HostSettings
 from quorate.lab.simulation.world import World
+from quorate.replication.stored_incarnations import newest_used
 from quorate.storage.identity import Identity, load_identity, save_identity
 from quorate.storage.inspection import inspect_directory
 from quorate.storage.survivor import Survivor, read_survivor

@@ -14,10 +14,10 @@ from typing import Protocol
 
 from quorate.cluster.steps import CONNECT_SECONDS, Ask, Message, Reply
 from quorate.errors import NoQuorum, OutcomeUnknown, QuorateError
-from quorate.protocol.peer import Hello
 from quorate.lab.simulation.model.links import FATE_BITS
 from quorate.lab.simulation.model.network import VirtualNetwork
 from quorate.lab.simulation.world import Rng, World
+from quorate.protocol.peer import Hello
 
 CONNECT_US = int(CONNECT_SECONDS * 1e6)
 RETRANSMIT_US = 200_000

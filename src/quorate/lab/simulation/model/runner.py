@@ -11,9 +11,9 @@ from quorate.cluster.peer_checks import Refusal
 from quorate.cluster.steps import Message, Step, Task
 from quorate.errors import QuorateError, StorageError
 from quorate.events import Event
-from quorate.protocol.peer import Hello
 from quorate.lab.simulation.model.peer_ports import Machine, PeerPorts
 from quorate.lab.simulation.world import World
+from quorate.protocol.peer import Hello
 
 Then = Callable[[Any], None]
 

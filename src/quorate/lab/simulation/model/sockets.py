@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Protocol
 
-from quorate.service.server import ServerTurn
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.world import Rng, World
+from quorate.service.server import ServerTurn
 
 CLIENT_PORT: Final = 2181
 PROXY: Final = "10.2.0.1"

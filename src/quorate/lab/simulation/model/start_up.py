@@ -17,8 +17,8 @@ from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import EntryKind, Recovered
 from quorate.consensus.member_change import MemberRole
 from quorate.errors import CorruptData, NoQuorum
-from quorate.replication.log_state import LEVEL_MAX
 from quorate.lab.simulation.model.disk import VirtualDisk
+from quorate.replication.log_state import LEVEL_MAX
 from quorate.storage.identity import Identity, prepare_founder
 from quorate.storage.notes import load_members
 

@@ -19,11 +19,11 @@ from zlib import crc32
 
 from quorate.checking.history import History, Operation
 from quorate.checking.models.catalogue import model_named
-from quorate.replication.state_machine import ApplyContext
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.workloads.replicas import ReplicaWorkload, bursts
 from quorate.lab.simulation.world import Rng
+from quorate.replication.state_machine import ApplyContext
 
 KEYS = "abcdefgh"
 CHUNK_LINES_MIN = 7

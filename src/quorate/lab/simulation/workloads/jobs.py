@@ -20,8 +20,6 @@ from quorate.client.core.participant import TRANSIENT
 from quorate.client.core.participant import Stage as JobStage
 from quorate.client.schedule import Every
 from quorate.client.values import OPEN_ACL, AclEntry
-from quorate.protocol import job_record
-from quorate.protocol.zookeeper import Permission
 from quorate.lab.simulation.checks.jobs import JobChecker, Work
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import ClientProcess
@@ -33,6 +31,8 @@ from quorate.lab.simulation.workloads.job_plan import INTRUSIONS, JOB, draw_step
 from quorate.lab.simulation.workloads.lock_steps import LockStep
 from quorate.lab.simulation.workloads.locks import LocksWorkload
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.protocol import job_record
+from quorate.protocol.zookeeper import Permission
 
 OPERATOR: Final = 250
 """The number of the operator's client."""

@@ -22,7 +22,6 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.participant import Stage as ContenderStage
 from quorate.client.errors import NoNode
 from quorate.client.values import OPEN_ACL, State
-from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.lab.simulation.checks.barriers import BarrierChecker, Party
 from quorate.lab.simulation.checks.lock_progress import SAMPLE_US, LockProgressChecker
 from quorate.lab.simulation.checks.locks import Attempt, LockChecker
@@ -39,6 +38,7 @@ from quorate.lab.simulation.workloads.lock_steps import FAULTS, LockStep, parse_
 from quorate.lab.simulation.workloads.node_settings import server_settings
 from quorate.lab.simulation.workloads.servers import ServerWorkload
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.service.server import CoordinationServer, ServerSettings
 
 WORK_US: Final = 600 * MS
 """Longest time between a holder's check and its write."""

@@ -14,11 +14,6 @@ from typing import Any, Final
 
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.merging.replicas import Replicas
-from quorate.merging.state import State
-from quorate.protocol import merging_rows as rows
-from quorate.protocol.merging import SEAL, Delta
-from quorate.replication.log_state import LEVEL_WITH_MERGING
-from quorate.service.server import ServerSettings
 from quorate.lab.simulation.checks.merging import PATH, MergingChecker, Tally, Use
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import ClientProcess
@@ -33,6 +28,11 @@ from quorate.lab.simulation.workloads.locks import LocksWorkload
 from quorate.lab.simulation.workloads.node_settings import server_settings
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.lab.simulation.world import Rng
+from quorate.merging.state import State
+from quorate.protocol import merging_rows as rows
+from quorate.protocol.merging import SEAL, Delta
+from quorate.replication.log_state import LEVEL_WITH_MERGING
+from quorate.service.server import ServerSettings
 
 _VERBS: Final = ("update", "flush", "reopen", "seal", "reach", "split")
 

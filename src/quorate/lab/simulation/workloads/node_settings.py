@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.consensus.settings import EngineSettings
+from quorate.lab.simulation.scenario import RunSettings
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.lab.simulation.scenario import RunSettings
 from quorate.tree.table import Packing
 
 PACKING = Packing(paged_from=0, page_slots=3, unpacked_max=4, hot_zxids=2)

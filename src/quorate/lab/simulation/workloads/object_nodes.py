@@ -12,18 +12,18 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.errors import ReleaseTooOld
-from quorate.objects.classes import register
-from quorate.replication.log_state import LEVEL_MAX, LEVEL_WITH_OBJECTS
-from quorate.replication.state_machine import ApplyContext
-from quorate.service.batch import Run
-from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.lab.simulation.checks.object_copies import CopyChecker
 from quorate.lab.simulation.checks.objects import NAME, Call
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.workloads.node_settings import server_settings
-from quorate.lab.simulation.workloads.object_classes import EFFECTS, TEXTS
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.objects.classes import register
+from quorate.replication.log_state import LEVEL_MAX, LEVEL_WITH_OBJECTS
+from quorate.replication.state_machine import ApplyContext
+from quorate.service.batch import Run
+from quorate.service.server import CoordinationServer, ServerSettings
+from quorate.simulation.workloads.object_classes import EFFECTS, TEXTS
 
 RETRY_US: Final = 200 * MS
 

@@ -19,11 +19,6 @@ from quorate.client.core.participant import Stage as CallStage
 from quorate.client.errors import NoAuth
 from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.errors import DidNotHappen
-from quorate.objects import codec
-from quorate.objects.interface import interface_of
-from quorate.objects.wire import FAILED, INACTIVE, OUT_OF_STEPS, PARKED, UNSURE, WITHDRAWN
-from quorate.protocol.zookeeper import Permission
-from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.lab.simulation.checks.object_copies import ending_of
 from quorate.lab.simulation.checks.objects import NAME, Call, set_fields
 from quorate.lab.simulation.faults.draft import MS
@@ -32,11 +27,16 @@ from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.sockets import Route
 from quorate.lab.simulation.properties import liveness
 from quorate.lab.simulation.scenario import Step
-from quorate.lab.simulation.workloads.object_classes import TEXTS, Stock
 from quorate.lab.simulation.workloads.object_nodes import RETRY_US, ObjectNodes
 from quorate.lab.simulation.workloads.object_steps import FAULTS, INSTALLS, draw_steps, parse_step
 from quorate.lab.simulation.workloads.servers import ServerWorkload
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.objects import codec
+from quorate.objects.interface import interface_of
+from quorate.objects.wire import FAILED, INACTIVE, OUT_OF_STEPS, PARKED, UNSURE, WITHDRAWN
+from quorate.protocol.zookeeper import Permission
+from quorate.service.server import CoordinationServer, ServerSettings
+from quorate.simulation.workloads.object_classes import TEXTS, Stock
 
 OPERATOR: Final = 255
 """The number of the operator's client."""

@@ -22,15 +22,15 @@ from quorate.checking.linearizability import check
 from quorate.checking.model import Model
 from quorate.checking.verdict import Budget
 from quorate.consensus.entry import Recovered
-from quorate.replication.replica import Replica
-from quorate.replication.state_machine import StateMachine
-from quorate.replication.turn import Turn
 from quorate.lab.simulation.model.host import Host, MakeEngine
 from quorate.lab.simulation.properties import Finding, liveness, safety
 from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.workloads.node_settings import engine_settings, replica_settings
 from quorate.lab.simulation.workloads.workload import Stage, Workload
 from quorate.lab.simulation.world import Rng
+from quorate.replication.replica import Replica
+from quorate.replication.state_machine import StateMachine
+from quorate.replication.turn import Turn
 from quorate.storage.store import Store
 
 PATIENCE_US = 4_000_000

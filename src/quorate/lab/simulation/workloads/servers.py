@@ -10,11 +10,11 @@ from typing import Any
 from quorate.client.core.host_selector import Endpoint
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
-from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.model.host import Host, MakeEngine
 from quorate.lab.simulation.model.sockets import CLIENT_PORT, Sockets
 from quorate.lab.simulation.workloads.workload import Stage, Workload
+from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.storage.store import Store
 
 

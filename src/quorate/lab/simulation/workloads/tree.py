@@ -20,7 +20,6 @@ from quorate.checking.history import History, Operation
 from quorate.checking.linearizability import check
 from quorate.checking.models.catalogue import model_named
 from quorate.checking.verdict import Budget
-from quorate.service.server import ServerSettings
 from quorate.lab.simulation.checks.client_guarantees import SessionChecker
 from quorate.lab.simulation.checks.tree_log import ObservedServer, TreeLog
 from quorate.lab.simulation.checks.tree_model import Facts
@@ -34,6 +33,7 @@ from quorate.lab.simulation.workloads.tree_plan import draw_steps
 from quorate.lab.simulation.workloads.tree_sessions import SimulatedSession
 from quorate.lab.simulation.workloads.tree_steps import READS, ClientControl, parse_step
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.service.server import ServerSettings
 from quorate.tree.tree import Tree
 from quorate.tree.znode import Znode
 

@@ -12,9 +12,9 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from quorate.checking.history import UNKNOWN_RETURN, History, Operation
-from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode, Stat
 from quorate.lab.simulation.workloads.tree_sessions import Request
 from quorate.lab.simulation.workloads.tree_steps import EPHEMERAL, SEQUENTIAL, WRITES, Ask
+from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode, Stat
 
 _REFUSALS: Final = {
     ErrorCode.NO_NODE: "no-node",

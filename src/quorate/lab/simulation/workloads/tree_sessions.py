@@ -23,6 +23,9 @@ from functools import partial
 from struct import Struct
 from typing import Final, Protocol
 
+from quorate.lab.simulation.checks.tree_model import Changes, Outcome
+from quorate.lab.simulation.model.sockets import BufferedConnection, Route, Sockets
+from quorate.lab.simulation.workloads.tree_steps import Ask, encode, resolve
 from quorate.protocol.jute import INT, LONG, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import (
     ErrorCode,
@@ -33,9 +36,6 @@ from quorate.protocol.zookeeper import (
     encode_request,
 )
 from quorate.protocol.zookeeper_client import Reply, decode_reply, once
-from quorate.lab.simulation.checks.tree_model import Changes, Outcome
-from quorate.lab.simulation.model.sockets import BufferedConnection, Route, Sockets
-from quorate.lab.simulation.workloads.tree_steps import Ask, encode, resolve
 
 MOVE_US: Final = 20_000
 PATIENCE_US: Final = 4_000_000

@@ -30,6 +30,7 @@ from collections.abc import Callable, Mapping
 from itertools import groupby
 from typing import Final, NamedTuple, TypeAlias
 
+from quorate.lab.simulation.units import parse_duration_us
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import ANY_VERSION, OpCode
 from quorate.protocol.zookeeper_client import (
@@ -42,7 +43,6 @@ from quorate.protocol.zookeeper_client import (
     multi,
     set_data,
 )
-from quorate.lab.simulation.units import parse_duration_us
 
 SEEN: Final = -2
 """The version that the client saw last, to be filled in when the request is sent."""

@@ -18,14 +18,14 @@ from quorate.client.core.actors.link import Link
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.routing import messages, reshard
 from quorate.client.values import State
-from quorate.protocol.actor_layout import ROOT
-from quorate.protocol.groups import SPREAD
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.sockets import Route
 from quorate.lab.simulation.workloads.actors import connections
 from quorate.lab.simulation.workloads.actors.account import Account, AccountV1
 from quorate.lab.simulation.workloads.actors.process import ActorProcess
 from quorate.lab.simulation.workloads.actors.steps import CONNECTION_FAULTS, ActorStep
+from quorate.protocol.actor_layout import ROOT
+from quorate.protocol.groups import SPREAD
 
 if TYPE_CHECKING:
     from quorate.lab.simulation.workloads.actors.bank import Bank

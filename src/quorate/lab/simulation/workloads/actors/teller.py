@@ -15,12 +15,12 @@ from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.wire import Reply
 from quorate.errors import DidNotHappen, QuorateError
-from quorate.protocol import actor_records as records
 from quorate.lab.simulation.checks.actors import Leg, Order
 from quorate.lab.simulation.workloads.actors.account import Account
 from quorate.lab.simulation.workloads.actors.machine import kind_of
 from quorate.lab.simulation.workloads.actors.process import ActorProcess
 from quorate.lab.simulation.workloads.actors.steps import ActorStep
+from quorate.protocol import actor_records as records
 
 if TYPE_CHECKING:
     from quorate.lab.simulation.workloads.actors.bank import Bank

@@ -10,7 +10,6 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final
 
-from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.lab.simulation.faults.draft import SECOND
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.links import LinkQuality
@@ -23,6 +22,7 @@ from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.lab.simulation.workloads.node_settings import server_settings
 from quorate.lab.simulation.workloads.servers import ServerWorkload
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.service.server import CoordinationServer, ServerSettings
 
 SESSION_MS_MIN: Final = 500
 """Runs are short, and a paused worker must lose its partitions within one."""

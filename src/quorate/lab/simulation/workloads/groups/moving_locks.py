@@ -20,7 +20,6 @@ from quorate.client.core.participant import Participant, Stage
 from quorate.client.core.parties import MemberCore, PartyCore
 from quorate.client.errors import ClientClosed
 from quorate.client.values import OPEN_ACL
-from quorate.protocol.zookeeper import OpCode
 from quorate.lab.simulation.checks.locks import Attempt, LockChecker
 from quorate.lab.simulation.faults.draft import SECOND
 from quorate.lab.simulation.model.client_process import ClientProcess
@@ -34,6 +33,7 @@ from quorate.lab.simulation.workloads.groups.programs import Program
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.lab.simulation.workloads.workload import Stage as Scene
 from quorate.lab.simulation.world import Rng
+from quorate.protocol.zookeeper import OpCode
 from quorate.tree.sessions import STAGED
 
 TOP: Final = "/d1"

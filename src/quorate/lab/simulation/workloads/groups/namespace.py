@@ -8,12 +8,12 @@ from typing import Final
 
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.routing.mover import SLICE_BYTES
-from quorate.protocol.shards import first_map
 from quorate.lab.simulation.checks.group_history import Call, Ledger
 from quorate.lab.simulation.checks.groups import GroupChecker, Watcher
 from quorate.lab.simulation.model.cluster import VirtualCluster
 from quorate.lab.simulation.model.sockets import CLIENT_PORT, Sockets
 from quorate.lab.simulation.workloads.groups.steps import FOLDERS, SPREAD_PATHS, names_of, path_of
+from quorate.protocol.shards import first_map
 
 FIRST_BALANCE: Final = 100
 SECRET: Final = b"the supervisors' secret"

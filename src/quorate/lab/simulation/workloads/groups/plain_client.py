@@ -8,13 +8,13 @@ from itertools import count
 from typing import Final
 
 from quorate.client.core.frames import Frames
-from quorate.protocol import zookeeper_client as wire
-from quorate.protocol.handshake import NO_PASSWORD, encode_connect
-from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.lab.simulation.checks.group_history import ABSENT, Call, presence
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.sockets import BufferedConnection
 from quorate.lab.simulation.workloads.groups.namespace import Namespace
+from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.handshake import NO_PASSWORD, encode_connect
+from quorate.protocol.zookeeper import ErrorCode, OpCode
 
 TIMEOUT_MS: Final = 60_000
 """So long that it needs no pings."""

@@ -10,9 +10,6 @@ from typing import Final
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.routing.supervisor import Supervisor
 from quorate.client.values import State
-from quorate.protocol.groups import SUPERVISOR_SCHEME
-from quorate.protocol.zookeeper import REQUEST_HEADER, OpCode
-from quorate.protocol.zookeeper_client import ONCE_HEADER
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.host import Host
@@ -25,6 +22,9 @@ from quorate.lab.simulation.workloads.groups.steps import (
     GroupStep,
     group_among,
 )
+from quorate.protocol.groups import SUPERVISOR_SCHEME
+from quorate.protocol.zookeeper import REQUEST_HEADER, OpCode
+from quorate.protocol.zookeeper_client import ONCE_HEADER
 
 SAMPLE_US: Final = 20 * MS
 ATTEND_US: Final = 100 * MS

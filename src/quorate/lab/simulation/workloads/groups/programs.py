@@ -20,9 +20,6 @@ from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import Conflict, NodeExists, NoNode
 from quorate.client.values import OPEN_ACL, EventKind, Znode
 from quorate.errors import DidNotHappen, OutcomeUnknown, QuorateError, UsageError
-from quorate.protocol.groups import SPREAD
-from quorate.protocol.shards import RANGES
-from quorate.protocol.zookeeper import ANY_VERSION
 from quorate.lab.simulation.checks.group_history import ABSENT, PRESENT, Call, presence
 from quorate.lab.simulation.checks.groups import Watcher
 from quorate.lab.simulation.faults.draft import MS
@@ -31,6 +28,9 @@ from quorate.lab.simulation.model.clocks import DRIFT_PPM_MAX
 from quorate.lab.simulation.workloads.groups.namespace import Namespace, balance_in
 from quorate.lab.simulation.workloads.groups.plain_client import PlainClient
 from quorate.lab.simulation.workloads.groups.steps import SPREAD_PATHS, GroupStep, group_among
+from quorate.protocol.groups import SPREAD
+from quorate.protocol.shards import RANGES
+from quorate.protocol.zookeeper import ANY_VERSION
 
 T = TypeVar("T")
 Waits: TypeAlias = Generator[None, None, T]

@@ -16,7 +16,6 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.routing import roster
 from quorate.client.core.routing.procedure import Context, Procedure
 from quorate.errors import Refused, UsageError
-from quorate.protocol.groups import SUPERVISOR_SCHEME
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.host import Host
@@ -37,6 +36,7 @@ from quorate.lab.simulation.workloads.groups.steps import (
 )
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.lab.simulation.world import Rng
+from quorate.protocol.groups import SUPERVISOR_SCHEME
 
 COMMANDS: Final = {"add": "groups_added", "remove": "groups_removed"}
 """With the counter of each."""

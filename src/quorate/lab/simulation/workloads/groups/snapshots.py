@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 
-from quorate.protocol.cuts import WAIT_MS_MAX
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.workloads.groups.snapshot_plan import draw_steps
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.protocol.cuts import WAIT_MS_MAX
 
 
 class SnapshotsWorkload(GroupsWorkload):

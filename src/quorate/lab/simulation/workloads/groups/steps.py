@@ -12,8 +12,8 @@ from functools import cache
 from itertools import count
 from typing import Final, NamedTuple
 
-from quorate.protocol.shards import first_map
 from quorate.lab.simulation.units import parse_duration_us, parse_whole
+from quorate.protocol.shards import first_map
 
 BANK: Final = "/bank"
 CELLS: Final = "/cells"

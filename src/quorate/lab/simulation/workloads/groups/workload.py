@@ -13,9 +13,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final
 
-from quorate.protocol.shards import encode_map
-from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode
-from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.lab.simulation.checks.group_history import ABSENT, PRESENT, presence
 from quorate.lab.simulation.faults.draft import SECOND
 from quorate.lab.simulation.model.cluster import VirtualCluster
@@ -30,6 +27,9 @@ from quorate.lab.simulation.workloads.groups.steps import FAULTS, GroupStep, par
 from quorate.lab.simulation.workloads.node_settings import server_settings
 from quorate.lab.simulation.workloads.servers import ServerWorkload
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.protocol.shards import encode_map
+from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode
+from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.tree.group.group import Group
 from quorate.tree.state import check_state
 

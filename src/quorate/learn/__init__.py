@@ -1,0 +1,1 @@
+"""Documented import paths of names in ``lab/lessons/``."""

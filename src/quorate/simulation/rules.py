@@ -1,0 +1,5 @@
+"""The documented import path of ``Peers``."""
+
+from quorate.lab.simulation.rules import Peers
+
+__all__ = ["Peers"]
