@@ -18,7 +18,6 @@ from quorate.actors.metrics import METRICS
 from quorate.client.actor_handles import RUNNING
 from quorate.client.actor_host import host_of, logger
 from quorate.client.address import milliseconds, positive
-from quorate.client.clock import due
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import HANDSHAKE_MS
 from quorate.client.core.requests import encode_acl
@@ -123,7 +122,9 @@ class Worker:
         host.on_closed.append(core.fail)
         try:
             await self._port.serve()
-            await host.run(core.prepare(), due(self._engine.settings.request_timeout_ms), "worker")
+            await host.run(
+                core.prepare(), self._engine.due(self._engine.settings.request_timeout_ms), "worker"
+            )
             await self._spread()
             core.start()
             await self._until(lambda: core.is_ready or core.is_over)

@@ -19,7 +19,6 @@ from typing import (
 
 from quorate.client.actor_host import host_of
 from quorate.client.address import milliseconds
-from quorate.client.clock import due
 from quorate.client.core.actors.caller import Caller, Then
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import Reply
@@ -253,7 +252,7 @@ def posting(
         raise UsageError(
             f"send takes a command of a handle, uncalled, and then its arguments; not {stub!r}"
         )
-    message, due_ms = message_of(stub, args, kwargs), due(stub.target.timeout_ms)
+    message, due_ms = message_of(stub, args, kwargs), way.engine.due(stub.target.timeout_ms)
     running = RUNNING.get()
 
     async def post(driver: Driver) -> None:

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import logging
-import os
 import socket
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeVar, cast
 
 from quorate.client.address import parse_hosts
-from quorate.client.clock import now_ms
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import End, Stop
@@ -56,7 +53,7 @@ class DriverHost:
     def __init__(self, driver: Driver, root: str) -> None:
         self.root, self.ahead_ms, self.held_ms = root, 0, 0
         self.on_closed: list[Callable[[Exception], None]] = []
-        self.now_ms, self.unique = now_ms, os.urandom
+        self.now_ms, self.unique = driver.now_ms, driver.random.randbytes
         self._driver, self._loop = driver, driver.loop
         self.caller = Caller(self)
         self._states = driver.listen()
@@ -72,7 +69,7 @@ class DriverHost:
 
     def date_ms(self) -> int:
         """The wall clock."""
-        return self.held_ms or time.time_ns() // 1_000_000 + self.ahead_ms
+        return self.held_ms or self._driver.wall_ms() + self.ahead_ms
 
     def later(self, delay_ms: int, call: Callable[[], object]) -> Stop:
         """Call this after a delay; with 0, after the current event, and for certain."""
@@ -132,7 +129,7 @@ class DriverHost:
         fibers.advance(whole())
         stop: Stop = _nothing
         if due_ms is not None and not future.done():
-            stop = self.later(max(due_ms - now_ms(), 1), time_out)
+            stop = self.later(max(due_ms - driver.now_ms(), 1), time_out)
         try:
             outcome = await future
         finally:

@@ -10,13 +10,11 @@ from copy import copy
 from functools import partial
 from typing import Final
 
-from quorate.client.clock import now_ms
 from quorate.client.core.cache import LOCKS, CacheCore
 from quorate.client.core.participant import Stage
 from quorate.client.driver import Driver
 from quorate.client.errors import ClientClosed, Refused, TimedOutUnreachable, shown_path
 from quorate.client.log import work_logger
-from quorate.client.naming import own_note
 from quorate.client.values import Znode
 from quorate.errors import QuorateError
 
@@ -41,15 +39,15 @@ class Caching:
         """Read through the core."""
         core = self.core
         if core is None or driver is not self._driver:
-            core = CacheCore(self._path, root=self._root, note=own_note())
+            core = CacheCore(self._path, root=self._root, note=driver.own_note())
             driver.detach(core)
             self.core, self._driver = core, driver
         if self._is_closed:  # another thread may have closed it before it had this core
             driver.abandon(core)
-        ticket = core.want(driver.detach, now_ms())
+        ticket = core.want(driver.detach, driver.now_ms())
         driver.wake(core)
         if due_ms is None:
-            due_ms = now_ms() + driver.settings.request_timeout_ms
+            due_ms = driver.now_ms() + driver.settings.request_timeout_ms
         await driver.until(
             core, lambda: core.answered >= ticket or core.stage is not Stage.WAITING, due_ms
         )

@@ -1,4 +1,4 @@
-"""The client's clock, and the deadlines of calls that have a ``timeout_ms``."""
+"""The monotonic clock of real clients, which also counts the time of a system suspend."""
 
 from __future__ import annotations
 
@@ -6,8 +6,6 @@ import sys
 import time
 from collections.abc import Callable
 from functools import partial
-
-from quorate.client.address import milliseconds
 
 _JUMP_MIN_NS = 100_000_000
 
@@ -45,13 +43,3 @@ _now_ns = clock_of(sys.platform)
 def now_ms() -> int:
     """The time since an arbitrary moment."""
     return _now_ns() // 1_000_000
-
-
-def due(timeout_ms: float | None) -> int | None:
-    """The deadline of a call that begins now."""
-    return None if timeout_ms is None else now_ms() + milliseconds("timeout_ms", timeout_ms, 0)
-
-
-def left(due_ms: int | None) -> int | None:
-    """The timeout for the next step of a call with this deadline."""
-    return None if due_ms is None else max(due_ms - now_ms(), 0)

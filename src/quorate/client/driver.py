@@ -11,7 +11,6 @@ keeps a connection for each of the router's cores, on the same loop and with one
 from __future__ import annotations
 
 import os
-import random
 import socket
 import ssl
 import warnings
@@ -24,7 +23,6 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, TypeVar
 
-from quorate.client.clock import now_ms
 from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import Effects, SessionSettings
@@ -35,6 +33,7 @@ from quorate.client.core.requests import Kind, Request
 from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.dialling import error_text
+from quorate.client.environment import Environment
 from quorate.client.errors import (
     TimedOutBefore,
     TimedOutMeanwhile,
@@ -126,7 +125,7 @@ class Owner(Protocol):
     def on_congested(self, link: Link, *, congested: bool) -> None: ...
 
 
-class Driver(ABC):
+class Driver(Environment, ABC):
     """Runs a client's sessions on an event loop.
 
     Args:
@@ -149,7 +148,7 @@ class Driver(ABC):
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
         self.settings = settings
-        self.core = SessionCore(settings, random.SystemRandom(), 0)
+        self.core = SessionCore(settings, self.random, 0)
         self.router: Router | None = None
         self.front: SessionCore | Router = self.core
         self.is_forked = False
@@ -230,7 +229,7 @@ class Driver(ABC):
             self._loop = loop
             self._pid = os.getpid()
             _DRIVERS.add(self)
-            core = SessionCore(self.settings, random.SystemRandom(), now_ms())
+            core = SessionCore(self.settings, self.random, self.now_ms())
             core.call_tokens = self.core.call_tokens  # a first call may have drawn one
             self.core = self.front = core
             self._tick()
@@ -239,7 +238,7 @@ class Driver(ABC):
         """Wait for a connection; raises as ``open`` does."""
         states = self.listen()
         timeout_ms = self.settings.request_timeout_ms
-        due_ms = now_ms() + timeout_ms
+        due_ms = self.now_ms() + timeout_ms
         try:
             while self.front.state is not State.CONNECTED:
                 if await self.next(states, due_ms) is None:
@@ -261,7 +260,7 @@ class Driver(ABC):
         if self._loop is None or self.front.state is State.CLOSED or self.is_forked:
             return True
         self._callers_loop()
-        self.front.close(now_ms())
+        self.front.close(self.now_ms())
         self._turn()
         for each in self.front.participants:
             if not isinstance(each, ContenderCore) or not each.is_at_work:
@@ -277,7 +276,7 @@ class Driver(ABC):
     async def call(self, request: Request[T]) -> T:
         """Send a request and wait for its result."""
         future = request.future = self._callers_loop().create_future()
-        self.front.submit(request, now_ms())
+        self.front.submit(request, self.now_ms())
         if request.due_ms is not None:
             self._limit(request, request.due_ms)
         # A write waits, so that a burst shares one commit and its caller can still cancel it.
@@ -317,13 +316,13 @@ class Driver(ABC):
 
     def submit(self, request: Request[Any]) -> None:
         """Queue a request. The result goes to ``request.future``, which may be of any kind."""
-        self.front.submit(request, now_ms())
+        self.front.submit(request, self.now_ms())
         if request.due_ms is not None:
             self._limit(request, request.due_ms)
         self._turn_soon()
 
     def _limit(self, request: Request[Any], due_ms: int) -> None:
-        if due_ms <= now_ms():
+        if due_ms <= self.now_ms():
             self._time_out(request)
         else:
             self._timeouts[request] = self._call_at(due_ms, partial(self._time_out, request))
@@ -374,7 +373,7 @@ class Driver(ABC):
             TimedOutUnreachable: the same, and the client is not connected.
         """
         self._callers_loop()
-        self.front.enter(participant, now_ms())
+        self.front.enter(participant, self.now_ms())
         self._turn_soon()
         return await self.admitted(participant, due_ms)
 
@@ -383,7 +382,7 @@ class Driver(ABC):
         try:
             if not await self.until(participant, partial(_is_decided, participant), due_ms):
                 core = participant.core
-                if core.state_at(now_ms()) is State.CONNECTED:
+                if core.state_at(self.now_ms()) is State.CONNECTED:
                     raise TimedOutBefore(f"{participant.parent}: still waiting after timeout_ms")
                 reason = f"no node could be reached within timeout_ms; {core.last_failure}"
                 raise TimedOutUnreachable(f"{participant.parent}: {reason}")
@@ -403,7 +402,7 @@ class Driver(ABC):
             self._callers_loop()
             self.abandon(participant)
             if participant.core.state is State.CONNECTED:
-                due_ms = now_ms() + CLOSE_TIMEOUT_MS
+                due_ms = self.now_ms() + CLOSE_TIMEOUT_MS
                 await self.until(participant, partial(_is_out, participant), due_ms)
             if participant.error is not None:
                 raise participant.error
@@ -411,7 +410,7 @@ class Driver(ABC):
     def detach(self, participant: Participant) -> None:
         """Start a participant without waiting."""
         if not self.loop.is_closed() and not self.is_forked:
-            self.front.enter(participant, now_ms())
+            self.front.enter(participant, self.now_ms())
             self._turn_soon()
 
     def share(self, replica: ReplicaCore) -> None:
@@ -420,7 +419,7 @@ class Driver(ABC):
 
         self._callers_loop()
         self._replicas = self._replicas or Replicas()
-        self._replicas.add(replica, self.front, now_ms())
+        self._replicas.add(replica, self.front, self.now_ms())
         self._turn_soon()
 
     async def finish(self, call: ParkedCall, due_ms: int | None) -> None:
@@ -449,7 +448,7 @@ class Driver(ABC):
         self._callers_loop()
         self.detach(party)
         if not party.wait:
-            due_ms = now_ms() + CLOSE_TIMEOUT_MS
+            due_ms = self.now_ms() + CLOSE_TIMEOUT_MS
         try:
             await self.until(party, lambda: party.stage is not Stage.WAITING, due_ms)
             if error := await self.conclude(party):
@@ -466,24 +465,24 @@ class Driver(ABC):
     async def conclude(self, party: PartyCore) -> QuorateError | None:
         """Withdraw a party, and wait briefly to learn if it was too late; None: it has passed."""
         self.abandon(party)
-        await self.until(party, party.is_decided, now_ms() + CLOSE_TIMEOUT_MS)
+        await self.until(party, party.is_decided, self.now_ms() + CLOSE_TIMEOUT_MS)
         error = party.conclude()
         self._turn_for(party.core)  # a closing client waits for this party no longer
         return error
 
     async def _withdraw(self, call: ParkedCall) -> None:
         self.abandon(call)
-        await self.until(call, partial(_is_decided, call), now_ms() + CLOSE_TIMEOUT_MS)
+        await self.until(call, partial(_is_decided, call), self.now_ms() + CLOSE_TIMEOUT_MS)
 
     def abandon(self, participant: Participant) -> None:
         """Release a participant without waiting."""
         if not self.loop.is_closed() and not self.is_forked:
-            self.front.leave(participant, now_ms())
+            self.front.leave(participant, self.now_ms())
             self._turn()
 
     def wake(self, participant: Participant) -> None:
         """Let a participant see what its caller has changed."""
-        self.front.wake(participant, now_ms())
+        self.front.wake(participant, self.now_ms())
         self._turn()
 
     async def until(
@@ -519,7 +518,7 @@ class Driver(ABC):
     async def refute(self, contender: ContenderCore, error: QuorateError | None) -> None:
         """End a hold whose guard was refused with this error, or whose lease has run out."""
         self._callers_loop()
-        self.front.tick(now_ms())
+        self.front.tick(self.now_ms())
         if error is not None:
             contender.is_refuted_by(error)
         self._turn_for(contender.core)
@@ -576,7 +575,7 @@ class Driver(ABC):
             if inbox in self._listeners:
                 self._listeners.remove(inbox)
         else:
-            self.front.now_ms = now_ms()
+            self.front.now_ms = self.now_ms()
             self.front.unwatch(inbox)
             self._turn_soon()
 
@@ -598,9 +597,9 @@ class Driver(ABC):
 
     def _tick(self) -> None:
         self._timer = None
-        self.front.tick(now_ms())
+        self.front.tick(self.now_ms())
         if self._replicas is not None:
-            self._replicas.tick(self.front, now_ms())
+            self._replicas.tick(self.front, self.now_ms())
         self._turn()
 
     def _turn_for(self, core: SessionCore) -> None:
@@ -630,7 +629,7 @@ class Driver(ABC):
         if self.router is None:
             from quorate.client.core.routing.router import Router  # noqa: PLC0415 - only for groups
 
-            self.front = self.router = Router(self.core, now_ms())
+            self.front = self.router = Router(self.core, self.now_ms())
         self._taken.extend(self.router.take())
         while self._taken:  # a turn within this one performs the rest before its own
             self._perform(*self._taken.popleft())
@@ -687,7 +686,7 @@ class Driver(ABC):
                 self._perform(relay, effects)
             due_ms = self._replicas.deadline_ms(due_ms)
         if has_holders and due_ms is not None:
-            due_ms = min(due_ms, now_ms() + LOOK_MS)
+            due_ms = min(due_ms, self.now_ms() + LOOK_MS)
         if self._timer is not None:
             if due_ms is not None and due_ms >= self._timer_ms:
                 return  # the earlier timer will reschedule
@@ -698,7 +697,7 @@ class Driver(ABC):
             self._timer = self._call_at(due_ms + 1, self._tick)
 
     def _call_at(self, due_ms: int, call: Callable[[], None]) -> Timer:
-        return self.loop.call_later((due_ms - now_ms()) / 1000, call)
+        return self.loop.call_later((due_ms - self.now_ms()) / 1000, call)
 
     # ---- connections ---------------------------------------------------------------------------
 
@@ -707,13 +706,13 @@ class Driver(ABC):
         if link not in self._users:
             link.abort()
             return
-        self._users[link].opened(now_ms(), link.ends())
+        self._users[link].opened(self.now_ms(), link.ends())
         self._turn()
 
     def on_data(self, link: Link, data: bytes) -> None:
         """Pass received bytes to the core."""
         if link in self._users:
-            self._users[link].received(data, now_ms())
+            self._users[link].received(data, self.now_ms())
             self._turn()
 
     def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:
@@ -721,19 +720,19 @@ class Driver(ABC):
         if link in self._users:
             core = self._users.pop(link)
             del self._links[core]
-            core.closed(reason, now_ms(), by_node=by_node)
+            core.closed(reason, self.now_ms(), by_node=by_node)
             self._turn()
         for core in [core for core, each in self._lingering.items() if each is link]:
             del self._lingering[core]
             if not by_node:
-                core.lease.hung_up(now_ms())
+                core.lease.hung_up(self.now_ms())
                 self._turn_for(core)
 
     def on_failed(self, link: Link, error: OSError | UnicodeError | QuorateError) -> None:
         """Handle an attempt that has found no address to try, or got no socket."""
         if isinstance(error, QuorateError):
             self.core.failure = error
-            self.front.close(now_ms())
+            self.front.close(self.now_ms())
             self._turn()
         what = "" if self.open_socket else "its name cannot be resolved: "
         self.on_closed(link, what + error_text(error))

@@ -14,7 +14,6 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, TypeVar, cast
 
-from quorate.client.clock import now_ms
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
@@ -84,12 +83,12 @@ class Engine(Driver):
 
     async def outlast(self, contender: ContenderCore, work: asyncio.Future[Any]) -> None:
         """End a hold, and release it when this work is done; wait for that, within the lease."""
-        self.front.tick(now_ms())
+        self.front.tick(self.now_ms())
         contender.retire()
         self._turn_for(contender.core)
         work.add_done_callback(lambda _: self.abandon(contender))  # the wait may be cancelled
-        while not work.done() and now_ms() < contender.work_due_ms:
-            await asyncio.wait([work], timeout=(contender.work_due_ms - now_ms()) / 1000)
+        while not work.done() and self.now_ms() < contender.work_due_ms:
+            await asyncio.wait([work], timeout=(contender.work_due_ms - self.now_ms()) / 1000)
         await self.refute(contender, None)
 
     def _callers_loop(self) -> Loop:

@@ -18,7 +18,6 @@ from datetime import timedelta, timezone
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-from quorate.client.clock import now_ms
 from quorate.client.core.job import Claim, JobCore
 from quorate.client.core.participant import Stage
 from quorate.client.driver import Loop
@@ -108,7 +107,7 @@ class Worker(ABC):
             self._end(self._run, error, self.engine.loop)
 
     def _finish(self, error: str) -> None:
-        self.job.finish(error, now_ms())
+        self.job.finish(error, self.engine.now_ms())
         self.engine.wake(self.job)
 
     # ---- in the run's thread -------------------------------------------------------------------

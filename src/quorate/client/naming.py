@@ -5,14 +5,11 @@ from __future__ import annotations
 import hashlib
 import os
 import socket
-from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import quote
 
 from quorate.client.address import encode_path, join
 from quorate.errors import UsageError
-
-T = TypeVar("T")
 
 NAME_CHARACTERS_MAX: Final = 200
 
@@ -39,11 +36,6 @@ def keyed(path: str, key: str | None) -> str:
     """The path of the lock that a key names below this path."""
     encode_path(path)
     return path if key is None else join(path, escape(key))
-
-
-def noted(make: Callable[..., T], note: bytes | str | None) -> Callable[..., T]:
-    """Let ``make`` pass a note. The default is found at each call, since the process may fork."""
-    return lambda **options: make(note=own_note(note), **options)
 
 
 def own_note(note: bytes | str | None = None) -> bytes:

@@ -12,9 +12,9 @@ from typing import Any, Final
 
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.driver import Driver
+from quorate.client.environment import Environment
 from quorate.client.errors import TimedOutMeanwhile
 from quorate.client.log import work_logger
-from quorate.client.naming import own_note
 from quorate.client.values import AclEntry
 from quorate.client.values import State as Connection
 from quorate.errors import UsageError
@@ -25,14 +25,19 @@ IN_PROCESS: Final[weakref.WeakSet[Any]] = weakref.WeakSet()
 
 
 def new_replica(
-    cls: type[Any], path: str, every_ms: int, root: str, acl: Sequence[AclEntry]
+    engine: Environment,
+    cls: type[Any],
+    path: str,
+    every_ms: int,
+    root: str,
+    acl: Sequence[AclEntry],
 ) -> ReplicaCore:
     """A replica of this process, not started yet."""
     state = State(cls, path)
-    state.store.writer = os.urandom(8).hex().encode()
+    state.store.writer = engine.random.randbytes(8).hex().encode()
     state.store.guard = partial(_require_process, os.getpid())
     IN_PROCESS.add(state)
-    replica = ReplicaCore(state, every_ms, root=root, note=own_note(None), acl=acl)
+    replica = ReplicaCore(state, every_ms, root=root, note=engine.own_note(), acl=acl)
     replica.observers.append(partial(_log, replica))
     return replica
 

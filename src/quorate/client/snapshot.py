@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast, overload
 
 from quorate.client.address import milliseconds
-from quorate.client.clock import due, now_ms
 from quorate.client.core import cuts
 from quorate.client.core.cuts import Cut
 from quorate.client.core.requests import Kind, Request
@@ -46,7 +45,7 @@ class Snapshot:
         max_age_ms: float,
         timeout_ms: float | None,
     ) -> None:
-        due(timeout_ms)  # refuses a wrong value now
+        engine.due(timeout_ms)  # refuses a wrong value now
         self._engine, self._timeout_ms = engine, timeout_ms
         self._max_age_ms = milliseconds("max_age_ms", max_age_ms, 0)
         self._view = _View(engine)
@@ -57,7 +56,9 @@ class Snapshot:
         if self._was_entered:
             raise UsageError("this snapshot was used before; call client.snapshot() again")
         self._was_entered = True
-        self._view.cut = await take_cut(self._engine, self._max_age_ms, due(self._timeout_ms))
+        self._view.cut = await take_cut(
+            self._engine, self._max_age_ms, self._engine.due(self._timeout_ms)
+        )
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -168,6 +169,6 @@ async def _take_cut(engine: Engine, max_age_ms: int, due_ms: int | None) -> Cut:
     while engine.core.layout is None and engine.router is None:
         if alone.cut is not None:
             return alone.cut
-        if pause_ms := alone.learn(await engine.call(alone.request()), now_ms()):
+        if pause_ms := alone.learn(await engine.call(alone.request()), engine.now_ms()):
             await engine.sleep(pause_ms)
     return await engine.call(cuts.of_all_groups(max_age_ms, due_ms))

@@ -379,9 +379,8 @@ def test_the_reset_of_an_abandoned_connection_shortens_the_lease():
     assert contest.sure_for_ms > HANGUP_MS
     engine = Engine(contest.core.settings)
     engine._lingering, engine._turn = {contest.core: abandoned}, contest.turn
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("quorate.client.driver.now_ms", lambda: contest.now_ms)
-        engine.on_closed(abandoned, "reset", by_node=False)
+    engine.now_ms = lambda: contest.now_ms
+    engine.on_closed(abandoned, "reset", by_node=False)
     assert contest.sure_for_ms < HANGUP_MS
 
 

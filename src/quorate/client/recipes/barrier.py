@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from quorate.client.clock import due
 from quorate.client.core.parties import PartyCore
 from quorate.client.engine import Engine
 
@@ -32,7 +31,7 @@ class Barrier:
                 the withdrawal within 2 s, an ``ExpiredMeanwhile`` if the session or znode is gone.
         """
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
-        await self._engine.meet(self._party(wait=timeout_ms != 0), due(timeout_ms))
+        await self._engine.meet(self._party(wait=timeout_ms != 0), self._engine.due(timeout_ms))
 
     async def __aenter__(self) -> None:
         await self.wait()

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 from quorate.client.address import encode_path
 from quorate.client.caching import ADVICE, Caching
-from quorate.client.clock import due, left, now_ms
 from quorate.client.core.cache import Writer
 from quorate.client.core.requests import encode_acl
 from quorate.client.driver import LOOK_MS
@@ -24,7 +23,6 @@ from quorate.client.errors import (
     TimedOutUnreachable,
     shown_path,
 )
-from quorate.client.naming import own_note
 from quorate.client.recipes.hold import Hold
 from quorate.client.recipes.inheriting import resolved
 from quorate.client.transaction import Result, Transaction
@@ -56,11 +54,11 @@ class Cache:
             Unreachable: the copy may be stale, and no node answers in time.
         """
         self._caching.require_open()
-        core, engine, due_ms = self._caching.core, self._engine, due(timeout_ms)
+        core, engine, due_ms = self._caching.core, self._engine, self._engine.due(timeout_ms)
         if core is not None and not engine.is_forked and core.core in engine.cores:
-            if now_ms() - core.core.now_ms > 2 * LOOK_MS:
+            if self._engine.now_ms() - core.core.now_ms > 2 * LOOK_MS:
                 await engine.sleep(0)  # a caller that polls would keep the client from a recall
-            if (copy := core.copy) is not None and copy.is_valid(now_ms()):
+            if (copy := core.copy) is not None and copy.is_valid(self._engine.now_ms()):
                 return copy.znode
         return await engine.with_driver(partial(self._caching.read, due_ms))
 
@@ -76,7 +74,7 @@ class Cache:
 
         Without a condition, a missing znode is created, with its parents.
         """
-        path, due_ms = self.path, due(timeout_ms)
+        path, due_ms = self.path, self._engine.due(timeout_ms)
         while True:
             try:
                 return await self._write(
@@ -101,7 +99,7 @@ class Cache:
         try:
             await self._write(
                 lambda it: it.delete(self.path, version=version, if_unchanged=if_unchanged),
-                due(timeout_ms),
+                self._engine.due(timeout_ms),
             )
         except NoNode:
             if not missing_ok:
@@ -110,7 +108,7 @@ class Cache:
     async def _create(self, data: bytes, due_ms: int | None) -> Stat:
         unrooted = type(self._client)(self._engine)  # the znode may be the chroot itself
         parent = self._wire_path.decode().rpartition("/")[0] or "/"
-        await unrooted.ensure(parent, acl=self._acl, timeout_ms=left(due_ms))
+        await unrooted.ensure(parent, acl=self._acl, timeout_ms=self._engine.left(due_ms))
         acl = await resolved(self._engine, self._acl, self._wire_path, self.path, due_ms)
         created = await self._write(lambda it: it.create(self.path, data, acl=acl), due_ms)
         return created.stat
@@ -120,11 +118,11 @@ class Cache:
         add(self._client.transaction())  # a bad argument raises before any cache is disturbed
         while True:
             self._caching.require_open()
-            writer = Writer(self._wire_path, own_note(), self._engine.detach)
+            writer = Writer(self._wire_path, self._engine.own_note(), self._engine.detach)
             try:
                 if await self._gets_turn(writer, due_ms):
-                    hold = Hold(self._engine, writer)
-                    async with self._client.transaction(under=hold, timeout_ms=left(due_ms)) as it:
+                    hold, left_ms = Hold(self._engine, writer), self._engine.left(due_ms)
+                    async with self._client.transaction(under=hold, timeout_ms=left_ms) as it:
                         result = add(it)
                     return result.value
             except HoldLostBefore:
@@ -137,7 +135,7 @@ class Cache:
         where = f"{shown_path(self.path)} was not written"
         try:
             return await self._engine.enter(
-                writer, due_ms or due(self._engine.core.settings.request_timeout_ms)
+                writer, due_ms or self._engine.due(self._engine.core.settings.request_timeout_ms)
             )
         except NoAuth as error:
             raise NoAuth(f"{where}: {error}; {ADVICE}", error.path) from None

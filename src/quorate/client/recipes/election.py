@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
 from quorate.client.caller import checked_work
+from quorate.client.engine import Engine
 from quorate.client.errors import (
     ClientClosed,
     ConnectionLost,
@@ -30,9 +31,9 @@ T = TypeVar("T")
 class Election:
     """Made by ``Client.election``. Candidates call ``run``; any client can ask who leads."""
 
-    def __init__(self, client: Client, lock: Lock) -> None:
+    def __init__(self, client: Client, engine: Engine, lock: Lock) -> None:
         self.path: str = lock.path
-        self._client = client
+        self._client, self._engine = client, engine
         self._lock = lock
 
     async def run(self, work: Callable[[Hold], Awaitable[T]]) -> T:
@@ -64,7 +65,7 @@ class Election:
 
     def leaders(self) -> Changes[Contender | None]:
         """The leader now and after every change."""
-        return Changes(self._client.watch(self.path), self.leader)
+        return Changes(self._engine, self._client.watch(self.path), self.leader)
 
 
 def _comes_with_a_loss(error: Exception) -> bool:

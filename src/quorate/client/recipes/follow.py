@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
-from quorate.client.clock import due, left
+from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed, NoNode, Unreachable
 from quorate.client.values import Contender, Znode
 from quorate.client.watch import Watch
@@ -29,11 +29,12 @@ class Changes(Generic[T]):
 
     def __init__(
         self,
+        engine: Engine,
         watch: Watch,
         read: Callable[..., Awaitable[T]],
         key: Callable[[T], object] = lambda value: value,
     ) -> None:
-        self._watch = watch
+        self._engine, self._watch = engine, watch
         self._read = read
         self._key = key
         self._last = object()
@@ -46,14 +47,14 @@ class Changes(Generic[T]):
             TimedOut: none came within ``timeout_ms``; the iterator goes on.
             ClientClosed: the iterator or its client is closed.
         """
-        due_ms = due(timeout_ms)
+        due_ms = self._engine.due(timeout_ms)
         while True:
             if not self._is_stale:
-                await self._watch.next(timeout_ms=left(due_ms))
+                await self._watch.next(timeout_ms=self._engine.left(due_ms))
                 self._is_stale = True
             try:
-                await self._watch.skip(timeout_ms=left(due_ms))
-                value = await self._read(timeout_ms=left(due_ms))
+                await self._watch.skip(timeout_ms=self._engine.left(due_ms))
+                value = await self._read(timeout_ms=self._engine.left(due_ms))
             except Unreachable:
                 continue
             self._is_stale = False

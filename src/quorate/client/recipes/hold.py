@@ -5,7 +5,6 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable
 
-from quorate.client.clock import due, now_ms
 from quorate.client.core.contender import ContenderCore
 from quorate.client.engine import Engine
 from quorate.errors import UsageError
@@ -38,7 +37,7 @@ class Hold:
     def sure_for_ms(self) -> int:
         """How long the hold would last if the service stopped answering now."""
         is_inherited = self.engine.is_forked or self.contender.core not in self.engine.cores
-        return 0 if is_inherited else self.contender.sure_for_ms(now_ms())
+        return 0 if is_inherited else self.contender.sure_for_ms(self.engine.now_ms())
 
     @property
     def lost(self) -> str:
@@ -54,7 +53,9 @@ class Hold:
 
     async def wait_over(self, *, timeout_ms: float | None = None) -> bool:
         """Wait until the hold is lost or released; return False if it outlasts the timeout."""
-        return await self.engine.until(self.contender, lambda: not self.is_sure, due(timeout_ms))
+        return await self.engine.until(
+            self.contender, lambda: not self.is_sure, self.engine.due(timeout_ms)
+        )
 
     async def release(self) -> None:
         """Let the next contender hold; harmless if the hold is over.

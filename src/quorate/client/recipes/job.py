@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from functools import partial
 from typing import Final, Self, get_args
 from weakref import WeakValueDictionary
 
-from quorate.client.clock import due, now_ms
 from quorate.client.core.agenda import Missed
 from quorate.client.core.job import JobCore
 from quorate.client.core.participant import Stage
@@ -16,7 +14,6 @@ from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed, QuotaExceeded, shown_path
 from quorate.client.job_work import Work, check_work
 from quorate.client.job_worker import JobWorker, to_the_end
-from quorate.client.naming import own_note
 from quorate.client.placement import core_of
 from quorate.client.schedule import Schedule
 from quorate.client.values import AclEntry, State
@@ -49,8 +46,10 @@ class Job:
             raise UsageError(f'missed is "once", "all" or "skip", not {missed!r}')
         self.path = path
         self._engine, self._work, self._note = engine, work, note
-        self._new_core = partial(JobCore, path, schedule, missed, _wall_ms, root=root, acl=acl)
-        self._new_core(note=own_note(note))  # validates the arguments
+        self._new_core = partial(
+            JobCore, path, schedule, missed, engine.wall_ms, root=root, acl=acl
+        )
+        self._new_core(note=engine.own_note(note))  # validates the arguments
         self._worker: JobWorker | None = None
 
     async def open(self) -> Self:
@@ -68,8 +67,9 @@ class Job:
             raise UsageError(
                 f"the job {shown_path(self.path)} is open already; give each job its own path"
             )
-        job = self._new_core(note=own_note(self._note))
-        await self._engine.until(job, lambda: False, due(0))  # raises unless the client is usable
+        job = self._new_core(note=self._engine.own_note(self._note))
+        # A wait that ends at once, and raises unless the caller may use the client.
+        await self._engine.until(job, lambda: False, self._engine.due(0))
         self._worker = JobWorker(self._engine, job, self._work)
         _WORKERS[self._engine, self.path] = self._worker
         try:
@@ -99,9 +99,9 @@ class Job:
 
     def _answer_due_ms(self, job: JobCore) -> int | None:
         """Wait unless the job's group is down; a session there may be opening just now."""
-        front = self._engine.front
-        states = [each.state_at(now_ms()) for each in (front, core_of(front, job.wire_parent))]
-        return due(ANSWER_MS if State.CONNECTED in states else 0)
+        front, now_ms = self._engine.front, self._engine.now_ms()
+        states = [each.state_at(now_ms) for each in (front, core_of(front, job.wire_parent))]
+        return self._engine.due(ANSWER_MS if State.CONNECTED in states else 0)
 
     async def __aenter__(self) -> Self:
         return await self.open()
@@ -112,7 +112,3 @@ class Job:
 
 def _is_decided(job: JobCore) -> bool:
     return job.is_admitted or (job.error or job.refusal) is not None
-
-
-def _wall_ms() -> int:
-    return time.time_ns() // 1_000_000

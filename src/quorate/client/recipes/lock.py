@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 
 from quorate.client.address import join
 from quorate.client.caller import check_decorated, checked_work
-from quorate.client.clock import due, left, now_ms
 from quorate.client.core.contender import ContenderCore
 from quorate.client.engine import Engine
 from quorate.client.errors import (
@@ -124,9 +123,9 @@ class Lock(Blocks):
             raise UsageError(
                 f"the job {shown_path(self.path)} holds its path; give the lock another one"
             )
-        due_ms = due(timeout_ms)
+        due_ms = self._engine.due(timeout_ms)
         if due_ms is None and not wait:  # the search after an unanswered create has no limit
-            due_ms = now_ms() + 2 * self._engine.core.settings.request_timeout_ms
+            due_ms = self._engine.now_ms() + 2 * self._engine.core.settings.request_timeout_ms
         while True:
             contender = self._contender(wait=wait)
             contender.worker = worker
@@ -170,8 +169,8 @@ class Lock(Blocks):
 
     async def _holders(self, contender: ContenderCore) -> list[Contender]:
         """Those that hold and exclude this contender; a long queue is not read."""
-        due_ms = due(INQUIRY_TIMEOUT_MS)
-        names = await self._client.children(self.path, timeout_ms=left(due_ms))
+        due_ms = self._engine.due(INQUIRY_TIMEOUT_MS)
+        names = await self._client.children(self.path, timeout_ms=self._engine.left(due_ms))
         places = [
             place
             for place in layout.queue(names, layout.EXCLUSIVE, layout.SHARED)
@@ -182,7 +181,7 @@ class Lock(Blocks):
         for place in (readers or places[: contender.permits])[:HOLDERS_MAX]:
             with suppress(NoNode):
                 path = join(self.path, place.name)
-                data, stat = await self._client.get(path, timeout_ms=left(due_ms))
+                data, stat = await self._client.get(path, timeout_ms=self._engine.left(due_ms))
                 if stat.is_ephemeral and not 0 < contender.fence < stat.fence:
                     holders.append(Contender(data, stat.fence))
         is_full = len(places) >= contender.permits and not (readers == places and contender.shared)

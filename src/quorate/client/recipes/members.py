@@ -6,11 +6,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Self
 
-from quorate.client.clock import due
 from quorate.client.core.parties import MemberCore
 from quorate.client.engine import Engine
 from quorate.client.errors import as_unknown
-from quorate.client.naming import noted
 from quorate.client.recipes.follow import Changes, read_queue
 from quorate.client.values import AclEntry
 from quorate.errors import DidNotHappen, UsageError
@@ -35,7 +33,7 @@ class Members:
         self, note: bytes | str | None = None, *, timeout_ms: float | None = None
     ) -> Membership:
         """Be a member during a block: ``async with members.join(b"10.0.0.7:80")``."""
-        return Membership(self._engine, noted(self._member, note), timeout_ms)
+        return Membership(self._engine, self._engine.noted(self._member, note), timeout_ms)
 
     async def get(self, *, timeout_ms: float | None = None) -> list[bytes]:
         """The members' notes, in the order in which they joined."""
@@ -44,7 +42,7 @@ class Members:
 
     def changes(self) -> Changes[list[bytes]]:
         """The members' notes now and after every change."""
-        return Changes(self._client.watch(self.path), self.get, key=tuple)
+        return Changes(self._engine, self._client.watch(self.path), self.get, key=tuple)
 
 
 class Membership:
@@ -62,7 +60,7 @@ class Membership:
         """Join. ``async with`` does this, and leaves at the end."""
         if self._member is not None and not self._member.wants_out:
             raise UsageError("this member has joined already; call join() for another one")
-        due_ms = due(self._timeout_ms)
+        due_ms = self._engine.due(self._timeout_ms)
         member = self._member = self._new_member()
         try:
             await self._engine.enter(member, due_ms)

@@ -11,7 +11,6 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, cast
 
 from quorate.client import replica_host
-from quorate.client.clock import due, left, now_ms
 from quorate.client.core.merging.ledger import TURN_ROWS
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.participant import Stage
@@ -73,7 +72,7 @@ class Replica(Generic[T]):
         shapes_of(cls)
         self.path, self._cls = path, cls
         self._client, self._engine, self._shared = client, engine, shared
-        self._new_core = partial(replica_host.new_replica, cls, path, every_ms, root, acl)
+        self._new_core = partial(replica_host.new_replica, engine, cls, path, every_ms, root, acl)
         self._opened: ReplicaCore | None = None
         self._state: T | None = None
 
@@ -123,13 +122,13 @@ class Replica(Generic[T]):
     async def _begin(self, core: ReplicaCore, due_ms: int | None = None) -> None:
         """Wait for the committed state: it may be sealed, or beyond a limit."""
         self._engine.share(core)
-        limit_ms = now_ms() + ANSWER_MS
+        limit_ms = self._engine.now_ms() + ANSWER_MS
         await self._engine.until(core, partial(_has_begun, core), min(limit_ms, due_ms or limit_ms))
         if core.ledger.joined:  # a large value takes longer
             await self._engine.until(core, partial(_has_caught_up, core), due_ms)
         if (error := core.error or core.refusal) is not None and not core.was_granted:
             raise copy(error)
-        core.has_waited |= core.was_granted or now_ms() >= limit_ms or due_ms is None
+        core.has_waited |= core.was_granted or self._engine.now_ms() >= limit_ms or due_ms is None
 
     def disown(self) -> None:
         """Let go of the parent's replica; a fork calls this in the child."""
@@ -165,7 +164,9 @@ class Replica(Generic[T]):
             await self._flush(core, timeout_ms)
             self._forget(self._name, core)  # in an outage, it cannot leave yet
             if core.core.state is Connection.CONNECTED:
-                await self._engine.until(core, lambda: core.stage is Stage.OUT, due(ANSWER_MS))
+                await self._engine.until(
+                    core, lambda: core.stage is Stage.OUT, self._engine.due(ANSWER_MS)
+                )
 
     async def __aenter__(self) -> Self:
         return await self.open()
@@ -182,7 +183,7 @@ class Replica(Generic[T]):
             Sealed: it is false of the final state.
             ClientClosed: the replica was closed first.
         """
-        due_ms = due(timeout_ms)
+        due_ms = self._engine.due(timeout_ms)
         core = await self._core(due_ms)
         while True:
             revision, is_over = core.ledger.revision, core.is_over
@@ -190,7 +191,7 @@ class Replica(Generic[T]):
                 return
             if is_over:
                 raise copy(core.ledger.state.store.refusal) or ClientClosed("the replica is closed")
-            if due_ms is not None and now_ms() >= due_ms:
+            if due_ms is not None and self._engine.now_ms() >= due_ms:
                 raise TimedOutBefore(f"{self.path}: the threshold was not reached in timeout_ms")
             await self._engine.until(core, partial(_has_news, core, revision), due_ms)
 
@@ -211,7 +212,7 @@ class Replica(Generic[T]):
 
     async def _send(self, core: ReplicaCore, timeout_ms: float | None) -> None:
         default_ms = self._engine.core.settings.request_timeout_ms
-        due_ms = due(default_ms if timeout_ms is None else timeout_ms)
+        due_ms = self._engine.due(default_ms if timeout_ms is None else timeout_ms)
         if not core.is_over:
             with suppress(ClientClosed):  # which has ended the replica
                 await self._engine.with_driver(partial(replica_host.flush, core, due_ms))
@@ -221,16 +222,17 @@ class Replica(Generic[T]):
         ledger = (self._begun() or self._new_core()).ledger
         with ledger.state.store.lock:
             unsaved, ledger.unsaved, ledger.is_in_doubt = ledger.unsaved, {}, False
-        return copy_of(self._cls, os.urandom(8).hex(), unsaved)  # no merge mistakes it for the path
+        name = self._engine.random.randbytes(8).hex()  # no merge mistakes it for the path
+        return copy_of(self._cls, name, unsaved)
 
     async def settled(self, *, timeout_ms: float | None = None) -> T:
         """Flush, and return a copy with all that any replica had flushed before this call.
 
         It begins no replica, and needs only the permission to read.
         """
-        due_ms = due(timeout_ms)
+        due_ms = self._engine.due(timeout_ms)
         await self.flush(timeout_ms=timeout_ms)
-        await self._client.sync(self.path, timeout_ms=left(due_ms))
+        await self._client.sync(self.path, timeout_ms=self._engine.left(due_ms))
         return await self._copy_of(await self._read(due_ms))
 
     async def seal(self, *, timeout_ms: float | None = None) -> T:
@@ -241,12 +243,13 @@ class Replica(Generic[T]):
         Raises:
             OutcomeUnknown: updates may be refused already; call it again to finish.
         """
-        due_ms = due(timeout_ms)
+        due_ms = self._engine.due(timeout_ms)
         core = await self._core(due_ms)
         try:
             await self._engine.until(core, partial(_has_begun, core), due_ms)
             while True:
-                await self._send(core, left(due_ms))  # first: its session may have ended
+                # Send the updates first: the replica's session may have ended.
+                await self._send(core, self._engine.left(due_ms))
                 request = core.exchange(SEAL, Delta())
                 request.due_ms = due_ms
                 if await self._engine.call(request):
@@ -268,7 +271,7 @@ class Replica(Generic[T]):
         return state.detached(is_sealed=rows.SEALED in stored)
 
     async def _read(self, due_ms: int | None) -> rows.Rows:
-        znode = await get_or_none(self._client, self.path, left(due_ms))
+        znode = await get_or_none(self._client, self.path, self._engine.left(due_ms))
         try:
             return {} if znode is None else rows.parse_whole(znode.data)
         except RemoteProtocolError:

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeVar, cast
 
 from quorate.client.address import encode_path
-from quorate.client.clock import due, left, now_ms
 from quorate.client.core import calls, requests
 from quorate.client.engine import Engine
 from quorate.client.errors import NoNode, TimedOutBefore, Unsupported, shown_path
@@ -39,9 +37,6 @@ ACTIVATION_MS: Final = 10_000
 _POLL_MS: Final = 25
 _PAUSE_MIN_MS: Final = 25
 _PAUSE_MAX_MS: Final = 1_000
-_JITTER: Final = (
-    random.SystemRandom()
-)  # leaves the program's own sequence alone, and survives a fork
 
 
 class ObjectLink:
@@ -60,7 +55,7 @@ class ObjectLink:
     ) -> None:
         if reads not in ("linearizable", "local"):
             raise UsageError(f'reads is "linearizable" or "local", not {reads!r}')
-        due(timeout_ms)  # refuses a wrong value now
+        engine.due(timeout_ms)  # refuses a wrong value now
         self.path = path
         self._client, self._engine, self._root = client, engine, root
         self._wire_path = encode_path(path, root)
@@ -83,7 +78,9 @@ class ObjectLink:
                 parent = self.path.rpartition("/")[0] or "/"
                 if self.path == "/":
                     raise
-                await self._client.ensure(parent, acl=self._acl, timeout_ms=left(due_ms))
+                await self._client.ensure(
+                    parent, acl=self._acl, timeout_ms=self._engine.left(due_ms)
+                )
                 continue
             except (DidNotHappen, UsageError):
                 raise
@@ -115,7 +112,7 @@ class ObjectLink:
         await self._engine.finish(parked, due_ms)
         if parked.refusal is not None and parked.answer[:1] in (WITHDRAWN, FAILED):
             raise parked.refusal
-        if parked.answer == WITHDRAWN and left(due_ms) == 0:
+        if parked.answer == WITHDRAWN and self._engine.left(due_ms) == 0:
             raise TimedOutBefore(f"call {shown_path(self.path)}: still waiting after timeout_ms")
         return parked.answer
 
@@ -147,9 +144,10 @@ class ObjectLink:
             await self._wait_for_class(name, due_ms)
             return pause_ms
         next_ms = min(2 * pause_ms, _PAUSE_MAX_MS)
-        drawn_ms, left_ms = _JITTER.randint(next_ms // 2, next_ms), left(due_ms)
+        drawn_ms = self._engine.random.randint(next_ms // 2, next_ms)
+        left_ms = self._engine.left(due_ms)
         await self._engine.sleep(drawn_ms if left_ms is None else min(drawn_ms, left_ms))
-        if left_ms is not None and (drawn_ms >= left_ms or left(due_ms) == 0):
+        if left_ms is not None and (drawn_ms >= left_ms or self._engine.left(due_ms) == 0):
             reason = answer[len(LATER) :].decode(errors="replace")
             raise TimedOutBefore(
                 f"call {shown_path(self.path)}: not run within timeout_ms: {reason}"
@@ -157,12 +155,12 @@ class ObjectLink:
         return next_ms
 
     async def _wait_for_class(self, name: bytes, due_ms: int | None) -> None:
-        until_ms = now_ms() + ACTIVATION_MS
+        until_ms = self._engine.now_ms() + ACTIVATION_MS
         while (answer := await self._ask(name, DESCRIBE, due_ms))[:1] != RESULT:
             reason = answer[1:].decode(errors="replace")
             if answer[:1] == FAILED:
                 raise CallFailed(f"{name.decode()}: {reason}")
-            if now_ms() >= until_ms:
+            if self._engine.now_ms() >= until_ms:
                 raise CallFailed(f"{name.decode()} is not active: {reason or 'it is retired'}")
             await self._engine.sleep(_POLL_MS)
 
@@ -172,7 +170,7 @@ class ObjectLink:
             raise Unsupported(
                 f"call {shown_path(self.path)}: this service has no replicated objects", self.path
             )
-        return None if self._timeout_ms is None else due(self._timeout_ms)
+        return None if self._timeout_ms is None else self._engine.due(self._timeout_ms)
 
 
 class Handle(Generic[T]):

@@ -10,7 +10,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
 from quorate.client.address import encode_path
-from quorate.client.clock import due, left, now_ms
 from quorate.client.core.session import SessionCore
 from quorate.client.decoding import Decoding, Reading
 from quorate.client.engine import Engine
@@ -59,9 +58,9 @@ class Setting(Changes[T]):
 
     def __init__(self, client: Client, engine: Engine, decoding: Decoding[T], root: str) -> None:
         reader = _Reader(client, decoding)
-        super().__init__(client.watch(decoding.path), reader.read, reader.key)
+        super().__init__(engine, client.watch(decoding.path), reader.read, reader.key)
         self.path, self._wire_path = decoding.path, encode_path(decoding.path, root)
-        self._client, self._engine, self._decoding = client, engine, decoding
+        self._client, self._decoding = client, decoding
         self._copy: _Copy[T] | None = None
         self._is_closed = False
 
@@ -78,7 +77,7 @@ class Setting(Changes[T]):
         copy, state = self._copy, self._client.state
         if self._is_closed:
             raise ClientClosed(f"the setting {shown_path(self.path)} is closed")
-        due_ms = due(REFRESH_TIMEOUT_MS if copy and timeout_ms is None else timeout_ms)
+        due_ms = self._engine.due(REFRESH_TIMEOUT_MS if copy and timeout_ms is None else timeout_ms)
         router, watch = self._engine.router, None
         milestones = 0 if router is None else router.milestones
         if copy and copy.core is self._engine.core and state is not State.CLOSED:
@@ -89,9 +88,9 @@ class Setting(Changes[T]):
         try:
             if watch is None:
                 watch = self._client.watch(self.path)
-                await watch.skip(timeout_ms=left(due_ms))
+                await watch.skip(timeout_ms=self._engine.left(due_ms))
             event = watch.last_unread
-            znode = await get_or_none(self._client, self.path, left(due_ms))
+            znode = await get_or_none(self._client, self.path, self._engine.left(due_ms))
         except (Unreachable, TimedOut):
             if copy is None:
                 raise
@@ -103,10 +102,10 @@ class Setting(Changes[T]):
 
     def _is_reachable(self) -> bool:
         """An outage of another group is no reason to return an old value."""
-        core = core_of(self._engine.front, self._wire_path)
-        if core.sibling is not None and now_ms() - core.sibling.opened_ms < REFRESH_TIMEOUT_MS:
+        core, now_ms = core_of(self._engine.front, self._wire_path), self._engine.now_ms()
+        if core.sibling is not None and now_ms - core.sibling.opened_ms < REFRESH_TIMEOUT_MS:
             return True  # the path has moved there, and the session is still connecting
-        return core.state_at(now_ms()) is State.CONNECTED
+        return core.state_at(now_ms) is State.CONNECTED
 
     async def close(self) -> None:
         """Stop following."""

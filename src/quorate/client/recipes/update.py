@@ -5,11 +5,9 @@ Only a refused write is retried. One with an unknown outcome raises, so no chang
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from quorate.client.clock import left, now_ms
 from quorate.client.core.draft import BACKOFF_MS_MAX
 from quorate.client.engine import Engine
 from quorate.client.errors import BadVersion, NodeExists, NoNode, Refused, Unsupported, UsageError
@@ -41,9 +39,9 @@ class Updater:
         """Read, change and write until no other client was faster."""
         backoff_ms = 1
         while True:
-            old = await get_or_none(client, path, left(due_ms))
+            old = await get_or_none(client, path, self._engine.left(due_ms))
             data = change(None if old is None else old.data)
-            timeout_ms = left(due_ms)
+            timeout_ms = self._engine.left(due_ms)
             try:
                 if old is not None:
                     return Znode(data, await self._replace(client, path, old, data, due_ms))
@@ -53,7 +51,7 @@ class Updater:
                 return Znode(data, created.stat)
             except (BadVersion, NodeExists, NoNode):
                 # Without a backoff, n writers would need n * n / 2 attempts.
-                wait_ms = secrets.randbelow(backoff_ms)
+                wait_ms = self._engine.random.randrange(backoff_ms)
                 await self._engine.sleep(
                     wait_ms if timeout_ms is None else min(wait_ms, timeout_ms)
                 )
@@ -62,11 +60,12 @@ class Updater:
     async def _replace(
         self, client: Client, path: str, old: Znode, data: bytes, due_ms: int | None
     ) -> Stat:
-        if now_ms() >= self._versions_until_ms:
+        left = self._engine.left
+        if self._engine.now_ms() >= self._versions_until_ms:
             try:
                 return await client.set(path, data, if_unchanged=old, timeout_ms=left(due_ms))
             except Unsupported:
-                self._versions_until_ms = now_ms() + VERSIONS_MS
+                self._versions_until_ms = self._engine.now_ms() + VERSIONS_MS
             except UsageError as error:  # the data may just fit without the condition
                 if isinstance(error, Refused):
                     raise

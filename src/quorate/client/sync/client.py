@@ -14,7 +14,6 @@ from quorate.client.address import (
     milliseconds,
     positive,
 )
-from quorate.client.clock import due, left, now_ms
 from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.draft import condition_of, conditional
@@ -32,7 +31,7 @@ from quorate.client.errors import (
     as_unknown,
     shown_path,
 )
-from quorate.client.naming import keyed, noted
+from quorate.client.naming import keyed
 from quorate.client.placement import Groups, groups_of, require_no_shard, within_shard
 from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
@@ -97,6 +96,7 @@ class Client:
     def __init__(self, engine: Engine, root: str = "") -> None:
         self._engine = engine
         self._root = root
+        self._due, self._left = engine.due, engine.left
         self._updater = Updater(engine)
         self._replicas: dict[Any, ReplicaCore] = {}
 
@@ -136,7 +136,8 @@ class Client:
     @property
     def state(self) -> State:
         """Whether the client is connected."""
-        return State.CLOSED if self._engine.is_forked else self._engine.front.state_at(now_ms())
+        engine = self._engine
+        return State.CLOSED if engine.is_forked else engine.front.state_at(engine.now_ms())
 
     @property
     def _entry(self) -> SessionCore:
@@ -222,7 +223,7 @@ class Client:
         Raises:
             NoNode: there is no such znode.
         """
-        due_ms = due(timeout_ms)
+        due_ms = self._due(timeout_ms)
         names = self.children(path, timeout_ms=timeout_ms)
         paths = [join(path, name) for name in names]
         asked = [requests.get(encode_path(each, self._root), each) for each in paths]
@@ -242,8 +243,8 @@ class Client:
         Raises:
             NoNode: there is no such znode.
         """
-        due_ms = due(timeout_ms)
-        names = self.children(path, timeout_ms=left(due_ms))
+        due_ms = self._due(timeout_ms)
+        names = self.children(path, timeout_ms=self._left(due_ms))
         found: list[str] = []
         level = [join(path, name) for name in names]
         while level:
@@ -341,11 +342,11 @@ class Client:
             NodeExists: the znode already exists.
             NoNode: its parent is missing.
         """
-        due_ms = due(timeout_ms)
+        due_ms = self._due(timeout_ms)
         wire_path = encode_path(path, self._root, sequential=sequential)
         if acl is not OPEN_ACL and inherits(acl):
             if make_parents:
-                self.ensure(path[: path.rfind("/")] or "/", acl=acl, timeout_ms=left(due_ms))
+                self.ensure(path[: path.rfind("/")] or "/", acl=acl, timeout_ms=self._left(due_ms))
             acl = resolved(self._engine, acl, wire_path, path, due_ms)
         part = requests.create_part(
             wire_path,
@@ -357,12 +358,12 @@ class Client:
             ttl_ms=ttl_ms,
         )
         try:
-            created, stat = self._call(requests.create(part, wire_path, path), left(due_ms))
+            created, stat = self._call(requests.create(part, wire_path, path), self._left(due_ms))
         except NoNode:
             if not make_parents:
                 raise
-            self.ensure(path[: path.rfind("/")] or "/", acl=acl, timeout_ms=left(due_ms))
-            created, stat = self._call(requests.create(part, wire_path, path), left(due_ms))
+            self.ensure(path[: path.rfind("/")] or "/", acl=acl, timeout_ms=self._left(due_ms))
+            created, stat = self._call(requests.create(part, wire_path, path), self._left(due_ms))
         return Created(created[len(self._root) :], stat)
 
     def ensure(
@@ -372,14 +373,14 @@ class Client:
 
         Ancestors that it has created remain if the call fails.
         """
-        due_ms = due(timeout_ms)
+        due_ms = self._due(timeout_ms)
         if path == "/" and not self._root:
             return
         wire_path = encode_path(path, self._root).decode()
         names = wire_path[1:].split("/")
         above = ["/" + "/".join(names[: end + 1]) for end in range(len(names))]
         if inherits(acl):
-            ensure_inheriting(Client(self._engine), above, acl, due_ms)
+            ensure_inheriting(Client(self._engine), self._engine, above, acl, due_ms)
             return
         router = self._engine.router
         near = above if router is None else within_shard(router, above)
@@ -392,7 +393,7 @@ class Client:
         # Without CREATE permission on the parent the error is NoAuth, even if the znode exists.
         if isinstance(last, NoAuth):
             try:
-                if self.exists(path, timeout_ms=left(due_ms)) is not None:
+                if self.exists(path, timeout_ms=self._left(due_ms)) is not None:
                     return
             except NoAuth:  # only a znode that exists can deny READ
                 return
@@ -472,7 +473,7 @@ class Client:
             NotEmpty: it has children.
             Unsupported: the service does not know ``if_unchanged``.
         """
-        due_ms = due(timeout_ms)
+        due_ms = self._due(timeout_ms)
         wire_path = encode_path(path, self._root)
         condition = None if if_unchanged is None else condition_of(wire_path, path, if_unchanged)
         has_started = False
@@ -481,8 +482,8 @@ class Client:
                 request = requests.delete(wire_path, path, version)
                 try:
                     if condition is None:
-                        return self._call(request, left(due_ms))
-                    return self._call_if(condition, request, left(due_ms))
+                        return self._call(request, self._left(due_ms))
+                    return self._call_if(condition, request, self._left(due_ms))
                 except NotEmpty:
                     if not recursive:
                         raise
@@ -511,7 +512,7 @@ class Client:
     ) -> list[Any]:
         """Delete a znode's descendants, deepest first; return the outcome for each."""
         try:
-            below = self.descendants(path, timeout_ms=left(due_ms))
+            below = self.descendants(path, timeout_ms=self._left(due_ms))
         except NoNode:
             return []
         asked: list[requests.Request[Any]]
@@ -563,14 +564,14 @@ class Client:
         spread that was interrupted is completed. Otherwise a path that is spread already stays as
         it is, unless ``even`` asks for equal shares again.
         """
-        self._reshard("spread", path, SPREAD, due(timeout_ms), even=even)
+        self._reshard("spread", path, SPREAD, self._due(timeout_ms), even=even)
 
     def place(self, path: str, *, group: int, timeout_ms: float | None = None) -> None:
         """Let this group own a path and all that is below it; idempotent.
 
         A missing path is created, with its parents. On a single cluster nothing else happens.
         """
-        self._reshard("place", path, positive("group", group), due(timeout_ms))
+        self._reshard("place", path, positive("group", group), self._due(timeout_ms))
 
     def move(
         self,
@@ -596,18 +597,18 @@ class Client:
         from quorate.client.core.routing.reshard import ranges_in  # noqa: PLC0415 - for groups
 
         chosen = b"" if ranges is None else ranges_in(ranges)
-        self._reshard("move", path, positive("group", group), due(timeout_ms), chosen, force)
+        self._reshard("move", path, positive("group", group), self._due(timeout_ms), chosen, force)
 
     def group_of(self, path: str, *, timeout_ms: float | None = None) -> int:
         """The group that owns a path, whether or not it exists; 1 on a single cluster."""
         wire_path = encode_path(path, self._root)
-        meet_service(self._engine, due(timeout_ms))
+        meet_service(self._engine, self._due(timeout_ms))
         router = self._engine.router
         return ROOT_GROUP if router is None else router.group_of(wire_path)
 
     def groups(self, *, timeout_ms: float | None = None) -> Groups:
         """The groups with their servers, and the placed and spread paths."""
-        meet_service(self._engine, due(timeout_ms))
+        meet_service(self._engine, self._due(timeout_ms))
         return groups_of(self._engine.core, self._engine.router, self._root)
 
     def _reshard(
@@ -628,9 +629,9 @@ class Client:
         if (router := self._engine.router) is not None:
             reshard.require_possible(router, request)
         if name != "move":
-            self.ensure(path, timeout_ms=left(due_ms))
+            self.ensure(path, timeout_ms=self._left(due_ms))
         if router is not None:
-            self._call(reshard.errand(request, **options), left(due_ms))
+            self._call(reshard.errand(request, **options), self._left(due_ms))
 
     # ---- recipes (docs/locks.md) ---------------------------------------------------------------
 
@@ -664,7 +665,7 @@ class Client:
             shared=shared,
             delay_ms=milliseconds("delay_ms", delay_ms, 0),
         )
-        return Lock(self, self._engine, noted(contender, note), timeout_ms)
+        return Lock(self, self._engine, self._engine.noted(contender, note), timeout_ms)
 
     def semaphore(
         self,
@@ -681,7 +682,7 @@ class Client:
         contender = partial(
             ContenderCore, keyed(path, key), root=self._root, acl=acl, permits=permits
         )
-        return Lock(self, self._engine, noted(contender, note), timeout_ms)
+        return Lock(self, self._engine, self._engine.noted(contender, note), timeout_ms)
 
     def election(
         self,
@@ -692,7 +693,7 @@ class Client:
         acl: Sequence[AclEntry] = OPEN_ACL,
     ) -> Election:
         """Elect one leader: ``client.election("/a").run(work)``. See ``lock``."""
-        return Election(self, self.lock(path, note=note, delay_ms=delay_ms, acl=acl))
+        return Election(self, self._engine, self.lock(path, note=note, delay_ms=delay_ms, acl=acl))
 
     def job(
         self,
@@ -771,7 +772,9 @@ class Client:
             default: the value while the znode is missing, and until the first good value.
         """
         if kind is None and decode is None and default is None:
-            return Changes(self.watch(path), partial(get_or_none, self, path), key=last_change)
+            return Changes(
+                self._engine, self.watch(path), partial(get_or_none, self, path), key=last_change
+            )
         return Setting(self, self._engine, Decoding(path, kind, decode, default), self._root)
 
     def cache(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> Cache:
@@ -798,7 +801,7 @@ class Client:
         A missing znode is created, with its parents, from ``change(None)``. ``change`` is called
         again whenever another client wrote first.
         """
-        return self._updater.update(self, path, change, acl, due(timeout_ms))
+        return self._updater.update(self, path, change, acl, self._due(timeout_ms))
 
     def counter(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> Counter:
         """A shared integer that starts at 0: ``client.counter("/orders").add(1)``."""
@@ -935,13 +938,13 @@ class Client:
             NoNode: there is no such znode.
             BadVersion: the list was changed since.
         """
-        wire_path, due_ms = encode_path(path, self._root), due(timeout_ms)
+        wire_path, due_ms = encode_path(path, self._root), self._due(timeout_ms)
         acl = resolved(self._engine, acl, wire_path, path, due_ms)
-        return self._call(requests.set_acl(wire_path, path, acl, version), left(due_ms))
+        return self._call(requests.set_acl(wire_path, path, acl, version), self._left(due_ms))
 
     def _call(self, request: requests.Request[T], timeout_ms: float | None) -> T:
         if timeout_ms is not None:
-            request.due_ms = due(timeout_ms)
+            request.due_ms = self._due(timeout_ms)
         return self._engine.call(request)
 
     def _call_if(
@@ -951,7 +954,7 @@ class Client:
         timeout_ms: float | None,
     ) -> T:
         multi = conditional(write, condition)
-        multi.due_ms = due(timeout_ms)
+        multi.due_ms = self._due(timeout_ms)
         return cast("T", (call_multi(self._engine, multi))[1])
 
     def _call_all(

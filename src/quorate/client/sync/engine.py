@@ -34,6 +34,7 @@ from quorate.client.core.requests import Request
 from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.driver import FORKED, Driver, Loop
+from quorate.client.environment import Environment
 from quorate.client.errors import ClientClosed
 from quorate.client.pairing import WORKS_FOR
 from quorate.client.sync.keeper import Keeper
@@ -49,7 +50,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-class Engine:
+class Engine(Environment):
     """Runs a client's sessions for blocking callers. ``Driver`` documents the methods."""
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import Any, Final
 
-from quorate.client.clock import due
+from quorate.client.clock import now_ms
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.log import work_logger
 from quorate.client.replica_host import flush
@@ -32,7 +32,7 @@ def _replicas_of(pid: int) -> weakref.WeakKeyDictionary[ReplicaCore, Any]:
     replicas: weakref.WeakKeyDictionary[ReplicaCore, Any] = weakref.WeakKeyDictionary()
 
     def flush_all(**_: object) -> None:
-        due_ms = due(EXIT_MS)
+        due_ms = now_ms() + EXIT_MS
         for replica, way in list(replicas.items()) if os.getpid() == pid else ():
             if not replica.is_over and (with_driver := way()):
                 try:

@@ -25,6 +25,7 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import Inbox
+from quorate.client.environment import Environment
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.loop_thread import LoopThread
 from quorate.client.values import State
@@ -43,7 +44,7 @@ def this_process() -> tuple[int, int]:
     return os.getpid(), len(_FORKS)
 
 
-class LazyEngine:
+class LazyEngine(Environment):
     """Stands for an ``Engine``, and passes each call to the engine of the right process."""
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> None:

@@ -7,12 +7,10 @@
 from __future__ import annotations
 
 import inspect
-import random
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Generic, Self, TypeVar
 
 from quorate.client.address import encode_path
-from quorate.client.clock import due, left, now_ms
 from quorate.client.core import requests
 from quorate.client.core.draft import Draft, Reruns, created_stat, is_doubtful
 from quorate.client.errors import (
@@ -36,7 +34,6 @@ from quorate.protocol.zookeeper import ErrorCode
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
-_JITTER: Final = random.SystemRandom()
 _OVER: Final = "this Transaction is over; use it only within its function or block"
 
 
@@ -88,7 +85,7 @@ class Transaction:
         self._results: list[Result[Any]] = []
 
     def _due_ms(self) -> int | None:
-        return due(self._timeout_ms)
+        return self._engine.due(self._timeout_ms)
 
     def _open_draft(self) -> Draft:
         return self._draft
@@ -325,21 +322,22 @@ def transact(
     given: object = function
     if not callable(given) or inspect.isgeneratorfunction(given):
         raise UsageError(f"transact takes a function without `yield`, not {function!r}")
-    due_ms = due(timeout_ms)
-    limit_ms = engine.core.settings.request_timeout_ms if due_ms is None else left(due_ms) or 0
-    reruns, conflict = Reruns(_JITTER, now_ms(), limit_ms), None
+    due_ms = engine.due(timeout_ms)
+    left_ms = engine.left(due_ms)
+    limit_ms = engine.core.settings.request_timeout_ms if left_ms is None else left_ms
+    reruns, conflict = Reruns(engine.random, engine.now_ms(), limit_ms), None
     while True:
         try:
             return _Run(engine, root, under, due_ms).run(function)
         except Conflict as error:
             conflict = error
         except TimedOutBefore as error:
-            if left(due_ms) != 0:
+            if engine.left(due_ms) != 0:
                 raise
             if conflict is None:
                 error.add_note("timeout_ms of transact includes the time that its function takes")
                 raise
-        if (pause_ms := reruns.pause_ms(now_ms())) is None:
+        if (pause_ms := reruns.pause_ms(engine.now_ms())) is None:
             limit = "request_timeout_ms" if due_ms is None else "timeout_ms"
             raise Conflict(
                 f"the transaction did not commit within {limit}; run {reruns.runs}: {conflict}"

@@ -6,7 +6,6 @@ from __future__ import annotations
 import weakref
 from typing import Self
 
-from quorate.client.clock import due
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.errors import ClientClosed, shown_path
 from quorate.client.sync.engine import Engine
@@ -40,7 +39,7 @@ class Watch:
             TimedOut: none came within ``timeout_ms``; the watch goes on.
             ClientClosed: the watch or its client is closed.
         """
-        due_ms = due(timeout_ms)
+        due_ms = self._engine.due(timeout_ms)
         self._open(due_ms)
         event = self._engine.next(self._inbox, due_ms)
         if event is None:
@@ -49,7 +48,7 @@ class Watch:
 
     def skip(self, *, timeout_ms: float | None = None) -> None:
         """Register the watch if necessary, and discard unread events: one read covers them all."""
-        self._open(due(timeout_ms))
+        self._open(self._engine.due(timeout_ms))
         self._inbox.items.clear()
 
     @property
@@ -106,7 +105,7 @@ class States:
 
     def next(self, *, timeout_ms: float | None = None) -> State:
         """Wait for the next state; raises as ``Watch.next`` does."""
-        state = self._engine.next(self._inbox, due(timeout_ms))
+        state = self._engine.next(self._inbox, self._engine.due(timeout_ms))
         if state is None:
             raise ClientClosed("this client is closed")
         return state

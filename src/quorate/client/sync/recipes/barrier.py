@@ -5,7 +5,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from quorate.client.clock import due
 from quorate.client.core.parties import PartyCore
 from quorate.client.sync.engine import Engine
 
@@ -33,7 +32,7 @@ class Barrier:
                 the withdrawal within 2 s, an ``ExpiredMeanwhile`` if the session or znode is gone.
         """
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
-        self._engine.meet(self._party(wait=timeout_ms != 0), due(timeout_ms))
+        self._engine.meet(self._party(wait=timeout_ms != 0), self._engine.due(timeout_ms))
 
     def __enter__(self) -> None:
         self.wait()

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 from quorate.client.address import encode_path
 from quorate.client.caching import ADVICE, Caching
-from quorate.client.clock import due, left, now_ms
 from quorate.client.core.cache import Writer
 from quorate.client.core.requests import encode_acl
 from quorate.client.driver import LOOK_MS
@@ -24,7 +23,6 @@ from quorate.client.errors import (
     TimedOutUnreachable,
     shown_path,
 )
-from quorate.client.naming import own_note
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.sync.recipes.inheriting import resolved
@@ -57,11 +55,11 @@ class Cache:
             Unreachable: the copy may be stale, and no node answers in time.
         """
         self._caching.require_open()
-        core, engine, due_ms = self._caching.core, self._engine, due(timeout_ms)
+        core, engine, due_ms = self._caching.core, self._engine, self._engine.due(timeout_ms)
         if core is not None and not engine.is_forked and core.core in engine.cores:
-            if now_ms() - core.core.now_ms > 2 * LOOK_MS:
+            if self._engine.now_ms() - core.core.now_ms > 2 * LOOK_MS:
                 engine.sleep(0)  # a caller that polls would keep the client from a recall
-            if (copy := core.copy) is not None and copy.is_valid(now_ms()):
+            if (copy := core.copy) is not None and copy.is_valid(self._engine.now_ms()):
                 return copy.znode
         return engine.with_driver(partial(self._caching.read, due_ms))
 
@@ -77,7 +75,7 @@ class Cache:
 
         Without a condition, a missing znode is created, with its parents.
         """
-        path, due_ms = self.path, due(timeout_ms)
+        path, due_ms = self.path, self._engine.due(timeout_ms)
         while True:
             try:
                 return self._write(
@@ -102,7 +100,7 @@ class Cache:
         try:
             self._write(
                 lambda it: it.delete(self.path, version=version, if_unchanged=if_unchanged),
-                due(timeout_ms),
+                self._engine.due(timeout_ms),
             )
         except NoNode:
             if not missing_ok:
@@ -111,7 +109,7 @@ class Cache:
     def _create(self, data: bytes, due_ms: int | None) -> Stat:
         unrooted = type(self._client)(self._engine)  # the znode may be the chroot itself
         parent = self._wire_path.decode().rpartition("/")[0] or "/"
-        unrooted.ensure(parent, acl=self._acl, timeout_ms=left(due_ms))
+        unrooted.ensure(parent, acl=self._acl, timeout_ms=self._engine.left(due_ms))
         acl = resolved(self._engine, self._acl, self._wire_path, self.path, due_ms)
         created = self._write(lambda it: it.create(self.path, data, acl=acl), due_ms)
         return created.stat
@@ -121,11 +119,11 @@ class Cache:
         add(self._client.transaction())  # a bad argument raises before any cache is disturbed
         while True:
             self._caching.require_open()
-            writer = Writer(self._wire_path, own_note(), self._engine.detach)
+            writer = Writer(self._wire_path, self._engine.own_note(), self._engine.detach)
             try:
                 if self._gets_turn(writer, due_ms):
-                    hold = Hold(self._engine, writer)
-                    with self._client.transaction(under=hold, timeout_ms=left(due_ms)) as it:
+                    hold, left_ms = Hold(self._engine, writer), self._engine.left(due_ms)
+                    with self._client.transaction(under=hold, timeout_ms=left_ms) as it:
                         result = add(it)
                     return result.value
             except HoldLostBefore:
@@ -138,7 +136,7 @@ class Cache:
         where = f"{shown_path(self.path)} was not written"
         try:
             return self._engine.enter(
-                writer, due_ms or due(self._engine.core.settings.request_timeout_ms)
+                writer, due_ms or self._engine.due(self._engine.core.settings.request_timeout_ms)
             )
         except NoAuth as error:
             raise NoAuth(f"{where}: {error}; {ADVICE}", error.path) from None

@@ -16,6 +16,7 @@ from quorate.client.errors import (
 )
 from quorate.client.log import work_logger
 from quorate.client.sync.caller import checked_work
+from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.follow import Changes
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.sync.recipes.lock import Lock
@@ -31,9 +32,9 @@ T = TypeVar("T")
 class Election:
     """Made by ``Client.election``. Candidates call ``run``; any client can ask who leads."""
 
-    def __init__(self, client: Client, lock: Lock) -> None:
+    def __init__(self, client: Client, engine: Engine, lock: Lock) -> None:
         self.path: str = lock.path
-        self._client = client
+        self._client, self._engine = client, engine
         self._lock = lock
 
     def run(self, work: Callable[[Hold], T]) -> T:
@@ -65,7 +66,7 @@ class Election:
 
     def leaders(self) -> Changes[Contender | None]:
         """The leader now and after every change."""
-        return Changes(self._client.watch(self.path), self.leader)
+        return Changes(self._engine, self._client.watch(self.path), self.leader)
 
 
 def _comes_with_a_loss(error: Exception) -> bool:

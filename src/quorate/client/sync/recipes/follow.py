@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
-from quorate.client.clock import due, left
 from quorate.client.errors import ClientClosed, NoNode, Unreachable
+from quorate.client.sync.engine import Engine
 from quorate.client.sync.watch import Watch
 from quorate.client.values import Contender, Znode
 from quorate.protocol import recipe_layout as layout
@@ -30,11 +30,12 @@ class Changes(Generic[T]):
 
     def __init__(
         self,
+        engine: Engine,
         watch: Watch,
         read: Callable[..., T],
         key: Callable[[T], object] = lambda value: value,
     ) -> None:
-        self._watch = watch
+        self._engine, self._watch = engine, watch
         self._read = read
         self._key = key
         self._last = object()
@@ -47,14 +48,14 @@ class Changes(Generic[T]):
             TimedOut: none came within ``timeout_ms``; the iterator goes on.
             ClientClosed: the iterator or its client is closed.
         """
-        due_ms = due(timeout_ms)
+        due_ms = self._engine.due(timeout_ms)
         while True:
             if not self._is_stale:
-                self._watch.next(timeout_ms=left(due_ms))
+                self._watch.next(timeout_ms=self._engine.left(due_ms))
                 self._is_stale = True
             try:
-                self._watch.skip(timeout_ms=left(due_ms))
-                value = self._read(timeout_ms=left(due_ms))
+                self._watch.skip(timeout_ms=self._engine.left(due_ms))
+                value = self._read(timeout_ms=self._engine.left(due_ms))
             except Unreachable:
                 continue
             self._is_stale = False

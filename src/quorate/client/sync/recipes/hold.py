@@ -6,7 +6,6 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable
 
-from quorate.client.clock import due, now_ms
 from quorate.client.core.contender import ContenderCore
 from quorate.client.sync.engine import Engine
 from quorate.errors import UsageError
@@ -39,7 +38,7 @@ class Hold:
     def sure_for_ms(self) -> int:
         """How long the hold would last if the service stopped answering now."""
         is_inherited = self.engine.is_forked or self.contender.core not in self.engine.cores
-        return 0 if is_inherited else self.contender.sure_for_ms(now_ms())
+        return 0 if is_inherited else self.contender.sure_for_ms(self.engine.now_ms())
 
     @property
     def lost(self) -> str:
@@ -55,7 +54,9 @@ class Hold:
 
     def wait_over(self, *, timeout_ms: float | None = None) -> bool:
         """Wait until the hold is lost or released; return False if it outlasts the timeout."""
-        return self.engine.until(self.contender, lambda: not self.is_sure, due(timeout_ms))
+        return self.engine.until(
+            self.contender, lambda: not self.is_sure, self.engine.due(timeout_ms)
+        )
 
     def release(self) -> None:
         """Let the next contender hold; harmless if the hold is over.

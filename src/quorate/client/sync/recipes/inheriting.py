@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from quorate.client.clock import left
 from quorate.client.core import requests
 from quorate.client.core.alarms import parent_of
 from quorate.client.errors import NoAuth, NodeExists
@@ -34,14 +33,14 @@ def resolved(
 
 
 def ensure_inheriting(
-    client: Client, paths: list[str], acl: Sequence[AclEntry], due_ms: int | None
+    client: Client, engine: Engine, paths: list[str], acl: Sequence[AclEntry], due_ms: int | None
 ) -> None:
     """Create those that are missing one by one: another client may make one with its own list."""
-    client.sync(paths[-1], timeout_ms=left(due_ms))
+    client.sync(paths[-1], timeout_ms=engine.left(due_ms))
     missing = []
     with suppress(NoAuth):  # only a znode that exists can deny READ
-        while paths and client.exists(paths[-1], timeout_ms=left(due_ms)) is None:
+        while paths and client.exists(paths[-1], timeout_ms=engine.left(due_ms)) is None:
             missing.append(paths.pop())
     for path in reversed(missing):
         with suppress(NodeExists):
-            client.create(path, acl=acl, timeout_ms=left(due_ms))
+            client.create(path, acl=acl, timeout_ms=engine.left(due_ms))

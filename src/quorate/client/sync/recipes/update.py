@@ -6,11 +6,9 @@ Only a refused write is retried. One with an unknown outcome raises, so no chang
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from quorate.client.clock import left, now_ms
 from quorate.client.core.draft import BACKOFF_MS_MAX
 from quorate.client.errors import BadVersion, NodeExists, NoNode, Refused, Unsupported, UsageError
 from quorate.client.sync.engine import Engine
@@ -42,9 +40,9 @@ class Updater:
         """Read, change and write until no other client was faster."""
         backoff_ms = 1
         while True:
-            old = get_or_none(client, path, left(due_ms))
+            old = get_or_none(client, path, self._engine.left(due_ms))
             data = change(None if old is None else old.data)
-            timeout_ms = left(due_ms)
+            timeout_ms = self._engine.left(due_ms)
             try:
                 if old is not None:
                     return Znode(data, self._replace(client, path, old, data, due_ms))
@@ -54,18 +52,19 @@ class Updater:
                 return Znode(data, created.stat)
             except (BadVersion, NodeExists, NoNode):
                 # Without a backoff, n writers would need n * n / 2 attempts.
-                wait_ms = secrets.randbelow(backoff_ms)
+                wait_ms = self._engine.random.randrange(backoff_ms)
                 self._engine.sleep(wait_ms if timeout_ms is None else min(wait_ms, timeout_ms))
                 backoff_ms = min(4 * backoff_ms, BACKOFF_MS_MAX)
 
     def _replace(
         self, client: Client, path: str, old: Znode, data: bytes, due_ms: int | None
     ) -> Stat:
-        if now_ms() >= self._versions_until_ms:
+        left = self._engine.left
+        if self._engine.now_ms() >= self._versions_until_ms:
             try:
                 return client.set(path, data, if_unchanged=old, timeout_ms=left(due_ms))
             except Unsupported:
-                self._versions_until_ms = now_ms() + VERSIONS_MS
+                self._versions_until_ms = self._engine.now_ms() + VERSIONS_MS
             except UsageError as error:  # the data may just fit without the condition
                 if isinstance(error, Refused):
                     raise

@@ -1,0 +1,43 @@
+"""What a client takes from its process: the clocks, random numbers and the process's name.
+
+Every engine is an ``Environment``, and the client asks only its engine. The simulator gives each
+of its clients virtual time and a seed, and real clients in the same process are not affected.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from random import Random, SystemRandom
+from typing import TypeVar
+
+from quorate.client import clock, naming
+from quorate.client.address import milliseconds
+
+T = TypeVar("T")
+
+
+class Environment:
+    """The operating system's clocks and randomness, and the deadlines of calls."""
+
+    random: Random = SystemRandom()  # leaves the program's own sequence alone, and survives a fork
+    now_ms = staticmethod(clock.now_ms)
+    own_note = staticmethod(naming.own_note)
+
+    def noted(self, make: Callable[..., T], note: bytes | str | None) -> Callable[..., T]:
+        """Bind ``note=`` to ``make``. Each call finds the default, since the process may fork."""
+        return lambda **options: make(note=self.own_note(note), **options)
+
+    def wall_ms(self) -> int:
+        """The date, in milliseconds since 1970. Unlike ``now_ms``, it can jump back."""
+        return time.time_ns() // 1_000_000
+
+    def due(self, timeout_ms: float | None) -> int | None:
+        """The deadline of a call that begins now; None if the call has no timeout."""
+        if timeout_ms is None:
+            return None
+        return self.now_ms() + milliseconds("timeout_ms", timeout_ms, 0)
+
+    def left(self, due_ms: int | None) -> int | None:
+        """The milliseconds until a call's deadline, which are the timeout of its next step."""
+        return None if due_ms is None else max(due_ms - self.now_ms(), 0)
