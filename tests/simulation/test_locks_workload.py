@@ -9,12 +9,13 @@ import pytest
 from quorate.client.core.participants import Participants
 from quorate.errors import BadInput
 from quorate.lab.campaigns.trial import Failure, attempt
-from quorate.lab.mutants.locks import GROUP, SCRIPTED
+from quorate.lab.mutants.locks import GROUP
 from quorate.lab.simulation.checks.locks import LockChecker
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.scenario import parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
 from support import ROOT
+from support.lock_mutants import SCRIPTED
 from support.seeded_runs import SCRIPT_SEEDS, must_break, run_seed, scripted
 
 MUTANTS = {mutant.name: mutant for mutant in (*GROUP.mutants, *SCRIPTED.mutants)}

@@ -6,9 +6,9 @@ import pytest
 
 from quorate.errors import BadInput
 from quorate.lab.campaigns.trial import Failure, attempt
-from quorate.lab.mutants.objects import SCRIPTED
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
+from support.object_mutants import SCRIPTED
 from support.seeded_runs import must_break, scripted
 
 OPTIONS = ScenarioOptions(workload="objects", duration_us=5_000_000)

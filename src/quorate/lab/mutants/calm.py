@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from quorate.lab.mutants.mutant import Group, Patches
+from typing import Any
+
+from quorate.lab.mutants.mutant import Group
 from quorate.merging.calm import programs
 
 GROUP = Group("The CALM analysis")
 
 
-@GROUP.mutant("Alvaro et al., CIDR 2011")
-def analysis_misses_a_negation(patches: Patches) -> None:
+@GROUP.mutant(programs, "_reasons", "Alvaro et al., CIDR 2011")
+def analysis_misses_a_negation(original: Any, rule: Any, passing: list[str]) -> Any:
     """A rule that negates or aggregates a collection is a point of order."""
-    real = programs._reasons
-    patches.put(programs, "_reasons", lambda rule, passing: real(rule._replace(whole=()), passing))
+    return original(rule._replace(whole=()), passing)

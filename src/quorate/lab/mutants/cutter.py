@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.client.core.routing import cutter
-from quorate.lab.mutants.mutant import Group, Patches
+from quorate.lab.mutants.mutant import Group, replacing
 from quorate.lab.simulation.model.clocks import VirtualClock
 from quorate.tree.group.cut_turns import CutTurns
 
@@ -16,26 +16,30 @@ GROUP = Group("taking a cut", workload="snapshots", faults=("none",))
 _SOURCE: Final = "documentation: groups"
 
 
-@GROUP.mutant("Spanner §4.1.2: commit wait")
-def window_not_checked(patches: Patches) -> None:
+@GROUP.mutant(cutter, "is_in_window", "Spanner §4.1.2: commit wait")
+def window_not_checked(_took_ms: int, _wait_ms: int) -> bool:
     """A cut counts only if all groups have accepted it before the commit wait of any is over."""
-    patches.put(cutter, "is_in_window", lambda _took_ms, _wait_ms: True)
+    return True
 
 
-@GROUP.mutant("Spanner §5.3: a clock that drifts beyond its bound")
-def clocks_outside_the_bound(patches: Patches) -> None:
+@GROUP.mutant(VirtualClock, "true_us", "Spanner §5.3: a clock that drifts beyond its bound")
+def clocks_outside_the_bound(_self: VirtualClock, duration_us: int) -> int:
     """No node's clock runs over 10 % faster than a client's. This is an assumption, not code."""
     # Only the timer of the commit wait, or sessions would expire before a snapshot goes wrong.
-    patches.put(VirtualClock, "true_us", lambda _self, duration_us: duration_us // 4)
+    return duration_us // 4
 
 
-@GROUP.mutant(_SOURCE)
-def shares_an_earlier_cut(patches: Patches) -> None:
+@GROUP.mutant(
+    CutTurns,
+    "ask",
+    _SOURCE,
+    also=[
+        replacing(
+            cutter._Waiter, "accepts", lambda self, _number, _since_ms: self.floor is not None
+        )
+    ],
+)
+def shares_an_earlier_cut(original: Any, self: CutTurns, *arguments: int) -> Any:
     """A caller shares only a cut above the mark that the root had after the call began."""
-
-    def ask(self: CutTurns, *arguments: int) -> Any:
-        turn = original(self, *arguments)
-        return turn._replace(shared=self._counted) if turn.pause_ms else turn
-
-    original = patches.put(CutTurns, "ask", ask)
-    patches.put(cutter._Waiter, "accepts", lambda self, _number, _since_ms: self.floor is not None)
+    turn = original(self, *arguments)
+    return turn._replace(shared=self._counted) if turn.pause_ms else turn

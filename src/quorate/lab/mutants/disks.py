@@ -14,10 +14,10 @@ from quorate.consensus.raft.messages import Append, AppendReply, VoteRequest
 from quorate.consensus.raft.state import RaftState
 from quorate.errors import DiskFailed
 from quorate.lab.mutants.mutant import Group as MutantGroup
-from quorate.lab.mutants.mutant import Patches
+from quorate.lab.mutants.mutant import replacing
 from quorate.lab.simulation.model import host, links
 from quorate.lab.simulation.model.disk import VirtualDisk
-from quorate.lab.simulation.model.host import SMALL_STORAGE, Host
+from quorate.lab.simulation.model.host import Host
 from quorate.protocol import peer
 from quorate.storage import record, recovery, snapshot_file, store
 from quorate.storage.record import (
@@ -40,36 +40,30 @@ GROUP = MutantGroup("disks")
 # ---- becoming durable ----------------------------------------------------------------------------
 
 
-@GROUP.mutant("Raft Fig. 2; known bug of PySyncObj")
-def confirms_before_the_fsync(patches: Patches) -> None:
+@GROUP.mutant(Host, "_pump_disk", "Raft Fig. 2; known bug of PySyncObj")
+def confirms_before_the_fsync(original: Any, self: Host) -> None:
     """A step is confirmed only after the disk has synced it."""
 
-    def pump(self: Host) -> None:
-        if self._disk_busy or not self._queue:
-            return
-        self._soon(0, partial(early, self, self._queue[-1].sequence))
-        original(self)
-
-    def early(self: Host, sequence: int) -> None:
+    def confirm(sequence: int) -> None:
         self.checkers.durability.on_confirmed(self.node_id, sequence)
         self.core.persisted(sequence)
         self.drive()
 
-    original = patches.put(Host, "_pump_disk", pump)
+    if self._queue and not self._disk_busy:
+        self._soon(0, partial(confirm, self._queue[-1].sequence))
+        original(self)
 
 
-@GROUP.mutant("Pillai et al. 2014")
-def writes_the_log_without_fsync(patches: Patches) -> None:
+@GROUP.mutant(Wal, "_write", "Pillai et al. 2014")
+def writes_the_log_without_fsync(
+    original: Any, self: Any, records: Sequence[Record], header: bytes, chain: int
+) -> None:
     """A group of the write-ahead log is synced before it counts."""
-
-    def write(self: Any, records: Sequence[Record], header: bytes, chain: int) -> None:
-        file, self._file = self._file, _Unsynced(self._file)
-        try:
-            original(self, records, header, chain)
-        finally:
-            self._file = file
-
-    original = patches.put(Wal, "_write", write)
+    file, self._file = self._file, _Unsynced(self._file)
+    try:
+        original(self, records, header, chain)
+    finally:
+        self._file = file
 
 
 class _Unsynced:
@@ -79,85 +73,68 @@ class _Unsynced:
         self.write_through = file.write
 
 
-@GROUP.mutant("Pillai et al. 2014")
-def never_syncs_the_directory(patches: Patches) -> None:
+@GROUP.mutant(VirtualDisk, "sync_directory", "Pillai et al. 2014")
+def never_syncs_the_directory(self: VirtualDisk) -> None:
     """The directory is synced before the node relies on a created or renamed file."""
-    patches.put(VirtualDisk, "sync_directory", lambda self: self.enter("write", ""))
+    self.enter("write", "")
 
 
-@GROUP.mutant("Pillai et al. 2014")
-def never_syncs_the_names_of_segments(patches: Patches) -> None:
+@GROUP.mutant(Wal, "_sync_directory", "Pillai et al. 2014")
+def never_syncs_the_names_of_segments(_self: Wal) -> None:
     """A new WAL segment's name is durable before a group in it is confirmed."""
-    patches.put(Wal, "_sync_directory", lambda _self: None)
 
 
-@GROUP.mutant("Pillai et al. 2014")
-def writes_snapshots_without_fsync(patches: Patches) -> None:
+@GROUP.mutant(PayloadWriter, "__init__", "Pillai et al. 2014")
+def writes_snapshots_without_fsync(original: Any, self: Any, *arguments: Any) -> None:
     """A snapshot gets its final name after its bytes are durable."""
-
-    def build(self: Any, *arguments: Any) -> None:
-        original(self, *arguments)
-        self.file.sync = _nothing
-
-    original = patches.put(PayloadWriter, "__init__", build)
+    original(self, *arguments)
+    self.file.sync = _nothing
 
 
 def _nothing() -> None:
     """Nothing is done."""
 
 
-@GROUP.mutant("Raft Fig. 2; known bug of PySyncObj")
-def never_writes_the_hard_state(patches: Patches) -> None:
+@GROUP.mutant(Store, "persist", "Raft Fig. 2; known bug of PySyncObj")
+def never_writes_the_hard_state(original: Any, self: Store, steps: Sequence[Persist]) -> None:
     """Term and vote go to the disk with everything else."""
-
-    def persist(self: Store, steps: Sequence[Persist]) -> None:
-        original(self, [replace(step, hard_state=None) for step in steps])
-
-    original = patches.put(Store, "persist", persist)
+    original(self, [replace(step, hard_state=None) for step in steps])
 
 
-@GROUP.mutant("known bug of openraft")
-def drops_the_log_before_the_snapshot_is_durable(patches: Patches) -> None:
+@GROUP.mutant(Store, "_persist_chunk", "known bug of openraft")
+def drops_the_log_before_the_snapshot_is_durable(
+    original: Any, self: Store, chunk: SnapshotChunk, records: list[Record]
+) -> list[Record]:
     """The log forgets what a snapshot covers only after the snapshot is durable."""
-
-    def persist_chunk(self: Store, chunk: SnapshotChunk, records: list[Record]) -> list[Record]:
-        index, epoch = chunk.meta.index, chunk.meta.epoch
-        if chunk.last:
-            self._wal.append(records)
-            is_gone = chunk.discard_log or index >= self._wal.state.next_index
-            kind = RecordKind.RESET if is_gone else RecordKind.COMPACT
-            self._wal.append([(kind, 0, epoch, index, b"")])
-            records = []
-        rest: list[Record] = original(self, chunk, records)
-        return rest
-
-    original = patches.put(Store, "_persist_chunk", persist_chunk)
+    index, epoch = chunk.meta.index, chunk.meta.epoch
+    if chunk.last:
+        self._wal.append(records)
+        is_gone = chunk.discard_log or index >= self._wal.state.next_index
+        kind = RecordKind.RESET if is_gone else RecordKind.COMPACT
+        self._wal.append([(kind, 0, epoch, index, b"")])
+        records = []
+    rest: list[Record] = original(self, chunk, records)
+    return rest
 
 
-@GROUP.mutant("docs/wal-format.md")
-def recycles_segments_that_are_needed(patches: Patches) -> None:
+@GROUP.mutant(Wal, "drop_unneeded", "docs/wal-format.md")
+def recycles_segments_that_are_needed(original: Any, self: Wal) -> None:
     """A segment is used again when a durable snapshot covers all its entries."""
-
-    def drop(self: Wal) -> None:
-        for segment in self._segments[:-1]:
-            segment.last_index = 0
-        original(self)
-
-    original = patches.put(Wal, "drop_unneeded", drop)
+    for segment in self._segments[:-1]:
+        segment.last_index = 0
+    original(self)
 
 
-@GROUP.mutant("Rebello et al. 2020 (fsync failures)")
-def tries_a_failed_fsync_again(patches: Patches) -> None:
+@GROUP.mutant(Wal, "_write", "Rebello et al. 2020 (fsync failures)")
+def tries_a_failed_fsync_again(
+    original: Any, self: Any, records: Sequence[Record], header: bytes, chain: int
+) -> None:
     """After a failed fsync nothing that was written counts: the node stops."""
-
-    def write(self: Any, records: Sequence[Record], header: bytes, chain: int) -> None:
-        file, self._file = self._file, _RetriedSync(self._file)
-        try:
-            original(self, records, header, chain)
-        finally:
-            self._file = file
-
-    original = patches.put(Wal, "_write", write)
+    file, self._file = self._file, _RetriedSync(self._file)
+    try:
+        original(self, records, header, chain)
+    finally:
+        self._file = file
 
 
 class _RetriedSync:
@@ -179,144 +156,131 @@ class _RetriedSync:
 _SPACE = ("disk", "crash")
 
 
-@GROUP.mutant("charybdefs; docs/disks.md", _SPACE)
-def writes_without_asking_for_room(patches: Patches) -> None:
+@GROUP.mutant(Store, "has_capacity", "charybdefs; docs/disks.md", _SPACE)
+def writes_without_asking_for_room(_self: Store, _steps: Sequence[Persist]) -> bool:
     """Nothing of a group is written before there is space for all of it, and for the next vote."""
-    patches.put(Store, "has_capacity", lambda _self, _steps: True)
+    return True
 
 
-@GROUP.mutant("docs/disks.md", _SPACE)
-def never_notices_that_there_is_space_again(patches: Patches) -> None:
+@GROUP.mutant(SpaceGauge, "update", "docs/disks.md", _SPACE)
+def never_notices_that_there_is_space_again(
+    original: Any, self: SpaceGauge, free_bytes: int
+) -> bool:
     """A node rechecks a full disk and resumes by itself when there is space."""
-
-    def update(self: SpaceGauge, free_bytes: int) -> bool:
-        return not self.is_full and original(self, free_bytes)
-
-    original: Callable[[SpaceGauge, int], bool] = patches.put(SpaceGauge, "update", update)
+    return not self.is_full and original(self, free_bytes)
 
 
-@GROUP.mutant("docs/disks.md", _SPACE)
-def skips_batches_for_which_there_is_no_space(patches: Patches) -> None:
+@GROUP.mutant(engine._ON_MESSAGE, Append, "docs/disks.md", _SPACE)
+def skips_batches_for_which_there_is_no_space(
+    original: Any, state: RaftState, sender: int, message: Append
+) -> None:
     """A follower with a full disk acknowledges only what it has stored without a gap."""
-
-    def on_append(state: RaftState, sender: int, message: Append) -> None:
-        original(state, sender, message)
-        if state.disk.is_full and state.leader == sender:
-            match = message.prev_index + len(message.entries)
-            state.send(sender, AppendReply(state.term, match))
-
-    original = patches.put_item(engine._ON_MESSAGE, Append, on_append)
+    original(state, sender, message)
+    if state.disk.is_full and state.leader == sender:
+        match = message.prev_index + len(message.entries)
+        state.send(sender, AppendReply(state.term, match))
 
 
-@GROUP.mutant("Raft Fig. 2; storage/space.py", _SPACE)
-def writes_entries_ahead_of_votes(patches: Patches) -> None:
+@GROUP.mutant(host, "next_write", "Raft Fig. 2; storage/space.py", _SPACE)
+def writes_entries_ahead_of_votes(
+    original: Any, waiting: list[Persist], has_capacity: Callable[..., bool]
+) -> Write:
     """Nothing is written ahead of a hard state that was submitted before it."""
-
-    def next_write(waiting: list[Persist], has_capacity: Callable[..., bool]) -> Write:
-        steps, is_ahead = original(waiting, has_capacity)
-        votes = [step.hard_state for step in steps if step.hard_state is not None]
-        if votes and any(step.entries for step in steps):
-            waiting.insert(0, Persist(steps[-1].sequence, hard_state=votes[-1]))
-            steps = [replace(step, hard_state=None) for step in steps]
-        return Write(steps, is_ahead=is_ahead)
-
-    original = patches.put(host, "next_write", next_write)
+    steps, is_ahead = original(waiting, has_capacity)
+    votes = [step.hard_state for step in steps if step.hard_state is not None]
+    if votes and any(step.entries for step in steps):
+        waiting.insert(0, Persist(steps[-1].sequence, hard_state=votes[-1]))
+        steps = [replace(step, hard_state=None) for step in steps]
+    return Write(steps, is_ahead=is_ahead)
 
 
-@GROUP.mutant("Raft Fig. 2; storage/space.py", _SPACE)
-def takes_entries_for_durable_with_the_vote(patches: Patches) -> None:
+@GROUP.mutant(engine._ON_EVENT, HardStatePersisted, "Raft Fig. 2; storage/space.py", _SPACE)
+def takes_entries_for_durable_with_the_vote(
+    original: Any, state: RaftState, event: HardStatePersisted
+) -> None:
     """A hard state that was written ahead says nothing about the entries that wait."""
-
-    def on_persisted(state: RaftState, event: HardStatePersisted) -> None:
-        state.disk.durable_index = state.disk.submitted_index
-        original(state, event)
-
-    original = patches.put_item(engine._ON_EVENT, HardStatePersisted, on_persisted)
+    state.disk.durable_index = state.disk.submitted_index
+    original(state, event)
 
 
 # ---- recovery ------------------------------------------------------------------------------------
 
 
-@GROUP.mutant("Rebello et al. 2020 (fsync failures)")
-def trusts_what_only_the_page_cache_holds(patches: Patches) -> None:
+@GROUP.mutant(Wal, "_renew_tail", "Rebello et al. 2020 (fsync failures)")
+def trusts_what_only_the_page_cache_holds(_self: Wal, _begin: int) -> None:
     """The newest group, which a killed process may not have synced, is written anew at start."""
-    patches.put(Wal, "_renew_tail", lambda _self, _begin: None)
 
 
-@GROUP.mutant("Raft Fig. 2")
-def reads_the_oldest_hard_state(patches: Patches) -> None:
+@GROUP.mutant(LogState, "after", "Raft Fig. 2")
+def reads_the_oldest_hard_state(
+    original: Any, self: LogState, records: Sequence[Record]
+) -> LogState:
     """The newest term and vote in the log count."""
-
-    def after(self: LogState, records: Sequence[Record]) -> LogState:
-        if self.hard_state is not None:
-            records = [known for known in records if known[0] != RecordKind.HARD_STATE]
-        state: LogState = original(self, records)
-        return state
-
-    original = patches.put(LogState, "after", after)
+    if self.hard_state is not None:
+        records = [known for known in records if known[0] != RecordKind.HARD_STATE]
+    state: LogState = original(self, records)
+    return state
 
 
-@GROUP.mutant("docs/wal-format.md; LevelDB and etcd check theirs")
-def accepts_torn_records(patches: Patches) -> None:
+@GROUP.mutant(recovery, "decode_group", "docs/wal-format.md; LevelDB and etcd check theirs")
+def accepts_torn_records(
+    data: bytes, offset: int, *, key: int, sequence: int, chain: int
+) -> Group | None:
     """A record whose checksum is wrong was torn by a crash and is cut off."""
-
-    def decode_group(
-        data: bytes, offset: int, *, key: int, sequence: int, chain: int
-    ) -> Group | None:
-        header = decode_group_header(data, offset, key)
-        if header is None or (header.sequence, header.before) != (sequence, chain):
-            return None
-        position, records, chain = offset + GROUP_HEADER_BYTES, list[Record](), header.chain
-        end = position + header.length
-        while position < min(end, len(data)):
-            (chain,) = record._CRC.unpack_from(data, position)
-            body = record._BODY.unpack_from(data, position + record._CRC.size)
-            start = position + RECORD_HEADER_BYTES
-            position = start + body[0]
-            records.append((body[1], body[2], body[3], body[4], data[start:position]))
-        return Group(records, end, chain, sequence + 1)
-
-    patches.put(recovery, "decode_group", decode_group)
+    header = decode_group_header(data, offset, key)
+    if header is None or (header.sequence, header.before) != (sequence, chain):
+        return None
+    position, records, chain = offset + GROUP_HEADER_BYTES, list[Record](), header.chain
+    end = position + header.length
+    while position < min(end, len(data)):
+        (chain,) = record._CRC.unpack_from(data, position)
+        body = record._BODY.unpack_from(data, position + record._CRC.size)
+        start = position + RECORD_HEADER_BYTES
+        position = start + body[0]
+        records.append((body[1], body[2], body[3], body[4], data[start:position]))
+    return Group(records, end, chain, sequence + 1)
 
 
-@GROUP.mutant("protocol-aware recovery, FAST '18")
-def cuts_damage_off_as_if_torn(patches: Patches) -> None:
+@GROUP.mutant(recovery, "find_later_group", "protocol-aware recovery, FAST '18")
+def cuts_damage_off_as_if_torn(*_: Any, **__: Any) -> int:
     """Damage before groups that were acknowledged is refused, not cut off with them."""
-    patches.put(recovery, "find_later_group", lambda *_, **__: -1)
+    return -1
 
 
-@GROUP.mutant("CORDS, FAST '17", ("damage", "crash"))
-def restores_damaged_snapshots(patches: Patches) -> None:
+# A compressed payload has a checksum of its own.
+_UNCOMPRESSED = replacing(
+    host, "SMALL_STORAGE", lambda original: replace(original, snapshot_compression=0)
+)
+
+
+@GROUP.mutant(snapshot_file, "crc32", "CORDS, FAST '17", ("damage", "crash"), also=[_UNCOMPRESSED])
+def restores_damaged_snapshots(*_: Any) -> int:
     """A snapshot's bytes are checked before they become state."""
-    patches.put(snapshot_file, "crc32", lambda *_: 0)
-    # A compressed payload has a checksum of its own.
-    patches.put(host, "SMALL_STORAGE", replace(SMALL_STORAGE, snapshot_compression=0))
+    return 0
 
 
-@GROUP.mutant("dissertation §3.8")
-def takes_a_wiped_node_back(patches: Patches) -> None:
+@GROUP.mutant(Store, "check_peer", "dissertation §3.8")
+def takes_a_wiped_node_back(*_: Any) -> None:
     """A node that lost its disk does not come back under its old id."""
-    patches.put(Store, "check_peer", lambda *_: None)
 
 
-@GROUP.mutant("dissertation §6.3")
-def starts_again_under_the_same_incarnation(patches: Patches) -> None:
+@GROUP.mutant(store, "replace", "dissertation §6.3")
+def starts_again_under_the_same_incarnation(thing: Any, **changes: Any) -> Any:
     """Each start of a node gets a higher incarnation."""
-
-    def same(thing: Any, **changes: Any) -> Any:
-        if "incarnation" in changes:
-            changes["incarnation"] = max(1, thing.incarnation)
-        return replace(thing, **changes)
-
-    patches.put(store, "replace", same)
+    if "incarnation" in changes:
+        changes["incarnation"] = max(1, thing.incarnation)
+    return replace(thing, **changes)
 
 
-@GROUP.mutant("peer protocol")
-def delivers_damaged_frames(patches: Patches) -> None:
-    """A frame between nodes whose checksum is wrong is never delivered."""
-    patches.put(peer, "crc32", lambda *_: 0)
+def _hello_frame() -> bytes:
     hello = peer.Hello("simulated", 1, "directory", 1, 1).encode()
-    patches.put(links, "_HELLO", b"".join(peer.encode_frame(peer.HELLO_CHANNEL, hello)))
+    return b"".join(peer.encode_frame(peer.HELLO_CHANNEL, hello))
+
+
+@GROUP.mutant(peer, "crc32", "peer protocol", also=[replacing(links, "_HELLO", _hello_frame)])
+def delivers_damaged_frames(*_: Any) -> int:
+    """A frame between nodes whose checksum is wrong is never delivered."""
+    return 0
 
 
 _REPAIRS = ("repair",)
@@ -326,37 +290,29 @@ _REPAIRS = ("repair",)
 # ---- repair --------------------------------------------------------------------------------------
 
 
-@GROUP.mutant("protocol-aware recovery, FAST '18", _REPAIRS)
-def votes_with_a_damaged_disk(patches: Patches) -> None:
+@GROUP.mutant(engine._ON_MESSAGE, VoteRequest, "protocol-aware recovery, FAST '18", _REPAIRS)
+def votes_with_a_damaged_disk(
+    original: Any, state: RaftState, sender: int, message: VoteRequest
+) -> None:
     """A node that lost entries does not vote until it is repaired."""
-
-    def on_vote_request(state: RaftState, sender: int, message: VoteRequest) -> None:
-        kept, state.repair = state.repair, None
-        original(state, sender, message)
-        state.repair = kept
-
-    original = patches.put_item(engine._ON_MESSAGE, VoteRequest, on_vote_request)
+    kept, state.repair = state.repair, None
+    original(state, sender, message)
+    state.repair = kept
 
 
-@GROUP.mutant("protocol-aware recovery, FAST '18", _REPAIRS)
-def speaks_with_a_lost_vote(patches: Patches) -> None:
+@GROUP.mutant(Damage, "refuse_lost_vote", "protocol-aware recovery, FAST '18", _REPAIRS)
+def speaks_with_a_lost_vote(_self: Damage) -> None:
     """A node that may have lost its vote does not start."""
-    patches.put(Damage, "refuse_lost_vote", lambda _self: None)
 
 
-@GROUP.mutant("protocol-aware recovery, FAST '18", _REPAIRS)
-def says_nothing_of_what_it_lost(patches: Patches) -> None:
+@GROUP.mutant(store, "_recover", "protocol-aware recovery, FAST '18", _REPAIRS)
+def says_nothing_of_what_it_lost(original: Any, *arguments: Any, **options: Any) -> Any:
     """A node that set damage aside knows that entries are missing."""
-
-    def recover(*arguments: Any, **options: Any) -> Any:
-        wal, recovered = original(*arguments, **options)
-        recovered.damage = None
-        return wal, recovered
-
-    original = patches.put(store, "_recover", recover)
+    wal, recovered = original(*arguments, **options)
+    recovered.damage = None
+    return wal, recovered
 
 
-@GROUP.mutant("protocol-aware recovery, FAST '18", _REPAIRS)
-def trusts_what_a_damaged_node_acknowledged(patches: Patches) -> None:
+@GROUP.mutant(sending, "forget_match", "protocol-aware recovery, FAST '18", _REPAIRS)
+def trusts_what_a_damaged_node_acknowledged(_leading: Any, _peer: Any, _last_index: int) -> None:
     """A leader forgets what a damaged node had acknowledged, and sends it again."""
-    patches.put(sending, "forget_match", lambda _leading, _peer, _last_index: None)

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.routing.claims import Claims
-from quorate.lab.mutants.mutant import Group, Patches
+from quorate.lab.mutants.mutant import Group
 from quorate.protocol.groups import Presence
 from quorate.tree.group import adoption
 
@@ -14,40 +14,27 @@ GROUP = Group("moving locks", workload="moving-locks")
 _SOURCE: Final = "documentation: groups"
 
 
-@GROUP.mutant(_SOURCE)
-def ephemerals_dropped(patches: Patches) -> None:
+@GROUP.mutant(adoption, "read_owner", _SOURCE)
+def ephemerals_dropped(original: Any, owner: bytes) -> Any:
     """An ephemeral znode that moves gets a session with its owner's full timeout."""
-
-    def read_owner(owner: bytes) -> Any:
-        session = original(owner)
-        session.timeout_ms = 1
-        return session
-
-    original = patches.put(adoption, "read_owner", read_owner)
+    session = original(owner)
+    session.timeout_ms = 1
+    return session
 
 
-@GROUP.mutant(_SOURCE)
-def any_write_renews_lease(patches: Patches) -> None:
+@GROUP.mutant(ContenderCore, "until_ms", _SOURCE)
+def any_write_renews_lease(self: ContenderCore) -> int:
     """In groups, only a write that finds a hold's znode in its session renews the hold's lease."""
-
-    def until_ms(self: ContenderCore) -> int:
-        return self.own_until_ms if self.is_unclaimed else self.core.lease.until_ms
-
-    patches.put(ContenderCore, "until_ms", property(until_ms))
+    return self.own_until_ms if self.is_unclaimed else self.core.lease.until_ms
 
 
-@GROUP.mutant(_SOURCE)
-def probe_ignores_seal(patches: Patches) -> None:
+@GROUP.mutant(adoption, "_presence", _SOURCE)
+def probe_ignores_seal(original: Any, state: Any, group: Any, session: Any, path: bytes) -> int:
     """A sealed znode renews no lease: it may be in another group already."""
-
-    def presence(state: Any, group: Any, session: Any, path: bytes) -> int:
-        is_own = path in session.ephemerals and group.owns(path)
-        return Presence.OWN if is_own else int(original(state, group, session, path))
-
-    original = patches.put(adoption, "_presence", presence)
+    is_own = path in session.ephemerals and group.owns(path)
+    return Presence.OWN if is_own else int(original(state, group, session, path))
 
 
-@GROUP.mutant(_SOURCE)
-def ephemerals_not_claimed(patches: Patches) -> None:
+@GROUP.mutant(Claims, "_want", _SOURCE)
+def ephemerals_not_claimed(_self: Claims, _group: int) -> None:
     """A client claims its znodes in the group that they have moved to."""
-    patches.put(Claims, "_want", lambda _self, _group: None)

@@ -15,7 +15,7 @@ from quorate.client.core.job import Claim, JobCore, Term
 from quorate.client.core.participant import Steps
 from quorate.client.values import Znode
 from quorate.errors import QuorateError
-from quorate.lab.mutants.mutant import Group, Patches
+from quorate.lab.mutants.mutant import Group
 from quorate.protocol.job_record import JobRecord
 
 GROUP = Group("jobs", workload="jobs", faults=("none",))
@@ -26,188 +26,145 @@ _JOBS = "documentation: jobs"
 # ---- the claim -----------------------------------------------------------------------------------
 
 
-@GROUP.mutant(_JOBS, clients=1)
-def claims_without_the_guard(patches: Patches) -> None:
+@GROUP.mutant(JobCore, "_write", _JOBS, clients=1)
+def claims_without_the_guard(
+    original: Any, self: JobCore, record: JobRecord, old: Znode | None, _guard: Any, *rest: Any
+) -> Any:
     """An occurrence is claimed in a transaction under the hold."""
-
-    def write(self: JobCore, record: JobRecord, old: Znode | None, _guard: Any, *rest: Any) -> Any:
-        return original(self, record, old, None, *rest)
-
-    original = patches.put(JobCore, "_write", write)
+    return original(self, record, old, None, *rest)
 
 
-@GROUP.mutant(_JOBS)
-def overwrites_a_newer_record(patches: Patches) -> None:
+@GROUP.mutant(JobCore, "_write", _JOBS)
+def overwrites_a_newer_record(
+    original: Any, self: JobCore, record: JobRecord, old: Znode | None, *rest: Any
+) -> Any:
     """The record is replaced only in the version that was read."""
-
-    def write(self: JobCore, record: JobRecord, old: Znode | None, *rest: Any) -> Any:
-        return original(self, record, old and Znode(old.data, old.stat._replace(version=-1)), *rest)
-
-    original = patches.put(JobCore, "_write", write)
+    return original(self, record, old and Znode(old.data, old.stat._replace(version=-1)), *rest)
 
 
-@GROUP.mutant(_JOBS, clients=1)
-def runs_although_its_hold_is_over(patches: Patches) -> None:
+@GROUP.mutant(JobCore, "_may_begin", _JOBS, clients=1)
+def runs_although_its_hold_is_over(self: JobCore, _term: Term) -> bool:
     """The work starts only if the hold is still sure when the claim is acknowledged."""
-    patches.put(JobCore, "_may_begin", lambda self, _term: not self.wants_out)
+    return not self.wants_out
 
 
-@GROUP.mutant(_JOBS, clients=1)
-def runs_after_closing(patches: Patches) -> None:
+@GROUP.mutant(JobCore, "_may_begin", _JOBS, clients=1)
+def runs_after_closing(self: JobCore, term: Term) -> bool:
     """No work starts once the job is closed, even if its claim was already sent."""
-    patches.put(JobCore, "_may_begin", lambda self, term: term.is_sure(self.core.now_ms))
+    return term.is_sure(self.core.now_ms)
 
 
-@GROUP.mutant(_JOBS, clients=1)
-def keeps_an_unused_claim(patches: Patches) -> None:
+@GROUP.mutant(job, "_concluded", _JOBS, clients=1)
+def keeps_an_unused_claim(original: Any, record: JobRecord, claim: Claim) -> Any:
     """A claim whose work has not started is given back."""
-
-    def concluded(record: JobRecord, claim: Claim) -> Any:
-        return record if claim.occurrence.ended_ms is None else original(record, claim)
-
-    original = patches.put(job, "_concluded", concluded)
+    return record if claim.occurrence.ended_ms is None else original(record, claim)
 
 
-@GROUP.mutant(_JOBS)
-def repeats_an_interrupted_run(patches: Patches) -> None:
+@GROUP.mutant(Agenda, "_note_interruption", _JOBS)
+def repeats_an_interrupted_run(original: Any, self: Agenda) -> None:
     """An occurrence whose process died does not run again."""
-
-    def note(self: Agenda) -> None:
-        before = self.record
-        original(self)
-        if self.record != before:
-            self.record = self.record._replace(settled_ms=before.settled_ms - 1)
-
-    original = patches.put(Agenda, "_note_interruption", note)
+    before = self.record
+    original(self)
+    if self.record != before:
+        self.record = self.record._replace(settled_ms=before.settled_ms - 1)
 
 
-@GROUP.mutant(_JOBS)
-def forgets_with_its_record(patches: Patches) -> None:
+@GROUP.mutant(JobCore, "_read_record", _JOBS)
+def forgets_with_its_record(original: Any, self: JobCore) -> Any:
     """A leader restores a deleted record from its memory."""
-
-    def read_record(self: JobCore) -> Any:
-        assert self.term is not None
-        self.term.record = None
-        return original(self)
-
-    original = patches.put(JobCore, "_read_record", read_record)
+    assert self.term is not None
+    self.term.record = None
+    return original(self)
 
 
 # ---- the end of a run ----------------------------------------------------------------------------
 
 
-@GROUP.mutant(_JOBS)
-def hands_over_a_long_run(patches: Patches) -> None:
+@GROUP.mutant(Term, "_delete_own", _JOBS)
+def hands_over_a_long_run(self: Term) -> Any:
     """After a lost hold the znode stays until the run ends, not just for a lease."""
-    patches.put(Term, "_delete_own", ContenderCore._delete_own)
+    return ContenderCore._delete_own(self)
 
 
-@GROUP.mutant(_JOBS)
-def resigns_during_a_run(patches: Patches) -> None:
+@GROUP.mutant(JobCore, "leave", _JOBS)
+def resigns_during_a_run(original: Any, self: JobCore) -> None:
     """Closing a job releases its hold only after the run in progress."""
-
-    def leave(self: JobCore) -> None:
-        original(self)
-        self._resign()
-
-    original = patches.put(JobCore, "leave", leave)
+    original(self)
+    self._resign()
 
 
-@GROUP.mutant(_JOBS)
-def closes_without_recording_the_end(patches: Patches) -> None:
+@GROUP.mutant(JobCore, "_write", _JOBS)
+def closes_without_recording_the_end(original: Any, self: JobCore, *arguments: Any) -> Steps[bool]:
     """A job that is being closed still records how its last run ended."""
-
-    def write(self: JobCore, *arguments: Any) -> Steps[bool]:
-        return self.wants_out or bool((yield from original(self, *arguments)))
-
-    original = patches.put(JobCore, "_write", write)
+    return self.wants_out or bool((yield from original(self, *arguments)))
 
 
-@GROUP.mutant(_JOBS)
-def takes_silence_for_death(patches: Patches) -> None:
+@GROUP.mutant(JobCore, "_may_still_run", _JOBS)
+def takes_silence_for_death(*_: Any) -> bool:
     """A new leader gives its predecessor's run the time that runs usually take."""
-    patches.put(JobCore, "_may_still_run", lambda *_: False)
+    return False
 
 
-@GROUP.mutant(_JOBS)
-def hides_an_interruption(patches: Patches) -> None:
+@GROUP.mutant(Agenda, "_note_interruption", _JOBS)
+def hides_an_interruption(_self: Agenda) -> None:
     """A new leader records a run that never reported its end."""
-    patches.put(Agenda, "_note_interruption", lambda _self: None)
 
 
-@GROUP.mutant(_JOBS)
-def hides_a_failure(patches: Patches) -> None:
+@GROUP.mutant(JobCore, "finish", _JOBS)
+def hides_a_failure(original: Any, self: JobCore, _error: str, now_ms: int) -> None:
     """A run that raises is recorded as failed."""
-    original: Any = patches.put(
-        JobCore, "finish", lambda self, _error, now_ms: original(self, "", now_ms)
-    )
+    original(self, "", now_ms)
 
 
 # ---- missed occurrences, and going on ------------------------------------------------------------
 
 
-@GROUP.mutant(_JOBS)
-def does_not_count_the_missed(patches: Patches) -> None:
+@GROUP.mutant(Agenda, "_miss", _JOBS)
+def does_not_count_the_missed(original: Any, self: Agenda, *arguments: Any) -> None:
     """Occurrences that do not run are counted in the record."""
-
-    def miss(self: Agenda, *arguments: Any) -> None:
-        missed = self.record.missed
-        original(self, *arguments)
-        self.record = self.record._replace(missed=missed)
-
-    original = patches.put(Agenda, "_miss", miss)
+    missed = self.record.missed
+    original(self, *arguments)
+    self.record = self.record._replace(missed=missed)
 
 
-@GROUP.mutant(_JOBS)
-def misses_in_silence(patches: Patches) -> None:
+@GROUP.mutant(JobCore, "_write", _JOBS)
+def misses_in_silence(
+    original: Any,
+    self: JobCore,
+    record: JobRecord,
+    old: Any,
+    guard: Any,
+    _remarks: Sequence[str] = (),
+) -> Any:
     """Occurrences that do not run are logged."""
-
-    def write(
-        self: JobCore, record: JobRecord, old: Any, guard: Any, _remarks: Sequence[str] = ()
-    ) -> Any:
-        return original(self, record, old, guard)
-
-    original = patches.put(JobCore, "_write", write)
+    return original(self, record, old, guard)
 
 
-@GROUP.mutant(_JOBS)
-def backdates_a_new_schedule(patches: Patches) -> None:
+@GROUP.mutant(Agenda, "_adopt_schedule", _JOBS)
+def backdates_a_new_schedule(self: Agenda) -> None:
     """A new schedule has no occurrences from the time in which the old one was served."""
-
-    def adopt(self: Agenda) -> None:
-        self.record = self.record._replace(schedule=self._schedule.text)
-
-    patches.put(Agenda, "_adopt_schedule", adopt)
+    self.record = self.record._replace(schedule=self._schedule.text)
 
 
-@GROUP.mutant(_JOBS)
-def trusts_its_own_clock(patches: Patches) -> None:
+@GROUP.mutant(job, "SKEW_MAX_MS", _JOBS)
+def trusts_its_own_clock() -> int:
     """A leader whose clock is far from the service's date goes by that date."""
-    patches.put(job, "SKEW_MAX_MS", 1 << 62)
+    return 1 << 62
 
 
-@GROUP.mutant(_JOBS)
-def waits_a_year_for_its_record(patches: Patches) -> None:
+@GROUP.mutant(Agenda, "_rewind", _JOBS)
+def waits_a_year_for_its_record(_self: Agenda) -> None:
     """A record that is dated far ahead does not silence the job."""
-    patches.put(Agenda, "_rewind", lambda _self: None)
 
 
-@GROUP.mutant(_JOBS)
-def follows_a_clock_back(patches: Patches) -> None:
+@GROUP.mutant(Agenda, "_rewind", _JOBS)
+def follows_a_clock_back(self: Agenda) -> None:
     """A leader whose clock is a little behind the record waits."""
-
-    def rewind(self: Agenda) -> None:
-        self.record = self.record._replace(settled_ms=min(self.record.settled_ms, self._date_ms))
-
-    patches.put(Agenda, "_rewind", rewind)
+    self.record = self.record._replace(settled_ms=min(self.record.settled_ms, self._date_ms))
 
 
-@GROUP.mutant(_JOBS, clients=1)
-def stops_at_a_refusal(patches: Patches) -> None:
+@GROUP.mutant(JobCore, "_step_back", _JOBS, clients=1)
+def stops_at_a_refusal(original: Any, self: JobCore, error: QuorateError) -> Any:
     """A job whose write is refused keeps trying."""
-
-    def step_back(self: JobCore, error: QuorateError) -> Any:
-        self.leave()
-        return original(self, error)
-
-    original = patches.put(JobCore, "_step_back", step_back)
+    self.leave()
+    return original(self, error)

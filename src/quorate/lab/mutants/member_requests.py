@@ -2,46 +2,42 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from quorate.cluster import join_admission, membership_requests
 from quorate.cluster.members import Members
 from quorate.cluster.membership_requests import MembershipRequests
 from quorate.cluster.seats import check_seat
-from quorate.lab.mutants.mutant import Group, Patches
+from quorate.lab.mutants.mutant import Group
 
 GROUP = Group("membership requests", faults=("identity",))
 
 
-@GROUP.mutant("docs/membership.md")
-def takes_a_lost_answer_for_a_refusal(patches: Patches) -> None:
+@GROUP.mutant(membership_requests, "OutcomeUnknown", "docs/membership.md")
+def takes_a_lost_answer_for_a_refusal() -> tuple[()]:
     """A forwarded request without an answer has an unknown outcome."""
-    patches.put(membership_requests, "OutcomeUnknown", ())
+    return ()  # `except ()` catches nothing
 
 
-@GROUP.mutant("docs/membership.md")
-def obeys_another_cluster(patches: Patches) -> None:
+@GROUP.mutant(MembershipRequests, "_why_misdirected", "docs/membership.md")
+def obeys_another_cluster(_self: MembershipRequests, _request: Any) -> str:
     """A forwarded request is carried out only in the cluster that it comes from."""
-    patches.put(MembershipRequests, "_why_misdirected", lambda _self, _request: "")
+    return ""
 
 
-@GROUP.mutant("docs/membership.md")
-def lets_operators_add_used_ids(patches: Patches) -> None:
+@GROUP.mutant(MembershipRequests, "_why_not_these_ids", "docs/membership.md")
+def lets_operators_add_used_ids(_self: MembershipRequests, _change: Any) -> str:
     """An operator or a client cannot add a node id that was used before."""
-    patches.put(MembershipRequests, "_why_not_these_ids", lambda _self, _change: "")
+    return ""
 
 
-@GROUP.mutant("docs/membership.md")
-def replaces_a_running_member(patches: Patches) -> None:
+@GROUP.mutant(join_admission, "check_seat", "docs/membership.md")
+def replaces_a_running_member(*a: Any, **_: Any) -> Any:
     """A node that joins at the address of a member replaces it only if that member is silent."""
-    patches.put(
-        join_admission, "check_seat", lambda *a, **_: check_seat(*a, answering=(), linked=())
-    )
+    return check_seat(*a, answering=(), linked=())
 
 
-@GROUP.mutant("dissertation §4.2.2")
-def leaves_before_its_removal_is_committed(patches: Patches) -> None:
+@GROUP.mutant(Members, "_is_removed", "dissertation §4.2.2")
+def leaves_before_its_removal_is_committed(self: Members) -> bool:
     """A node retires its directory only when its removal cannot be rolled back."""
-
-    def is_removed(self: Members) -> bool:
-        return self._node.engine().membership.standing == "removed"
-
-    patches.put(Members, "_is_removed", is_removed)
+    return self._node.engine().membership.standing == "removed"

@@ -7,7 +7,7 @@ from typing import Any
 from quorate.client.core.merging.ledger import Ledger
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.merging.replicas import Replicas
-from quorate.lab.mutants.mutant import Group, Patches
+from quorate.lab.mutants.mutant import Group, replacing
 from quorate.merging.lattices import Max
 from quorate.protocol import merging_rows
 from quorate.protocol.merging import Answer
@@ -18,87 +18,68 @@ GROUP = Group("merging", workload="merging", faults=("none",))
 _SOURCE = "documentation: merging values"
 
 
-@GROUP.mutant(_SOURCE)
-def applies_a_delta_again(patches: Patches) -> None:
+@GROUP.mutant(merging, "is_new", _SOURCE)
+def applies_a_delta_again(record: bytes, delta: Any) -> bool:
     """The log ignores a delta at or below its replica's number."""
-    patches.put(merging, "is_new", lambda record, delta: bool(record and delta.lines))
+    return bool(record and delta.lines)
 
 
-@GROUP.mutant(_SOURCE)
-def adds_to_a_delta_that_was_sent(patches: Patches) -> None:
+@GROUP.mutant(Ledger, "_delta_for", _SOURCE)
+def adds_to_a_delta_that_was_sent(original: Any, self: Ledger, key: bytes) -> Any:
     """A delta never changes once it was sent to the log."""
-
-    def delta_for(self: Ledger, key: bytes) -> Any:
-        return self.pending[-1] if self.pending else original(self, key)
-
-    original = patches.put(Ledger, "_delta_for", delta_for)
+    return self.pending[-1] if self.pending else original(self, key)
 
 
-@GROUP.mutant(_SOURCE)
-def counts_committed_deltas_again(patches: Patches) -> None:
+@GROUP.mutant(Ledger, "_is_covered", _SOURCE)
+def counts_committed_deltas_again(_self: Ledger, _delta: Any) -> bool:
     """A relayed delta counts only until a committed version covers it."""
-    patches.put(Ledger, "_is_covered", lambda _self, _delta: False)
+    return False
 
 
-@GROUP.mutant(_SOURCE)
-def takes_an_older_version(patches: Patches) -> None:
+def _read(original: Any, self: ReplicaCore, opcode: int, _since: int, rest: bytes) -> Any:
+    return original(self, opcode, 0, rest)  # or that node would send none
+
+
+@GROUP.mutant(Ledger, "learn", _SOURCE, also=[replacing(ReplicaCore, "read", _read)])
+def takes_an_older_version(original: Any, self: Ledger, answer: Answer, **_: bool) -> Any:
     """A replica ignores the rows of a node that is behind it."""
-
-    def learn(self: Ledger, answer: Answer, **_: bool) -> Any:
-        return original(self, answer, is_current=True)
-
-    def read(self: ReplicaCore, opcode: int, _since: int, rest: bytes) -> Any:
-        return original_read(self, opcode, 0, rest)  # or that node would send none
-
-    original = patches.put(Ledger, "learn", learn)
-    original_read = patches.put(ReplicaCore, "read", read)
+    return original(self, answer, is_current=True)
 
 
-@GROUP.mutant(_SOURCE)
-def takes_a_relay_for_a_commit(patches: Patches) -> None:
+@GROUP.mutant(Replicas, "_on_answer", _SOURCE)
+def takes_a_relay_for_a_commit(
+    original: Any, self: Replicas, replica: ReplicaCore, *rest: Any
+) -> None:
     """A relay acknowledges nothing."""
-
-    def on_answer(self: Replicas, replica: ReplicaCore, *rest: Any) -> None:
-        replica.ledger.pending = [d for d in replica.ledger.pending if not d.relayed_revision]
-        original(self, replica, *rest)
-
-    original = patches.put(Replicas, "_on_answer", on_answer)
+    replica.ledger.pending = [d for d in replica.ledger.pending if not d.relayed_revision]
+    original(self, replica, *rest)
 
 
-@GROUP.mutant(_SOURCE)
-def forgets_relayed_deltas_with_a_quorum(patches: Patches) -> None:
+@GROUP.mutant(Ledger, "_commit", _SOURCE)
+def forgets_relayed_deltas_with_a_quorum(original: Any, self: Ledger, answer: Answer) -> Any:
     """A replica keeps a relayed delta until a committed version covers it."""
-
-    def commit(self: Ledger, answer: Answer) -> Any:
-        self.relayed.clear()
-        return original(self, answer)
-
-    original = patches.put(Ledger, "_commit", commit)
+    self.relayed.clear()
+    return original(self, answer)
 
 
-@GROUP.mutant(_SOURCE)
-def takes_a_threshold_back(patches: Patches) -> None:
+@GROUP.mutant(Max, "_join", _SOURCE)
+def takes_a_threshold_back(_self: Max[Any], value: Any) -> Any:
     """An update never makes a lattice smaller."""
-    patches.put(Max, "_join", lambda _self, value: value)
+    return value
 
 
-@GROUP.mutant(_SOURCE)
-def merges_by_arrival(patches: Patches) -> None:
+@GROUP.mutant(merging_rows, "join", _SOURCE)
+def merges_by_arrival(original: Any, key: bytes, first: bytes, second: bytes) -> Any:
     """A merge is commutative."""
-
-    def join(key: bytes, first: bytes, second: bytes) -> Any:
-        return (second or first) if key.startswith(b"max ") else original(key, first, second)
-
-    original = patches.put(merging_rows, "join", join)
+    return (second or first) if key.startswith(b"max ") else original(key, first, second)
 
 
-@GROUP.mutant(_SOURCE)
-def seals_without_waiting(patches: Patches) -> None:
+@GROUP.mutant(merging, "_with_session", _SOURCE)
+def seals_without_waiting(_state: Any, _path: bytes) -> dict[bytes, None]:
     """A seal waits for every open replica."""
-    patches.put(merging, "_with_session", lambda _state, _path: {})
+    return {}
 
 
-@GROUP.mutant(_SOURCE)
-def drops_updates_in_silence(patches: Patches) -> None:
+@GROUP.mutant(Ledger, "give_up", _SOURCE)
+def drops_updates_in_silence(_self: Ledger, _lost: Any) -> None:
     """A replica reports the updates that it gives up."""
-    patches.put(Ledger, "give_up", lambda _self, _lost: None)

@@ -14,8 +14,9 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial, wraps
 from inspect import getattr_static
 from typing import Any, NamedTuple, Self
 
@@ -65,6 +66,31 @@ class Patches:
 
 
 Patch = Callable[[Patches], None]
+
+
+def replacing(owner: Any, attribute: Any, function: Callable[..., Any]) -> Patch:
+    """A patch that replaces an attribute of a module or class, or an entry of a dict.
+
+    ``function`` takes the place of a function, a method or a property's getter. For a constant or
+    a class, it is called once and returns the new value. If its first parameter is named
+    ``original``, it receives there what it replaces.
+    """
+
+    def patch(patches: Patches) -> None:
+        is_table = isinstance(owner, dict)
+        put = patches.put_item if is_table else patches.put
+        old = owner[attribute] if is_table else getattr(owner, attribute)
+        new = function
+        if function.__code__.co_varnames[:1] == ("original",):
+            new = partial(function, old.fget if isinstance(old, property) else old)
+        if isinstance(old, property):
+            put(owner, attribute, property(new))
+        elif isinstance(old, type) or not callable(old):
+            put(owner, attribute, new())
+        else:  # a function binds `self`, which a partial would not
+            put(owner, attribute, lambda *given, **named: new(*given, **named))  # noqa: PLW0108
+
+    return patch
 
 
 class Mutant(NamedTuple):
@@ -151,11 +177,27 @@ class Group:
         self.mutants: list[Mutant] = []
 
     def mutant(
-        self, source: str, faults: tuple[str, ...] | None = None, clients: int = 4
-    ) -> Callable[[Patch], Patch]:
-        """Register a patch: its name is the mutant's, its docstring the rule that it removes."""
+        self,
+        owner: Any,
+        attribute: Any,
+        source: str,
+        faults: tuple[str, ...] | None = None,
+        clients: int = 4,
+        also: Sequence[Patch] = (),
+    ) -> Callable[[Callable[..., Any]], Patch]:
+        """Declare a mutant: the decorated function replaces ``attribute``, as in ``replacing``.
 
-        def register(patch: Patch) -> Patch:
+        The function's name is the mutant's, and its docstring states the rule that is removed.
+        ``also`` lists patches to apply afterwards, for a rule that several places enforce. The
+        decorator returns the mutant's patch.
+        """
+
+        def register(function: Callable[..., Any]) -> Patch:
+            @wraps(function)
+            def patch(patches: Patches) -> None:
+                for each in (replacing(owner, attribute, function), *also):
+                    each(patches)
+
             removes = " ".join((patch.__doc__ or "").split())
             assert removes, f"{patch.__name__} does not state which rule it removes"
             name = patch.__name__.replace("_", "-")

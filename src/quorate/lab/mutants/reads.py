@@ -8,7 +8,7 @@ from typing import Any
 from quorate.consensus.raft import reads
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState
-from quorate.lab.mutants.mutant import Group, Patches
+from quorate.lab.mutants.mutant import Group, replacing
 from quorate.replication.replica import Replica
 from quorate.replication.turn import Turn
 
@@ -16,104 +16,99 @@ GROUP = Group("reads")
 _REPLACED = ("ambush:behind-its-back",)
 
 
-@GROUP.mutant("dissertation §6.4; ZooKeeper answers reads so")
-def reads_whatever_is_here(patches: Patches) -> None:
+@GROUP.mutant(Replica, "read_barrier", "dissertation §6.4; ZooKeeper answers reads so")
+def reads_whatever_is_here(self: Replica, token: Hashable) -> None:
     """A read barrier comes from the leader, not from the node that was asked."""
-
-    def read_barrier(self: Replica, token: Hashable) -> None:
-        self._out.released.append(token)
-
-    patches.put(Replica, "read_barrier", read_barrier)
+    self._out.released.append(token)
 
 
-@GROUP.mutant("dissertation §6.4, step 3", faults=_REPLACED, clients=12)
-def reads_without_a_quorum(patches: Patches) -> None:
+@GROUP.mutant(reads, "confirmed_round", "dissertation §6.4, step 3", faults=_REPLACED, clients=12)
+def reads_without_a_quorum(state: RaftState, _leading: LeaderState) -> int:
     """A leader answers a read after a quorum confirmed that it still leads."""
-    patches.put(reads, "confirmed_round", lambda state, _leading: state.round)
+    return state.round
 
 
-@GROUP.mutant("dissertation §6.4, step 3; known bug of etcd", faults=_REPLACED, clients=12)
-def lets_reads_join_a_round_under_way(patches: Patches) -> None:
+@GROUP.mutant(
+    reads,
+    "begin_round",
+    "dissertation §6.4, step 3; known bug of etcd",
+    faults=_REPLACED,
+    clients=12,
+)
+def lets_reads_join_a_round_under_way(
+    original: Any, state: RaftState, leading: LeaderState
+) -> None:
     """A read is confirmed by a round that was sent after the read came."""
-
-    def begin_round(state: RaftState, leading: LeaderState) -> None:
-        if leading.read_rounds and leading.reads_waiting and leading.is_term_committed:
-            number, index, readers = leading.read_rounds.pop()
-            readers = readers + leading.reads_waiting
-            leading.read_rounds.append((number, max(index, state.commit_index), readers))
-            leading.reads_waiting = []
-        begin(state, leading)
-
-    begin = patches.put(reads, "begin_round", begin_round)
+    if leading.read_rounds and leading.reads_waiting and leading.is_term_committed:
+        number, index, readers = leading.read_rounds.pop()
+        readers = readers + leading.reads_waiting
+        leading.read_rounds.append((number, max(index, state.commit_index), readers))
+        leading.reads_waiting = []
+    original(state, leading)
 
 
-@GROUP.mutant("dissertation §6.4; known bug of etcd", faults=_REPLACED, clients=12)
-def uses_a_round_twice(patches: Patches) -> None:
+@GROUP.mutant(
+    reads, "begin_round", "dissertation §6.4; known bug of etcd", faults=_REPLACED, clients=12
+)
+def uses_a_round_twice(original: Any, state: RaftState, leading: LeaderState) -> None:
     """A round has a number of its own: an echo of an earlier one confirms nothing later."""
-
-    def begin_round(state: RaftState, leading: LeaderState) -> None:
-        if leading.reads_waiting and leading.is_term_committed and state.round:
-            state.round -= 1
-        begin(state, leading)
-
-    begin = patches.put(reads, "begin_round", begin_round)
+    if leading.reads_waiting and leading.is_term_committed and state.round:
+        state.round -= 1
+    original(state, leading)
 
 
-@GROUP.mutant("dissertation §6.4, step 1; known bug of etcd")
-def reads_before_its_term_is_committed(patches: Patches) -> None:
+def _release_confirmed(original: Any, state: RaftState, leading: LeaderState) -> None:
+    start, leading.term_start_index = leading.term_start_index, 0
+    try:
+        original(state, leading)
+    finally:
+        leading.term_start_index = start
+
+
+@GROUP.mutant(
+    reads,
+    "begin_round",
+    "dissertation §6.4, step 1; known bug of etcd",
+    also=[replacing(reads, "release_confirmed", _release_confirmed)],
+)
+def reads_before_its_term_is_committed(
+    original: Any, state: RaftState, leading: LeaderState
+) -> None:
     """A leader knows what is committed only after an entry of its own term is."""
-
-    def begin_round(state: RaftState, leading: LeaderState) -> None:
-        known = leading.is_term_committed, leading.term_start_index
-        leading.is_term_committed, leading.term_start_index = True, 0  # disarms an assertion too
-        try:
-            begin(state, leading)
-        finally:
-            leading.is_term_committed, leading.term_start_index = known
-
-    def release_confirmed(state: RaftState, leading: LeaderState) -> None:
-        start, leading.term_start_index = leading.term_start_index, 0
-        try:
-            release(state, leading)
-        finally:
-            leading.term_start_index = start
-
-    begin = patches.put(reads, "begin_round", begin_round)
-    release = patches.put(reads, "release_confirmed", release_confirmed)
+    known = leading.is_term_committed, leading.term_start_index
+    leading.is_term_committed, leading.term_start_index = True, 0  # disarms an assertion too
+    try:
+        original(state, leading)
+    finally:
+        leading.is_term_committed, leading.term_start_index = known
 
 
-@GROUP.mutant("dissertation §6.4, step 4")
-def reads_before_the_read_point_is_applied(patches: Patches) -> None:
+@GROUP.mutant(Replica, "_release_barriers", "dissertation §6.4, step 4")
+def reads_before_the_read_point_is_applied(self: Replica, turn: Turn) -> None:
     """A read waits until its read barrier is applied where it is answered."""
-
-    def release(self: Replica, turn: Turn) -> None:
-        waiting = self._barriers.waiting
-        turn.released += [token for _, _, token in sorted(waiting, key=_number)]
-        waiting.clear()
-
-    patches.put(Replica, "_release_barriers", release)
+    waiting = self._barriers.waiting
+    turn.released += [token for _, _, token in sorted(waiting, key=_number)]
+    waiting.clear()
 
 
 def _number(waiting: tuple[int, int, Any]) -> int:
     return waiting[1]
 
 
-@GROUP.mutant("dissertation §6.4", faults=("ambush:earlier-lives", "distance"), clients=12)
-def numbers_read_requests_from_zero(patches: Patches) -> None:
+@GROUP.mutant(
+    RaftState,
+    "__init__",
+    "dissertation §6.4",
+    faults=("ambush:earlier-lives", "distance"),
+    clients=12,
+)
+def numbers_read_requests_from_zero(original: Any, self: RaftState, **arguments: Any) -> None:
     """A reply to a read from before a restart matches no later read."""
-
-    def build(self: RaftState, **arguments: Any) -> None:
-        original(self, **arguments)
-        self.forwarded.number = 0
-
-    original = patches.put(RaftState, "__init__", build)
+    original(self, **arguments)
+    self.forwarded.number = 0
 
 
-@GROUP.mutant("every request ends (liveness)")
-def forgets_reads_that_failed(patches: Patches) -> None:
+@GROUP.mutant(Replica, "_retry_barriers", "every request ends (liveness)")
+def forgets_reads_that_failed(self: Replica) -> None:
     """A read that lost its leader is retried with the next one."""
-
-    def retry(self: Replica) -> None:
-        self._barriers.unanswered.clear()
-
-    patches.put(Replica, "_retry_barriers", retry)
+    self._barriers.unanswered.clear()

@@ -13,9 +13,8 @@ from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
 
-from quorate.lab.mutants.mutant import Group, Patches
+from quorate.lab.mutants.mutant import Group, Patches, replacing
 from quorate.protocol.connection import FrameKind
-from quorate.protocol.zookeeper import REPLY_HEADER
 from quorate.replication.state_machine import ApplyContext
 from quorate.service import handshake, service, watch_requests
 from quorate.service.batch import Expire, Run
@@ -45,335 +44,301 @@ _WALL_MS_MIN = 10**12  # above any monotonic time of a run
 # ---- how sessions end ----------------------------------------------------------------------------
 
 
-@GROUP.mutant("ZooKeeper §2.2; Schneider 1990")
-def expires_by_the_local_clock(patches: Patches) -> None:
+@GROUP.mutant(SessionTracker, "proposals", "ZooKeeper §2.2; Schneider 1990")
+def expires_by_the_local_clock(
+    original: Any, self: SessionTracker, where: Tree, now_ms: int
+) -> Iterator[Run]:
     """A session ends when the log says so, on all replicas at the same place."""
-
-    def proposals(self: SessionTracker, where: Tree, now_ms: int) -> Iterator[Run]:
-        for run in original(self, where, now_ms):
-            if isinstance(run, Expire):
-                for held in run.sessions:
-                    where.expire_session(held.session_id)
-            else:
-                yield run
-
-    original = patches.put(SessionTracker, "proposals", proposals)
+    for run in original(self, where, now_ms):
+        if isinstance(run, Expire):
+            for held in run.sessions:
+                where.expire_session(held.session_id)
+        else:
+            yield run
 
 
-@GROUP.mutant("ZooKeeper §2.2")
-def hears_only_its_own_clients(patches: Patches) -> None:
+@GROUP.mutant(SessionTracker, "receive_notice", "ZooKeeper §2.2")
+def hears_only_its_own_clients(*_: Any) -> None:
     """A leader treats a session as silent only if no node heard from it."""
-    patches.put(SessionTracker, "receive_notice", lambda *_: None)
 
 
-@GROUP.mutant("ZooKeeper §2.2; a lease starts anew under a new leader")
-def keeps_old_deadlines_when_it_leads(patches: Patches) -> None:
+@GROUP.mutant(SessionTracker, "lead", "ZooKeeper §2.2; a lease starts anew under a new leader")
+def keeps_old_deadlines_when_it_leads(
+    original: Any, self: SessionTracker, where: Tree, now_ms: int, epoch: int
+) -> None:
     """A new leader gives every session a full timeout."""
-
-    def lead(self: SessionTracker, where: Tree, now_ms: int, epoch: int) -> None:
-        original(self, where, now_ms, epoch)
-        for session_id, session in where.sessions.items():
-            self._clock.forget(session_id)
-            self._clock.watch(session_id, max(1, session.timeout_ms // 4), self._listened_ms)
-
-    original = patches.put(SessionTracker, "lead", lead)
+    original(self, where, now_ms, epoch)
+    for session_id, session in where.sessions.items():
+        self._clock.forget(session_id)
+        self._clock.watch(session_id, max(1, session.timeout_ms // 4), self._listened_ms)
 
 
-@GROUP.mutant("ZooKeeper §2.2")
-def leaves_ephemerals_behind(patches: Patches) -> None:
+def _drop(state: State, _watches: EventSink, _zxid: int, session: Session) -> None:
+    state.digest_notes.forget_session(session)
+    del state.sessions[session.session_id]
+
+
+@GROUP.mutant(
+    tree, "end_session", "ZooKeeper §2.2", also=[replacing(requests, "end_session", _drop)]
+)
+def leaves_ephemerals_behind(*arguments: Any) -> None:
     """A session's ephemeral znodes go in the transaction that ends it."""
-
-    def end_session(state: State, _watches: EventSink, _zxid: int, session: Session) -> None:
-        state.digest_notes.forget_session(session)
-        del state.sessions[session.session_id]
-
-    patches.put(tree, "end_session", end_session)
-    patches.put(requests, "end_session", end_session)
+    _drop(*arguments)
 
 
-@GROUP.mutant("ZooKeeper §2.2")
-def serves_clients_of_ended_sessions(patches: Patches) -> None:
+@GROUP.mutant(SessionExpiry, "close_attachment", "ZooKeeper §2.2")
+def serves_clients_of_ended_sessions(*_: Any) -> None:
     """A connection is closed when its session ends or moves."""
-    patches.put(SessionExpiry, "close_attachment", lambda *_: None)
 
 
-@GROUP.mutant("ZooKeeper: session moved")
-def obeys_former_connections(patches: Patches) -> None:
+@GROUP.mutant(Tree, "apply_frames", "ZooKeeper: session moved")
+def obeys_former_connections(
+    original: Any, self: Tree, session_id: int, owner: Any, frames: bytes, time_ms: int, out: Any
+) -> Any:
     """Once a session has moved, what its former connection still sends changes nothing."""
-
-    def apply_frames(
-        self: Tree, session_id: int, owner: Any, frames: bytes, time_ms: int, out: Any
-    ) -> Any:
-        session = self.sessions.get(session_id)
-        return original(self, session_id, session.owner if session else owner, frames, time_ms, out)
-
-    original = patches.put(Tree, "apply_frames", apply_frames)
+    session = self.sessions.get(session_id)
+    return original(self, session_id, session.owner if session else owner, frames, time_ms, out)
 
 
-@GROUP.mutant("ZooKeeper §2.2")
-def keeps_expired_sessions(patches: Patches) -> None:
+@GROUP.mutant(Tree, "expire_session", "ZooKeeper §2.2")
+def keeps_expired_sessions(original: Any, self: Tree, session_id: int) -> bool:
     """An expired session is gone, not only its ephemeral znodes."""
-
-    def expire_session(self: Tree, session_id: int) -> bool:
-        session = self.sessions[session_id]
-        original(self, session_id)
-        self.sessions[session_id] = session
-        return True
-
-    original = patches.put(Tree, "expire_session", expire_session)
+    session = self.sessions[session_id]
+    original(self, session_id)
+    self.sessions[session_id] = session
+    return True
 
 
-@GROUP.mutant("ZooKeeper §2.2")
-def expires_no_session(patches: Patches) -> None:
+@GROUP.mutant(SessionClock, "silent", "ZooKeeper §2.2")
+def expires_no_session(*_: Any) -> list[int]:
     """A session that is silent for its timeout ends."""
-    patches.put(SessionClock, "silent", lambda *_: [])
+    return []
 
 
-@GROUP.mutant("ZOOKEEPER-1366", ("clocks",))
-def expires_by_the_wall_clock(patches: Patches) -> None:
+def _listen(original: Any, self: SessionTracker, now_ms: int, log_time_ms: int) -> Any:
+    if now_ms <= _WALL_MS_MIN:
+        return 0
+    self._stall_ms = now_ms  # or a jump of the clock would count as a pause of the node
+    return original(self, now_ms, log_time_ms)
+
+
+@GROUP.mutant(
+    CoordinationServer,
+    "tick",
+    "ZOOKEEPER-1366",
+    ("clocks",),
+    also=[replacing(SessionTracker, "listen", _listen)],
+)
+def expires_by_the_wall_clock(
+    original: Any, self: CoordinationServer, now_ms: int, wall_ms: int
+) -> None:
     """Silence is measured on the monotonic clock."""
-
-    def tick(self: CoordinationServer, now_ms: int, wall_ms: int) -> None:
-        original_tick(self, now_ms, wall_ms)
-        self.service.tick(wall_ms)
-
-    def listen(self: SessionTracker, now_ms: int, log_time_ms: int) -> Any:
-        return original(self, now_ms, log_time_ms) if now_ms > _WALL_MS_MIN else 0
-
-    counts_its_own_pause_as_silence(patches)
-    original_tick = patches.put(CoordinationServer, "tick", tick)
-    original = patches.put(SessionTracker, "listen", listen)
+    original(self, now_ms, wall_ms)
+    self.service.tick(wall_ms)
 
 
-@GROUP.mutant("Chubby §2.9: the lease timer stops without a master", ("pause",))
-def counts_its_own_pause_as_silence(patches: Patches) -> None:
+@GROUP.mutant(
+    SessionTracker, "listen", "Chubby §2.9: the lease timer stops without a master", ("pause",)
+)
+def counts_its_own_pause_as_silence(
+    original: Any, self: SessionTracker, now_ms: int, log_time_ms: int
+) -> Any:
     """A session's timeout does not run while the leader's process is paused."""
-
-    def listen(self: SessionTracker, now_ms: int, log_time_ms: int) -> Any:
-        self._stall_ms = now_ms
-        return original(self, now_ms, log_time_ms)
-
-    original = patches.put(SessionTracker, "listen", listen)
+    self._stall_ms = now_ms
+    return original(self, now_ms, log_time_ms)
 
 
-@GROUP.mutant("docs/design.md")
-def expires_at_the_first_entry(patches: Patches) -> None:
+@GROUP.mutant(SessionExpiry, "expire_sessions", "docs/design.md")
+def expires_at_the_first_entry(
+    original: Any, self: SessionExpiry, run: Expire, context: ApplyContext
+) -> None:
     """The first entry of an expiry only closes the connection; a second one ends the session."""
-
-    def expire_sessions(self: SessionExpiry, run: Expire, context: ApplyContext) -> None:
-        original(self, run._replace(as_of_ms=context.time_ms), context)
-
-    original = patches.put(SessionExpiry, "expire_sessions", expire_sessions)
+    original(self, run._replace(as_of_ms=context.time_ms), context)
 
 
 # ---- how sessions begin and move -----------------------------------------------------------------
 
 
-@GROUP.mutant("ZooKeeper §2.2")
-def shares_session_ids(patches: Patches) -> None:
+@GROUP.mutant(Tree, "open_session", "ZooKeeper §2.2")
+def shares_session_ids(original: Any, self: Tree, *arguments: Any) -> Any:
     """Opening a session is a transaction of its own, so that no id is given twice."""
-
-    def open_session(self: Tree, *arguments: Any) -> Any:
-        before = self.zxid
-        session = original(self, *arguments)
-        if before % 2:
-            self.state.zxid = before
-        return session
-
-    original = patches.put(Tree, "open_session", open_session)
+    before = self.zxid
+    session = original(self, *arguments)
+    if before % 2:
+        self.state.zxid = before
+    return session
 
 
-@GROUP.mutant("ZooKeeper §2.2")
-def refuses_sessions_that_move(patches: Patches) -> None:
+@GROUP.mutant(Tree, "attach_session", "ZooKeeper §2.2")
+def refuses_sessions_that_move(
+    original: Any,
+    self: Tree,
+    session_id: int,
+    password: bytes,
+    timeout_ms: int,
+    owner: Owner,
+    identities: Any,
+) -> Any:
     """A session can be resumed on any node."""
-
-    def attach_session(
-        self: Tree, session_id: int, password: bytes, timeout_ms: int, owner: Owner, identities: Any
-    ) -> Any:
-        session = self.sessions.get(session_id)
-        if session is not None and session.owner.node != owner.node:
-            return None
-        return original(self, session_id, password, timeout_ms, owner, identities)
-
-    original = patches.put(Tree, "attach_session", attach_session)
+    session = self.sessions.get(session_id)
+    if session is not None and session.owner.node != owner.node:
+        return None
+    return original(self, session_id, password, timeout_ms, owner, identities)
 
 
-@GROUP.mutant("ZooKeeper §2.2")
-def renames_resumed_sessions(patches: Patches) -> None:
+@GROUP.mutant(Handshakes, "finish", "ZooKeeper §2.2")
+def renames_resumed_sessions(
+    original: Any, self: Handshakes, client: Client, session: Session
+) -> None:
     """A session keeps its id when it is resumed."""
-
-    def finish(self: Handshakes, client: Client, session: Session) -> None:
-        with Patches() as reply:
-            if session.session_id != self._tree.zxid:  # else it was opened just now
-                encode: Any = reply.put(
-                    handshake,
-                    "encode_connected",
-                    lambda ms, number, *rest, **flags: encode(ms, number + 1_000, *rest, **flags),
-                )
-            original(self, client, session)
-
-    original = patches.put(Handshakes, "finish", finish)
+    with Patches() as reply:
+        if session.session_id != self._tree.zxid:  # else it was opened just now
+            encode: Any = reply.put(
+                handshake,
+                "encode_connected",
+                lambda ms, number, *rest, **flags: encode(ms, number + 1_000, *rest, **flags),
+            )
+        original(self, client, session)
 
 
 # ---- order ---------------------------------------------------------------------------------------
 
 
-@GROUP.mutant("ZooKeeper: FIFO client order")
-def answers_reads_ahead_of_writes(patches: Patches) -> None:
+@GROUP.mutant(Client, "is_idle", "ZooKeeper: FIFO client order")
+def answers_reads_ahead_of_writes(_: Client) -> bool:
     """A client's requests are answered in their order; a read sees the writes before it."""
-    patches.put(Client, "is_idle", property(lambda _: True))
+    return True
 
 
-@GROUP.mutant("ZooKeeper §4.4")
-def answers_pings_without_a_zxid(patches: Patches) -> None:
+@GROUP.mutant(service, "REPLY_HEADER", "ZooKeeper §4.4")
+def answers_pings_without_a_zxid(original: Any) -> SimpleNamespace:
     """The zxids that a session sees never fall, in replies to pings either."""
-
-    def pack(size: int, xid: int, _zxid: int, error: int) -> bytes:
-        return REPLY_HEADER.pack(size, xid, 0, error)
-
-    patches.put(service, "REPLY_HEADER", SimpleNamespace(pack=pack))
+    return SimpleNamespace(pack=lambda size, xid, _zxid, error: original.pack(size, xid, 0, error))
 
 
-@GROUP.mutant("ZooKeeper: FIFO client order")
-def answers_pings_twice(patches: Patches) -> None:
+@GROUP.mutant(ClientService, "answer", "ZooKeeper: FIFO client order")
+def answers_pings_twice(
+    original: Any, self: ClientService, client: Client, kind: FrameKind, frame: bytes
+) -> None:
     """A ping gets one reply."""
-
-    def answer(self: ClientService, client: Client, kind: FrameKind, frame: bytes) -> None:
+    original(self, client, kind, frame)
+    if kind is FrameKind.PING:
         original(self, client, kind, frame)
-        if kind is FrameKind.PING:
-            original(self, client, kind, frame)
-
-    original = patches.put(ClientService, "answer", answer)
 
 
-@GROUP.mutant("ZooKeeper: sync; dissertation §6.4")
-def syncs_without_a_quorum(patches: Patches) -> None:
+@GROUP.mutant(CoordinationServer, "take", "ZooKeeper: sync; dissertation §6.4")
+def syncs_without_a_quorum(original: Any, self: CoordinationServer) -> Any:
     """After a sync a client sees every write that was done before it."""
-
-    def take(self: CoordinationServer) -> Any:
-        if self.service.barriers.is_due:
-            self.service.barrier_released(self.service.barriers.take_due())
-        return original(self)
-
-    original = patches.put(CoordinationServer, "take", take)
+    if self.service.barriers.is_due:
+        self.service.barrier_released(self.service.barriers.take_due())
+    return original(self)
 
 
-@GROUP.mutant("ZooKeeper: sequential znodes")
-def gives_sequence_numbers_again(patches: Patches) -> None:
+@GROUP.mutant(writes, "remove", "ZooKeeper: sequential znodes")
+def gives_sequence_numbers_again(
+    original: Any, state: State, watches: EventSink, zxid: int, path: bytes, znode: Znode
+) -> None:
     """The number of a sequential znode is never given twice below one parent."""
-
-    def remove(state: State, watches: EventSink, zxid: int, path: bytes, znode: Znode) -> None:
-        original(state, watches, zxid, path, znode)
-        parent = state.find(path[: path.rfind(b"/")] or b"/")
-        assert parent is not None
-        parent.sequence -= 1
-
-    original = patches.put(writes, "remove", remove)
+    original(state, watches, zxid, path, znode)
+    parent = state.find(path[: path.rfind(b"/")] or b"/")
+    assert parent is not None
+    parent.sequence -= 1
 
 
-@GROUP.mutant("ZooKeeper: multi")
-def tells_of_multis_that_failed(patches: Patches) -> None:
+@GROUP.mutant(DeferredWatches, "fire", "ZooKeeper: multi")
+def tells_of_multis_that_failed(
+    self: Any, table: Any, event: int, path: bytes, zxid: int, acl: Any
+) -> None:
     """A multi that was refused has changed nothing, and fires no watch."""
-
-    def fire(self: Any, table: Any, event: int, path: bytes, zxid: int, acl: Any) -> None:
-        self._watches.fire(table, event, path, zxid, acl)
-
-    patches.put(DeferredWatches, "fire", fire)
+    self._watches.fire(table, event, path, zxid, acl)
 
 
-@GROUP.mutant("dissertation §5.1")
-def lets_later_writes_into_a_tree_snapshot(patches: Patches) -> None:
+@GROUP.mutant(Capture, "keep_znode", "dissertation §5.1")
+def lets_later_writes_into_a_tree_snapshot(*_: Any) -> None:
     """A snapshot shows the tree at one transaction, however long it takes to write."""
-    patches.put(Capture, "keep_znode", lambda *_: None)
 
 
-@GROUP.mutant("Schneider 1990")
-def stamps_znodes_with_its_own_clock(patches: Patches) -> None:
+@GROUP.mutant(TreeMachine, "apply", "Schneider 1990")
+def stamps_znodes_with_its_own_clock(
+    original: Any, self: TreeMachine, payload: bytes, context: ApplyContext
+) -> None:
     """Times in the tree are the log's, so that they are the same on every replica."""
-
-    def apply(self: TreeMachine, payload: bytes, context: ApplyContext) -> None:
-        known, context.date_ms = context.date_ms, self._handler.now_ms
-        try:
-            original(self, payload, context)
-        finally:
-            context.date_ms = known
-
-    original = patches.put(TreeMachine, "apply", apply)
+    known, context.date_ms = context.date_ms, self._handler.now_ms
+    try:
+        original(self, payload, context)
+    finally:
+        context.date_ms = known
 
 
 # ---- watches -------------------------------------------------------------------------------------
 
 
-@GROUP.mutant("ZooKeeper: a watch fires before the change is seen")
-def tells_events_behind_replies(patches: Patches) -> None:
+@GROUP.mutant(Connections, "take_writes", "ZooKeeper: a watch fires before the change is seen")
+def tells_events_behind_replies(original: Any, self: Connections) -> list[tuple[int, bytes]]:
     """A client gets the watch event before any reply that shows the change."""
-
-    def take_writes(self: Connections) -> list[tuple[int, bytes]]:
-        for client in self.dirty:
-            client.out.sort(key=_is_event)
-        written: list[tuple[int, bytes]] = original(self)
-        return written
-
-    original = patches.put(Connections, "take_writes", take_writes)
+    for client in self.dirty:
+        client.out.sort(key=_is_event)
+    written: list[tuple[int, bytes]] = original(self)
+    return written
 
 
 def _is_event(frame: bytes) -> bool:
     return frame[4:8] == _EVENT_XID
 
 
-@GROUP.mutant("ZooKeeper: watches")
-def loses_events(patches: Patches) -> None:
+@GROUP.mutant(ClientWatches, "fire", "ZooKeeper: watches")
+def loses_events(
+    original: Any, self: ClientWatches, table: Any, event: int, path: bytes, zxid: int, acl: Any
+) -> None:
     """A change of a watched znode fires the watch, once."""
-
-    def fire(self: ClientWatches, table: Any, event: int, path: bytes, zxid: int, acl: Any) -> None:
-        if zxid % 3:
-            original(self, table, event, path, zxid, acl)
-        else:
-            self._take(table, path, in_data=table is self.data)
-
-    original = patches.put(ClientWatches, "fire", fire)
+    if zxid % 3:
+        original(self, table, event, path, zxid, acl)
+    else:
+        self._take(table, path, in_data=table is self.data)
 
 
-@GROUP.mutant("ZooKeeper: watches")
-def fires_watches_again(patches: Patches) -> None:
+@GROUP.mutant(ClientWatches, "_take", "ZooKeeper: watches")
+def fires_watches_again(
+    original: Any, self: ClientWatches, table: Any, path: bytes, *, in_data: bool
+) -> Any:
     """A one-shot watch ends when it fires."""
-
-    def take(self: ClientWatches, table: Any, path: bytes, *, in_data: bool) -> Any:
-        watchers = original(self, table, path, in_data=in_data)
-        for watcher in watchers if in_data else ():
-            self.arm(Kind.DATA, path, watcher)
-        return watchers
-
-    original = patches.put(ClientWatches, "_take", take)
+    watchers = original(self, table, path, in_data=in_data)
+    for watcher in watchers if in_data else ():
+        self.arm(Kind.DATA, path, watcher)
+    return watchers
 
 
-@GROUP.mutant("ZooKeeper: setWatches")
-def restores_no_watches(patches: Patches) -> None:
+@GROUP.mutant(watch_requests, "_tell_or_arm", "ZooKeeper: setWatches")
+def restores_no_watches(
+    original: Any, client: Client, path: bytes, kind: Kind, event: int, *rest: Any
+) -> None:
     """The watches of a returning client that missed nothing are set again."""
-
-    def tell_or_arm(client: Client, path: bytes, kind: Kind, event: int, *rest: Any) -> None:
-        if event:
-            original(client, path, kind, event, *rest)
-
-    original = patches.put(watch_requests, "_tell_or_arm", tell_or_arm)
+    if event:
+        original(client, path, kind, event, *rest)
 
 
-@GROUP.mutant("ZooKeeper: setWatches")
-def tells_returning_clients_nothing(patches: Patches) -> None:
+@GROUP.mutant(
+    Tree,
+    "needs_data_event",
+    "ZooKeeper: setWatches",
+    also=[
+        replacing(Tree, "needs_children_event", lambda *_: 0),
+        replacing(Tree, "needs_exists_event", lambda *_: 0),
+    ],
+)
+def tells_returning_clients_nothing(*_: Any) -> int:
     """A client that returns is told what its watches missed."""
-    patches.put(Tree, "needs_data_event", lambda *_: 0)
-    patches.put(Tree, "needs_children_event", lambda *_: 0)
-    patches.put(Tree, "needs_exists_event", lambda *_: 0)
+    return 0
 
 
-@GROUP.mutant("ZooKeeper's THROTTLEDOP: not executed at all", ("disk", "crash"))
-def submits_what_it_refuses(patches: Patches) -> None:
+@GROUP.mutant(
+    ClientService, "submit", "ZooKeeper's THROTTLEDOP: not executed at all", ("disk", "crash")
+)
+def submits_what_it_refuses(
+    original: Any, self: ClientService, client: Client, kind: FrameKind, frames: bytes
+) -> bool:
     """A write that is refused because the disk is full is not in the log."""
-
-    def submit(self: ClientService, client: Client, kind: FrameKind, frames: bytes) -> bool:
-        is_full, self.availability.is_disk_full = self.availability.is_disk_full, False
-        is_taken: bool = original(self, client, kind, frames)
-        self.availability.is_disk_full = is_full
-        return is_taken and not (is_full and kind is FrameKind.WRITES)
-
-    original = patches.put(ClientService, "submit", submit)
+    is_full, self.availability.is_disk_full = self.availability.is_disk_full, False
+    is_taken: bool = original(self, client, kind, frames)
+    self.availability.is_disk_full = is_full
+    return is_taken and not (is_full and kind is FrameKind.WRITES)
