@@ -59,7 +59,7 @@ class Running(Protocol):
 RUNNING: Final[ContextVar[Running | None]] = ContextVar("quorate's running method", default=None)
 
 
-class Way(NamedTuple):
+class Scope(NamedTuple):
     """A client's engine, and its chroot."""
 
     engine: Engine | BlockingEngine
@@ -69,7 +69,7 @@ class Way(NamedTuple):
 class Handle:
     """The commands and queries of one actor, as coroutine functions."""
 
-    def __init__(self, way: Way | Running, key: object, cls: type, timeout_ms: float) -> None:
+    def __init__(self, scope: Scope | Running, key: object, cls: type, timeout_ms: float) -> None:
         if not isinstance(key, str):
             raise UsageError(f"an actor's key is a str, not {key!r}; pass the key first")
         try:
@@ -80,7 +80,7 @@ class Handle:
             raise UsageError(f"a key has at most {KEY_BYTES_MAX} bytes, and this has {size_bytes}")
         interface = interface_of(cls, is_async=True)
         target = Target(
-            way, interface.name, str.__str__(key), milliseconds("timeout_ms", timeout_ms)
+            scope, interface.name, str.__str__(key), milliseconds("timeout_ms", timeout_ms)
         )
         vars(self).update(_target=target, _interface=interface)
 
@@ -110,7 +110,7 @@ class Handle:
 class Target(NamedTuple):
     """Where the calls of a handle go."""
 
-    way: Way | Running
+    scope: Scope | Running
     kind: str
     key: str
     timeout_ms: int
@@ -149,12 +149,12 @@ class Stub:
         return partial(caller.cancel, call)
 
     async def _call(self, asked: bytes) -> Any:
-        way, running = self.target.way, RUNNING.get()
-        if isinstance(way, Way):
-            assert isinstance(way.engine, Driver)
-            future, caller = way.engine.future(), host_of(way.engine, way.root).caller
+        scope, running = self.target.scope, RUNNING.get()
+        if isinstance(scope, Scope):
+            assert isinstance(scope.engine, Driver)
+            future, caller = scope.engine.future(), host_of(scope.engine, scope.root).caller
         else:
-            future, caller = way.future(), way.caller
+            future, caller = scope.future(), scope.caller
         if running is not None and running.caller is caller:
             stop = running.call(self, asked, partial(_resolve, future))
         else:
@@ -169,14 +169,14 @@ class BlockingStub(Stub):
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Call the method, and wait for its result."""
-        asked, way = self.encode(args, kwargs), self.target.way
-        assert isinstance(way, Way)
+        asked, scope = self.encode(args, kwargs), self.target.scope
+        assert isinstance(scope, Scope)
 
         async def call(driver: Driver) -> bytes:
-            future, caller = driver.future(), host_of(driver, way.root).caller
+            future, caller = driver.future(), host_of(driver, scope.root).caller
             return await _answer(future, self.begin(caller, asked, partial(_resolve, future)))
 
-        answer: Any = way.engine.with_driver(call)
+        answer: Any = scope.engine.with_driver(call)
         return self.method.read(answer)
 
 
@@ -206,33 +206,33 @@ class ActorHandle(Handle, Generic[A]):
     ) -> None:
         """Send a durable message: ``handle.send(Account.deposit, 5)``. No worker need run."""
         stub = self._stub_of(method)
-        assert isinstance(stub.target.way, Way)
-        stub.target.way.engine.with_driver(posting(stub, stub.target.way, args, kwargs))
+        assert isinstance(stub.target.scope, Scope)
+        stub.target.scope.engine.with_driver(posting(stub, stub.target.scope, args, kwargs))
 
     def _stub_of(self, function: object) -> BlockingStub:
         return self._stub(vars(self)["_interface"].method_for(function))
 
 
-def blocking_handle(way: Way, key: str, cls: type[A], timeout_ms: float) -> ActorHandle[A]:
+def blocking_handle(scope: Scope, key: str, cls: type[A], timeout_ms: float) -> ActorHandle[A]:
     """A handle for the blocking client. The class may have its own ``call`` or ``send``."""
-    handle: ActorHandle[A] = ActorHandle(way, key, cls, timeout_ms)
+    handle: ActorHandle[A] = ActorHandle(scope, key, cls, timeout_ms)
     methods = vars(handle)["_interface"].methods
     for name in ("call", "send"):
         if name in methods:
             own, general = BlockingStub(handle, methods[name]), getattr(handle, name)
-            vars(handle)[name] = partial(_either, own, general)
+            vars(handle)[name] = partial(_dispatch, own, general)
     return handle
 
 
-def _either(own: Stub, general: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+def _dispatch(own: Stub, general: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     return (general if args and hasattr(args[0], "__code__") else own)(*args, **kwargs)
 
 
-def handle_of(way: Way, key: str, cls: type, timeout_ms: float) -> Any:
+def handle_of(scope: Scope, key: str, cls: type, timeout_ms: float) -> Any:
     """The handle that suits a client."""
-    if isinstance(way.engine, Driver):
-        return Handle(way, key, cls, timeout_ms)
-    return blocking_handle(way, key, cls, timeout_ms)
+    if isinstance(scope.engine, Driver):
+        return Handle(scope, key, cls, timeout_ms)
+    return blocking_handle(scope, key, cls, timeout_ms)
 
 
 def message_of(
@@ -245,18 +245,18 @@ def message_of(
 
 
 def posting(
-    stub: object, way: Way, args: Sequence[Any], kwargs: Mapping[str, Any]
+    stub: object, scope: Scope, args: Sequence[Any], kwargs: Mapping[str, Any]
 ) -> Callable[[Driver], Coroutine[Any, Any, None]]:
     """The work of ``client.send``."""
     if not isinstance(stub, Stub):
         raise UsageError(
             f"send takes a command of a handle, uncalled, and then its arguments; not {stub!r}"
         )
-    message, due_ms = message_of(stub, args, kwargs), way.engine.due(stub.target.timeout_ms)
+    message, due_ms = message_of(stub, args, kwargs), scope.engine.due(stub.target.timeout_ms)
     running = RUNNING.get()
 
     async def post(driver: Driver) -> None:
-        host = host_of(driver, way.root)
+        host = host_of(driver, scope.root)
         # Within a command it goes with the save, or every run of that command would send it.
         if not (running and running.caller is host.caller and running.send(*message)):
             await host.post(*message, due_ms)

@@ -14,7 +14,7 @@ DEFAULT_PORT: Final = 2181
 NUMBER_MAX: Final = 2**31 - 1
 """Maximum value of the protocol's 32-bit fields."""
 
-_UNUSUAL: Final = re.compile(r"//|/\.{1,2}(?:/|$)|[\x00-\x1f\x7f]|[^/]/$")
+_INVALID: Final = re.compile(r"//|/\.{1,2}(?:/|$)|[\x00-\x1f\x7f]|[^/]/$")
 
 
 def parse_hosts(
@@ -80,7 +80,7 @@ def encode_path(path: str, root: str = "", *, sequential: bool = False) -> bytes
         raise UsageError(f"the path {path!r} must begin with a slash")
     # The expression is slow, and finds nothing in a path without these signs.
     is_suspect = "//" in path or "/." in path or path[-1] == "/" or not path.isprintable()
-    if is_suspect and _UNUSUAL.search(path) and not (sequential and not _UNUSUAL.search(path[:-1])):
+    if is_suspect and _INVALID.search(path) and not (sequential and not _INVALID.search(path[:-1])):
         raise UsageError(
             f"invalid path {path!r}: names must not be empty, '.' or '..', or contain "
             "control characters; a trailing slash is not allowed; quorate.escape(text) makes a name"

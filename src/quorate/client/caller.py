@@ -47,13 +47,13 @@ class Interruption:
     """Cancels the current task if a hold is lost before ``end``.
 
     Attributes:
-        has_outlasted: the block ended with a sure hold, which was then kept for its threads.
+        was_sure_at_exit: the block ended with a sure hold, which was then kept for its threads.
     """
 
     def __init__(self, hold: Hold) -> None:
         self._task = asyncio.current_task()
         self._cancelling = self._task.cancelling() if self._task is not None else 0
-        self._has_cancelled = self.has_outlasted = False
+        self._has_cancelled = self.was_sure_at_exit = False
         self._hold, self._calls = hold, ExecutorCalls()
         # Always from the event loop: Python 3.11 cannot take back a task's cancellation of itself.
         hold.on_lost(self._cancel)
@@ -84,8 +84,8 @@ class Interruption:
         hold = self._hold
         if running is None or hold.engine.is_forked:
             return
-        self.has_outlasted = hold.is_sure
-        await hold.engine.outlast(hold.contender, running)
+        self.was_sure_at_exit = hold.is_sure
+        await hold.engine.release_after(hold.contender, running)
         if not running.done():
             text = "%s: a thread of a block that has ended still runs after a lease; releasing"
             work_logger.warning(text, hold.contender.parent)

@@ -49,7 +49,7 @@ from quorate.client.recipes.update import Updater
 from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
 from quorate.client.snapshot import Snapshot
-from quorate.client.transaction import Transaction, call_multi, meet_service, transact
+from quorate.client.transaction import Transaction, call_multi, discover_service, transact
 from quorate.client.values import (
     OPEN_ACL,
     Acl,
@@ -622,13 +622,13 @@ class Client:
     async def group_of(self, path: str, *, timeout_ms: float | None = None) -> int:
         """The group that owns a path, whether or not it exists; 1 on a single cluster."""
         wire_path = encode_path(path, self._root)
-        await meet_service(self._engine, self._due(timeout_ms))
+        await discover_service(self._engine, self._due(timeout_ms))
         router = self._engine.router
         return ROOT_GROUP if router is None else router.group_of(wire_path)
 
     async def groups(self, *, timeout_ms: float | None = None) -> Groups:
         """The groups with their servers, and the placed and spread paths."""
-        await meet_service(self._engine, self._due(timeout_ms))
+        await discover_service(self._engine, self._due(timeout_ms))
         return groups_of(self._engine.core, self._engine.router, self._root)
 
     async def _reshard(
@@ -645,7 +645,7 @@ class Client:
 
         request = messages.reshard(encode_path(path, self._root), path, group, ranges, force=force)
         request.name = name
-        await meet_service(self._engine, due_ms)
+        await discover_service(self._engine, due_ms)
         if (router := self._engine.router) is not None:
             reshard.require_possible(router, request)
         if name != "move":
@@ -912,7 +912,7 @@ class Client:
         """
         from quorate.client import actor_handles as handles  # noqa: PLC0415 - loads msgspec
 
-        handle: A = handles.handle_of(handles.Way(self._engine, self._root), key, cls, timeout_ms)
+        handle: A = handles.handle_of(handles.Scope(self._engine, self._root), key, cls, timeout_ms)
         return handle
 
     async def send(
@@ -925,8 +925,8 @@ class Client:
         """
         from quorate.client import actor_handles as handles  # noqa: PLC0415 - loads msgspec
 
-        way = handles.Way(self._engine, self._root)
-        await self._engine.with_driver(handles.posting(method, way, args, kwargs))
+        scope = handles.Scope(self._engine, self._root)
+        await self._engine.with_driver(handles.posting(method, scope, args, kwargs))
 
     # ---- access control ------------------------------------------------------------------------
 

@@ -2,7 +2,7 @@
 
 A driver passes events to the core and performs the core's effects. It runs on an event loop, of
 which it needs futures and timers only. ``engine.py`` gives it asyncio's loop and connections;
-``sync/keeper.py`` gives it a loop in a thread of its own.
+``sync/thread_driver.py`` gives it a loop in a thread of its own.
 
 If the first session finds itself in a group, a router takes the calls from then on. The driver then
 keeps a connection for each of the router's cores, on the same loop and with one timer.
@@ -58,7 +58,7 @@ _READ: Final = Kind.READ
 STATES_MAX: Final = 1_000
 """Maximum number of unread state changes per iterator; the oldest are dropped first."""
 
-LOOK_MS: Final = 100
+CLOCK_CHECK_MS: Final = 100
 """How often a holder reads the clock. The event loop's timers stand still during a suspend."""
 
 FORKED: Final = (
@@ -162,13 +162,15 @@ class Driver(Environment, ABC):
         self.open_socket: Callable[[], socket.socket] | None = None
         self._loop: Loop | None = None
         self._links: dict[SessionCore, Link] = {}  # in use
-        self._users: dict[Link, SessionCore] = {}  # the same, reversed
+        self._core_by_link: dict[Link, SessionCore] = {}  # the same, reversed
         self._lingering: dict[SessionCore, Link] = {}
-        self._taken: deque[tuple[SessionCore, Effects]] = deque()  # not performed yet
+        self._pending_effects: deque[tuple[SessionCore, Effects]] = deque()  # not performed yet
         self._timer: Timer | None = None
         self._timer_ms = 0
         self._is_turn_due = False
-        self._is_alone = False  # one caller was answered last, so none will join its next request
+        self._has_single_caller = (
+            False  # one caller was answered last, so none will join its next request
+        )
         self._listeners: list[Inbox[State]] = []
 
     @abstractmethod
@@ -251,11 +253,11 @@ class Driver(Environment, ABC):
         if self.front.failure is not None:
             raise self.front.failure
 
-    async def stop(self, caller: object = None, term: ContenderCore | None = None) -> bool:
-        """End the session and close the connection, when the work under its holds has ended.
+    async def stop(self, caller: object = None, job_contender: ContenderCore | None = None) -> bool:
+        """End the session once the code that runs under its locks has ended; return True then.
 
-        A caller that is such work cannot wait for itself, and gets False at once. ``term`` is
-        the hold of the job whose run the caller is.
+        If the caller itself runs under such a lock, it cannot wait for its own end, and gets False
+        at once. ``caller`` is its task or thread; ``job_contender`` is set if it runs a job.
         """
         if self._loop is None or self.front.state is State.CLOSED or self.is_forked:
             return True
@@ -265,7 +267,7 @@ class Driver(Environment, ABC):
         for each in self.front.participants:
             if not isinstance(each, ContenderCore) or not each.is_at_work:
                 continue
-            if each.worker == caller or each is term:
+            if each.worker == caller or each is job_contender:
                 self.closer = each
                 return False
         states = self.listen()
@@ -278,10 +280,10 @@ class Driver(Environment, ABC):
         future = request.future = self._callers_loop().create_future()
         self.front.submit(request, self.now_ms())
         if request.due_ms is not None:
-            self._limit(request, request.due_ms)
+            self._set_deadline(request, request.due_ms)
         # A write waits, so that a burst shares one commit and its caller can still cancel it.
-        if self._is_alone and request.kind is _READ:
-            self._is_alone = False
+        if self._has_single_caller and request.kind is _READ:
+            self._has_single_caller = False
             self._turn()
         elif not self._is_turn_due:
             self._turn_soon()
@@ -318,10 +320,10 @@ class Driver(Environment, ABC):
         """Queue a request. The result goes to ``request.future``, which may be of any kind."""
         self.front.submit(request, self.now_ms())
         if request.due_ms is not None:
-            self._limit(request, request.due_ms)
+            self._set_deadline(request, request.due_ms)
         self._turn_soon()
 
-    def _limit(self, request: Request[Any], due_ms: int) -> None:
+    def _set_deadline(self, request: Request[Any], due_ms: int) -> None:
         if due_ms <= self.now_ms():
             self._time_out(request)
         else:
@@ -339,22 +341,22 @@ class Driver(Environment, ABC):
         Raises:
             TimedOutBefore: none came before ``due_ms``.
         """
-        await self.filled(inbox, due_ms)
+        await self.wait_for_item(inbox, due_ms)
         return inbox.items.popleft() if inbox.items else None
 
-    async def filled(self, inbox: Inbox[Any], due_ms: int | None) -> None:
+    async def wait_for_item(self, inbox: Inbox[Any], due_ms: int | None) -> None:
         """Wait as ``next`` does, but leave the item in the inbox."""
         while not inbox.items and not inbox.is_over:
             if inbox.waiter is not None:
                 raise UsageError("another caller is waiting on this iterator; create a second one")
             inbox.waiter = self._callers_loop().create_future()
             try:
-                if not await self._woken(inbox.waiter, due_ms):
+                if not await self._wait_for(inbox.waiter, due_ms):
                     raise TimedOutBefore("nothing changed within timeout_ms")
             finally:
                 inbox.waiter = None
 
-    async def _woken(self, future: Any, due_ms: int | None) -> bool:
+    async def _wait_for(self, future: Any, due_ms: int | None) -> bool:
         """Wait for a future; return False if ``due_ms`` comes first."""
         timer = None
         if due_ms is not None:
@@ -375,9 +377,9 @@ class Driver(Environment, ABC):
         self._callers_loop()
         self.front.enter(participant, self.now_ms())
         self._turn_soon()
-        return await self.admitted(participant, due_ms)
+        return await self.wait_for_grant(participant, due_ms)
 
-    async def admitted(self, participant: Participant, due_ms: int | None) -> bool:
+    async def wait_for_grant(self, participant: Participant, due_ms: int | None) -> bool:
         """Wait as ``enter`` does, for a participant that has started."""
         try:
             if not await self.until(participant, partial(_is_decided, participant), due_ms):
@@ -440,7 +442,7 @@ class Driver(Environment, ABC):
             reason = "no node confirmed its withdrawal after timeout_ms; it may still happen"
             raise call.error or TimedOutMeanwhile(f"call {call.parent}: {reason}")
 
-    async def meet(self, party: PartyCore, due_ms: int | None) -> None:
+    async def pass_barrier(self, party: PartyCore, due_ms: int | None) -> None:
         """Wait until a party has passed; withdraw it at ``due_ms`` or when cancelled.
 
         A party that was counted first passes, and the cancellation strikes at the next await.
@@ -498,7 +500,7 @@ class Driver(Environment, ABC):
             future = self._callers_loop().create_future()
             participant.observers.append(observe)
             try:
-                if not await self._woken(future, due_ms):
+                if not await self._wait_for(future, due_ms):
                     return is_reached()
             finally:
                 participant.observers.remove(observe)
@@ -630,16 +632,16 @@ class Driver(Environment, ABC):
             from quorate.client.core.routing.router import Router  # noqa: PLC0415 - only for groups
 
             self.front = self.router = Router(self.core, self.now_ms())
-        self._taken.extend(self.router.take())
-        while self._taken:  # a turn within this one performs the rest before its own
-            self._perform(*self._taken.popleft())
+        self._pending_effects.extend(self.router.take())
+        while self._pending_effects:  # a turn within this one performs the rest before its own
+            self._perform(*self._pending_effects.popleft())
         self._end_turn(self.router.has_holders)
 
     def _perform(self, core: SessionCore, effects: Effects) -> None:
         hang_up, endpoint, out, states, woken, finished, changed, linger = effects
         if hang_up and core in self._links:
             link = self._links.pop(core)
-            del self._users[link]
+            del self._core_by_link[link]
             if linger:
                 self._lingering[core] = link
             else:
@@ -648,7 +650,7 @@ class Driver(Environment, ABC):
             self._lingering.pop(core).abort()
         if endpoint is not None:
             link = self._links[core] = self.connect(endpoint, self)
-            self._users[link] = core
+            self._core_by_link[link] = core
         if out and core in self._links:
             self._links[core].write(out)
         for state in states:
@@ -667,7 +669,7 @@ class Driver(Environment, ABC):
             self._logs[core].report(core, states, changed)
 
     def _finish(self, finished: list[tuple[Request[Any], Any, QuorateError | None]]) -> None:
-        self._is_alone = len(finished) == 1
+        self._has_single_caller = len(finished) == 1
         for request, value, error in finished:
             if request.due_ms is not None:
                 self.give_up(request)
@@ -686,7 +688,7 @@ class Driver(Environment, ABC):
                 self._perform(relay, effects)
             due_ms = self._replicas.deadline_ms(due_ms)
         if has_holders and due_ms is not None:
-            due_ms = min(due_ms, self.now_ms() + LOOK_MS)
+            due_ms = min(due_ms, self.now_ms() + CLOCK_CHECK_MS)
         if self._timer is not None:
             if due_ms is not None and due_ms >= self._timer_ms:
                 return  # the earlier timer will reschedule
@@ -703,22 +705,22 @@ class Driver(Environment, ABC):
 
     def on_opened(self, link: Link) -> None:
         """Handle an established connection."""
-        if link not in self._users:
+        if link not in self._core_by_link:
             link.abort()
             return
-        self._users[link].opened(self.now_ms(), link.ends())
+        self._core_by_link[link].opened(self.now_ms(), link.ends())
         self._turn()
 
     def on_data(self, link: Link, data: bytes) -> None:
         """Pass received bytes to the core."""
-        if link in self._users:
-            self._users[link].received(data, self.now_ms())
+        if link in self._core_by_link:
+            self._core_by_link[link].received(data, self.now_ms())
             self._turn()
 
     def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:
         """Handle a closed connection or a failed attempt."""
-        if link in self._users:
-            core = self._users.pop(link)
+        if link in self._core_by_link:
+            core = self._core_by_link.pop(link)
             del self._links[core]
             core.closed(reason, self.now_ms(), by_node=by_node)
             self._turn()
@@ -739,8 +741,8 @@ class Driver(Environment, ABC):
 
     def on_congested(self, link: Link, *, congested: bool) -> None:
         """Pause or resume sending as the transport's buffer fills or drains."""
-        if link in self._users:
-            core = self._users[link]
+        if link in self._core_by_link:
+            core = self._core_by_link[link]
             core.traffic.is_congested = congested
             self._turn_for(core)
 

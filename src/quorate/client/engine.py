@@ -31,7 +31,7 @@ from quorate.client.driver import FORKED, Driver, Link, Loop, Owner
 from quorate.client.errors import (
     ClientClosed,
 )
-from quorate.client.pairing import WORKS_FOR
+from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.extensions import SocketAddress
@@ -64,9 +64,11 @@ class Engine(Driver):
         if self._waits:
             await self.open()
 
-    async def stop(self, caller: object = None, term: ContenderCore | None = None) -> bool:
+    async def stop(self, caller: object = None, job_contender: ContenderCore | None = None) -> bool:
         """Close the client, on behalf of the current task."""
-        return await super().stop(caller or asyncio.current_task(), term or WORKS_FOR.get())
+        return await super().stop(
+            caller or asyncio.current_task(), job_contender or JOB_CONTENDER.get()
+        )
 
     async def with_driver(self, work: Callable[[Driver], Coroutine[Any, Any, T]]) -> T:
         """Run a coroutine function where the driver runs."""
@@ -81,7 +83,7 @@ class Engine(Driver):
         """Let the caller wait."""
         await asyncio.sleep(duration_ms / 1000)
 
-    async def outlast(self, contender: ContenderCore, work: asyncio.Future[Any]) -> None:
+    async def release_after(self, contender: ContenderCore, work: asyncio.Future[Any]) -> None:
         """End a hold, and release it when this work is done; wait for that, within the lease."""
         self.front.tick(self.now_ms())
         contender.retire()

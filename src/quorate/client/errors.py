@@ -231,7 +231,7 @@ _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {
     ),
     ErrorCode.UNIMPLEMENTED: (Unsupported, "the service does not support this request"),
 }
-_MISTAKES: Final[dict[int, tuple[type[UsageError], str]]] = {
+_USAGE_ERRORS: Final[dict[int, tuple[type[UsageError], str]]] = {
     ErrorCode.INVALID_ACL: (
         InvalidAcl,
         "the service cannot use this access control list: it needs 1 to 1,000 entries, all valid",
@@ -250,7 +250,7 @@ _MISTAKES: Final[dict[int, tuple[type[UsageError], str]]] = {
         "the service could not read the request, or its answer would be too long (reply_max)",
     ),
 }
-_LOSSES: Final[dict[int, str]] = {
+_SNAPSHOT_LOSSES: Final[dict[int, str]] = {
     ErrorCode.VIEW_MISSING: "the nodes were restarted or restored since the snapshot was taken",
     ErrorCode.VIEW_EXPIRED: (
         "the snapshot was not read for 10 s, or over 64 MiB of znodes have changed since"
@@ -258,7 +258,7 @@ _LOSSES: Final[dict[int, str]] = {
     ErrorCode.OBJECT_NOT_KEPT: "the node's copy of this object was under repair",
 }
 _SHOWN_CHARS_MAX: Final = 300
-_LATER: Final = (ErrorCode.THROTTLED_OP, ErrorCode.RESULTS_FULL)
+_OVERLOAD_CODES: Final = (ErrorCode.THROTTLED_OP, ErrorCode.RESULTS_FULL)
 
 
 def as_unknown(error: QuorateError, reason: str) -> OutcomeUnknown:
@@ -308,18 +308,18 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
         if path.endswith(("/zookeeper_limits", "/zookeeper_stats")):
             cause = "a subtree with a quota may be at most 16 levels deep"
         return UsageError(f"{where}: the service rejected the arguments as invalid: {cause}")
-    if code in _MISTAKES:
-        mistake, reason = _MISTAKES[code]
+    if code in _USAGE_ERRORS:
+        mistake, reason = _USAGE_ERRORS[code]
         return mistake(f"{where}: {reason}")
     if code == ErrorCode.MOVED:
         return Moved(f"{where}: another group owns this path")
     if code == ErrorCode.VIEW_PENDING:  # a router asks again
         return Moved(f"{where}: the node is not ready for this snapshot")
-    if code in _LOSSES:
-        return SnapshotLost(f"{where}: {_LOSSES[code]}; take another snapshot")
+    if code in _SNAPSHOT_LOSSES:
+        return SnapshotLost(f"{where}: {_SNAPSHOT_LOSSES[code]}; take another snapshot")
     if code == ErrorCode.CONFLICT:
         return Conflict(f"{where}: another transaction is in the way")
-    if code in _LATER:
+    if code in _OVERLOAD_CODES:
         return Overloaded(f"{where}: the service is refusing writes for now; nothing happened")
     if code == ErrorCode.AUTH_FAILED:
         return AuthFailed(f"{where}: the service does not accept these credentials")

@@ -46,7 +46,7 @@ class ExecutorCalls:
         ends = [end for end, waiter in self.waiters.copy().items() if waiter.cancelled()]
         waits: list[Awaitable[Any]] = [*map(asyncio.wrap_future, ends)]
         waits += [
-            _until_left(each) for each in _abandoned_in_anyio() if self in each.get(_OPEN, ())
+            _until_unused(each) for each in _abandoned_in_anyio() if self in each.get(_OPEN, ())
         ]
         return asyncio.gather(*waits, return_exceptions=True) if waits else None
 
@@ -72,7 +72,7 @@ def _abandoned_in_anyio() -> Iterator[Context]:
                     yield from (each for each in values if type(each) is Context)
 
 
-async def _until_left(context: Context) -> None:
+async def _until_unused(context: Context) -> None:
     while True:
         await asyncio.sleep(_POLL_SECONDS)  # first, since a thread may be about to enter
         with suppress(RuntimeError):  # a context cannot be entered twice

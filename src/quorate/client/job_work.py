@@ -23,7 +23,7 @@ from quorate.client.core.participant import Stage
 from quorate.client.driver import Loop
 from quorate.client.executor_calls import ExecutorCalls
 from quorate.client.log import work_logger
-from quorate.client.pairing import WORKS_FOR
+from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.run import Run, RunHold, post
 from quorate.errors import UsageError
 
@@ -72,7 +72,7 @@ class Worker(ABC):
     @property
     def is_caller(self) -> bool:
         """Whether the caller is the work itself, which cannot wait for its own end."""
-        return self._run is not None and WORKS_FOR.get() is self._run.hold.contender
+        return self._run is not None and JOB_CONTENDER.get() is self._run.hold.contender
 
     @abstractmethod
     def _complete(self, awaiting: Awaiting, loop: Any, /) -> Any:
@@ -113,7 +113,7 @@ class Worker(ABC):
     # ---- in the run's thread -------------------------------------------------------------------
 
     def _perform(self, run: Run, loop: Loop) -> None:
-        WORKS_FOR.set(run.hold.contender)
+        JOB_CONTENDER.set(run.hold.contender)
         failure = None
         try:
             result = self._work(run)

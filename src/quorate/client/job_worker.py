@@ -34,7 +34,7 @@ class JobWorker(Worker):
         await self._idle.wait()
 
 
-async def to_the_end(steps: Callable[[], Awaitable[None]]) -> None:
+async def run_shielded(steps: Callable[[], Awaitable[None]]) -> None:
     """Complete these steps even if the caller is cancelled, and only then let that strike."""
     task, cancellation = asyncio.ensure_future(steps()), None
     while not task.done():

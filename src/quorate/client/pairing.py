@@ -26,17 +26,17 @@ from quorate.client.core.contender import ContenderCore
 
 T = TypeVar("T")
 
-WORKS_FOR: Final[ContextVar[ContenderCore | None]] = ContextVar("quorate_run", default=None)
+JOB_CONTENDER: Final[ContextVar[ContenderCore | None]] = ContextVar("quorate_run", default=None)
 """In the run of a job, which is a block without ``with``: the contender that holds for it."""
 
 _GENERATOR: Final = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
-_MACHINERY: Final = (__name__, "recipes.blocks")
+_OWN_MODULES: Final = (__name__, "recipes.blocks")
 _POOLS: Final = ("concurrent.futures.thread", "multiprocessing.pool")
 _ENTERED: Final[ContextVar[tuple[_Block[Any], ...]]] = ContextVar("quorate_blocks", default=())
-_GUARD: Final = [threading.RLock()]  # reentrant for signal handlers, and replaced in a forked child
+_MUTEX: Final = [threading.RLock()]  # reentrant for signal handlers, and replaced in a forked child
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=lambda: _GUARD.__setitem__(0, threading.RLock()))
+    os.register_at_fork(after_in_child=lambda: _MUTEX.__setitem__(0, threading.RLock()))
 
 
 class _Block(Generic[T]):
@@ -46,7 +46,7 @@ class _Block(Generic[T]):
         keys: its task, its ``ExitStack`` and the frames of the generators around it.
         function: the frame of the function that entered it. A pool's main loop is one too, so it
             counts only together with the caller and its context.
-        owns_thread: nothing suggests that it ends in another thread, so the thread identifies it.
+        stays_in_thread: it began outside any task, generator or thread pool.
     """
 
     def __init__(self, value: T, caller: object) -> None:
@@ -58,13 +58,13 @@ class _Block(Generic[T]):
             if each.f_code.co_flags & _GENERATOR:
                 self.keys.append(each)
                 is_movable = True
-            elif not _passes_on(each):
+            elif not _is_wrapper(each):
                 self.function = each
                 is_movable = is_movable or _runs_in_a_pool(each)
                 break
             elif stack := _exit_stack(each):
                 self.keys.append(stack)
-        self.owns_thread = not is_movable
+        self.stays_in_thread = not is_movable
 
 
 class Exit(NamedTuple, Generic[T]):
@@ -101,12 +101,12 @@ class Pairing(Generic[T]):
         """Record a block."""
         block = _Block(value, caller)
         try:
-            with _GUARD[0]:
+            with _MUTEX[0]:
                 self._open[block] = None
                 self._by_key.update(dict.fromkeys(block.keys, block))
             _ENTERED.set((*(each for each in _ENTERED.get() if each.function), block))
         except BaseException:  # from a signal handler
-            with _GUARD[0]:
+            with _MUTEX[0]:
                 self._forget(block)
             raise
 
@@ -115,7 +115,7 @@ class Pairing(Generic[T]):
 
         If a signal handler interrupts this, call it again with the same list: the exit counts once.
         """
-        with _GUARD[0]:
+        with _MUTEX[0]:
             while not decided:
                 before = self._unmatched
                 unmatched, decision = self._decide(self._find(caller))
@@ -148,7 +148,7 @@ class Pairing(Generic[T]):
         for each in _stack():
             if block := self._by_key.get(_exit_stack(each) or each) or entered.get(each):
                 return block
-        bound = (each for each in reversed(own) if each.owns_thread)
+        bound = (each for each in reversed(own) if each.stays_in_thread)
         return self._by_key.get(caller) or next(bound, None)
 
     def _forget(self, block: _Block[T]) -> None:
@@ -165,7 +165,7 @@ def _stack() -> Iterator[FrameType]:
     """The caller's frames, from the innermost, without those of the machinery here."""
     frame: FrameType | None = sys._getframe(3)  # noqa: SLF001 - beyond its caller and that one's
     while frame is not None:
-        if not str(frame.f_globals.get("__name__")).endswith(_MACHINERY):
+        if not str(frame.f_globals.get("__name__")).endswith(_OWN_MODULES):
             yield frame
         frame = frame.f_back
 
@@ -184,7 +184,7 @@ def _runs_in_a_pool(frame: FrameType | None) -> bool:
     return False
 
 
-def _passes_on(frame: FrameType) -> bool:
+def _is_wrapper(frame: FrameType) -> bool:
     """Whether a function only enters the block on behalf of its caller."""
     is_contextlib = frame.f_globals.get("__name__") == "contextlib"
     return is_contextlib or frame.f_code.co_name in ("__enter__", "__aenter__")

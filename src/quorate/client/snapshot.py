@@ -19,7 +19,7 @@ from quorate.client.errors import (
     where_of,
 )
 from quorate.client.recipes.objects import Handle
-from quorate.client.transaction import meet_service
+from quorate.client.transaction import discover_service
 from quorate.client.values import Acl, Stat, State, Znode
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 from quorate.objects import Shared
@@ -48,7 +48,7 @@ class Snapshot:
         engine.due(timeout_ms)  # refuses a wrong value now
         self._engine, self._timeout_ms = engine, timeout_ms
         self._max_age_ms = milliseconds("max_age_ms", max_age_ms, 0)
-        self._view = _View(engine)
+        self._view = _SnapshotEngine(engine)
         self._reader = client_on(cast("Engine", self._view))
         self._was_entered = False
 
@@ -105,7 +105,7 @@ class Snapshot:
         return self._reader.object(path, cls, reads="local", timeout_ms=timeout_ms)
 
 
-class _View:
+class _SnapshotEngine:
     """Stands for the engine of a client, and makes each of its reads one in a view.
 
     Attributes:
@@ -162,7 +162,7 @@ async def take_cut(engine: Engine, max_age_ms: int, due_ms: int | None) -> Cut:
 
 async def _take_cut(engine: Engine, max_age_ms: int, due_ms: int | None) -> Cut:
     if engine.router is None and engine.core.state is not State.CONNECTED:
-        await meet_service(engine, due_ms)
+        await discover_service(engine, due_ms)
     if engine.core.is_foreign:  # ZooKeeper would close the connection
         raise cuts.unsupported()
     alone = cuts.Alone(due_ms)

@@ -31,12 +31,12 @@ def tls_context(
         UsageError: the files do not match or cannot be used.
     """
     ca_name, cert_name, key_name = names
-    ca, cert, key = map(_located, (ca, cert, key), names)
+    ca, cert, key = map(_checked_path, (ca, cert, key), names)
     if (cert is None) != (key is None):
         raise UsageError(f"{cert_name} and {key_name} belong together: give both or none")
     if ca is not None:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        with _blaming(f"{ca_name} {ca}"):
+        with _as_usage_error(f"{ca_name} {ca}"):
             context.load_verify_locations(ca)
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # ``ca`` may be an intermediate
     elif is_required:
@@ -54,15 +54,15 @@ def load_certificate(
     context: ssl.SSLContext, cert: str | os.PathLike[str], key: File, cert_name: str, key_name: str
 ) -> None:
     """Give a context its own certificate. Raises UsageError."""
-    with _blaming(f"{cert_name} {cert} with {key_name} {key}"):
+    with _as_usage_error(f"{cert_name} {cert} with {key_name} {key}"):
         context.load_cert_chain(cert, key, password=_no_passphrase)
 
 
-def _located(file: File, name: str) -> File:
+def _checked_path(file: File, name: str) -> File:
     """Expand ``~``, and refuse a huge file, of which OpenSSL would read every line."""
     if file is None:
         return None
-    with _blaming(f"{name} {file}"):
+    with _as_usage_error(f"{name} {file}"):
         path = typed_path(os.fspath(file))
         if path.is_file() and path.stat().st_size > _FILE_BYTES_MAX:
             raise ValueError(f"it is larger than the limit of {_FILE_BYTES_MAX >> 20} MiB")
@@ -70,7 +70,7 @@ def _located(file: File, name: str) -> File:
 
 
 @contextmanager
-def _blaming(files: str) -> Iterator[None]:
+def _as_usage_error(files: str) -> Iterator[None]:
     try:
         yield
     except (OSError, ValueError, UsageError) as error:  # ssl.SSLError is an OSError

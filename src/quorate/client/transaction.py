@@ -351,11 +351,11 @@ async def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat |
             raise requests.lacks_unchanged(multi)
         if CALLS_OVERLAP:  # it must keep its place; the session refuses it when it connects
             break
-        await meet_service(engine, multi.due_ms)
+        await discover_service(engine, multi.due_ms)
     return await engine.call(multi)
 
 
-async def meet_service(engine: Engine, due_ms: int | None) -> None:
+async def discover_service(engine: Engine, due_ms: int | None) -> None:
     """Wait until the client knows what kind of service it has, and the current map of groups."""
     request = requests.sync(b"/zookeeper", "/")
     request.due_ms = due_ms

@@ -72,7 +72,7 @@ async def a_deposed_leader_stands_again(client, path):
 
 
 def retires_after_a_lost_term(patch):
-    patch.setattr(election, "_comes_with_a_loss", lambda _error: False)
+    patch.setattr(election, "_is_outage_error", lambda _error: False)
 
 
 async def the_service_refuses_a_write_of_a_holder_that_is_still_sure(client, path):

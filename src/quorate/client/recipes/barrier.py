@@ -31,7 +31,9 @@ class Barrier:
                 the withdrawal within 2 s, an ``ExpiredMeanwhile`` if the session or znode is gone.
         """
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
-        await self._engine.meet(self._party(wait=timeout_ms != 0), self._engine.due(timeout_ms))
+        await self._engine.pass_barrier(
+            self._party(wait=timeout_ms != 0), self._engine.due(timeout_ms)
+        )
 
     async def __aenter__(self) -> None:
         await self.wait()

@@ -12,7 +12,7 @@ from quorate.client.address import encode_path
 from quorate.client.caching import ADVICE, Caching
 from quorate.client.core.cache import Writer
 from quorate.client.core.requests import encode_acl
-from quorate.client.driver import LOOK_MS
+from quorate.client.driver import CLOCK_CHECK_MS
 from quorate.client.engine import Engine
 from quorate.client.errors import (
     HoldLostBefore,
@@ -56,7 +56,7 @@ class Cache:
         self._caching.require_open()
         core, engine, due_ms = self._caching.core, self._engine, self._engine.due(timeout_ms)
         if core is not None and not engine.is_forked and core.core in engine.cores:
-            if self._engine.now_ms() - core.core.now_ms > 2 * LOOK_MS:
+            if self._engine.now_ms() - core.core.now_ms > 2 * CLOCK_CHECK_MS:
                 await engine.sleep(0)  # a caller that polls would keep the client from a recall
             if (copy := core.copy) is not None and copy.is_valid(self._engine.now_ms()):
                 return copy.znode
@@ -120,7 +120,7 @@ class Cache:
             self._caching.require_open()
             writer = Writer(self._wire_path, self._engine.own_note(), self._engine.detach)
             try:
-                if await self._gets_turn(writer, due_ms):
+                if await self._acquire(writer, due_ms):
                     hold, left_ms = Hold(self._engine, writer), self._engine.left(due_ms)
                     async with self._client.transaction(under=hold, timeout_ms=left_ms) as it:
                         result = add(it)
@@ -130,7 +130,7 @@ class Cache:
             finally:
                 self._engine.abandon(writer)
 
-    async def _gets_turn(self, writer: Writer, due_ms: int | None) -> bool:
+    async def _acquire(self, writer: Writer, due_ms: int | None) -> bool:
         """Without a deadline it outwaits any lease, but not an outage."""
         where = f"{shown_path(self.path)} was not written"
         try:

@@ -55,7 +55,7 @@ class Election:
             except Exception as error:
                 if term is None or (term.lost and isinstance(error, ClientClosed)):
                     raise
-                if not term.lost or not _comes_with_a_loss(error):
+                if not term.lost or not _is_outage_error(error):
                     work_logger.exception("election %s: the work failed; resigned", self.path)
                     raise
 
@@ -68,8 +68,8 @@ class Election:
         return Changes(self._engine, self._client.watch(self.path), self.leader)
 
 
-def _comes_with_a_loss(error: Exception) -> bool:
+def _is_outage_error(error: Exception) -> bool:
     """Whether the outage that ended a term explains this error of its work."""
     if isinstance(error, ExceptionGroup):
-        return all(_comes_with_a_loss(each) for each in error.exceptions)
+        return all(_is_outage_error(each) for each in error.exceptions)
     return isinstance(error, (HoldLost, SessionExpired, Unreachable, ConnectionLost, TimedOut))

@@ -13,7 +13,7 @@ from quorate.client.core.participant import Stage
 from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed, QuotaExceeded, shown_path
 from quorate.client.job_work import Work, check_work
-from quorate.client.job_worker import JobWorker, to_the_end
+from quorate.client.job_worker import JobWorker, run_shielded
 from quorate.client.placement import core_of
 from quorate.client.schedule import Schedule
 from quorate.client.values import AclEntry, State
@@ -89,7 +89,7 @@ class Job:
         if worker is not None and not worker.is_inherited:
             self._engine.abandon(worker.job)
             if not worker.is_caller:
-                await to_the_end(partial(self._stop, worker))
+                await run_shielded(partial(self._stop, worker))
 
     async def _stop(self, worker: JobWorker) -> None:
         job = worker.job

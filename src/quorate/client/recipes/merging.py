@@ -81,7 +81,7 @@ class Replica(Generic[T]):
         """What this replica knows. Update it and ask it from any thread; neither costs I/O."""
         if self._state is not None:
             return self._state
-        if (core := self._begun()) is not None and core.has_waited and not core.wants_out:
+        if (core := self._existing_core()) is not None and core.has_waited and not core.wants_out:
             return cast("T", core.ledger.state.value)
         advice = f"the replica of {self.path} has not begun; open it, or get its state from ready()"
         return self._engine.if_blocking(self.ready, advice)
@@ -94,22 +94,22 @@ class Replica(Generic[T]):
     def _name(self) -> Name:
         return os.getpid(), self.path, self._cls
 
-    def _begun(self) -> ReplicaCore | None:
+    def _existing_core(self) -> ReplicaCore | None:
         return self._opened or self._shared.get(self._name)
 
     async def _core(self, due_ms: int | None = None) -> ReplicaCore:
-        if (core := self._begun()) is not None and (core.wants_out or not core.was_granted):
-            self._let_go(self._name, core)
-        if (core := self._begun()) is None:
+        if (core := self._existing_core()) is not None and (core.wants_out or not core.was_granted):
+            self._forget_if_ended(self._name, core)
+        if (core := self._existing_core()) is None:
             ended = [each for each in self._shared.copy().items() if each[1].is_over]
             for name, each in ended[:-ENDED_MAX]:
-                self._let_go(name, each)
+                self._forget_if_ended(name, each)
             core = self._shared.setdefault(self._name, self._new_core())
         if not core.has_waited:
             await self._begin(core, due_ms)
         return core
 
-    def _let_go(self, name: Name, core: ReplicaCore) -> None:
+    def _forget_if_ended(self, name: Name, core: ReplicaCore) -> None:
         """Forget a replica of the client, once a flush has nothing more to say of it."""
         if core.is_over and core.loss() is None and name[0] == os.getpid():
             self._forget(name, core)
@@ -159,7 +159,7 @@ class Replica(Generic[T]):
 
     async def close(self, *, timeout_ms: float | None = None) -> None:
         """Refuse further updates and flush; raises as ``flush`` does."""
-        if (core := self._begun()) is not None:
+        if (core := self._existing_core()) is not None:
             self._engine.abandon(core)
             await self._flush(core, timeout_ms)
             self._forget(self._name, core)  # in an outage, it cannot leave yet
@@ -193,7 +193,7 @@ class Replica(Generic[T]):
                 raise copy(core.ledger.state.store.refusal) or ClientClosed("the replica is closed")
             if due_ms is not None and self._engine.now_ms() >= due_ms:
                 raise TimedOutBefore(f"{self.path}: the threshold was not reached in timeout_ms")
-            await self._engine.until(core, partial(_has_news, core, revision), due_ms)
+            await self._engine.until(core, partial(_has_changed, core, revision), due_ms)
 
     async def flush(self, *, timeout_ms: float | None = None) -> None:
         """Wait until all updates of this replica are durable; by default for a request's timeout.
@@ -202,7 +202,7 @@ class Replica(Generic[T]):
             TimedOut, NoAuth, QuotaExceeded: some are not yet; an open replica goes on sending them.
             Sealed, Full, Refused, OutcomeUnknown: some never will be; see ``take_unsaved``.
         """
-        if (core := self._begun()) is not None:
+        if (core := self._existing_core()) is not None:
             await self._flush(core, timeout_ms)
 
     async def _flush(self, core: ReplicaCore, timeout_ms: float | None) -> None:
@@ -219,7 +219,7 @@ class Replica(Generic[T]):
 
     def take_unsaved(self) -> T:
         """Take the updates that the value will never have; ``flush`` succeeds again."""
-        ledger = (self._begun() or self._new_core()).ledger
+        ledger = (self._existing_core() or self._new_core()).ledger
         with ledger.state.store.lock:
             unsaved, ledger.unsaved, ledger.is_in_doubt = ledger.unsaved, {}, False
         name = self._engine.random.randbytes(8).hex()  # no merge mistakes it for the path
@@ -286,5 +286,5 @@ def _has_caught_up(core: ReplicaCore) -> bool:
     return core.is_over or not core.ledger.unshown
 
 
-def _has_news(core: ReplicaCore, revision: int) -> bool:
+def _has_changed(core: ReplicaCore, revision: int) -> bool:
     return core.ledger.revision != revision or core.is_over

@@ -97,7 +97,7 @@ class ObjectLink:
                 answer = await self._wait_while_parked(token, answer, due_ms)
                 tag = answer[:1]
             if tag == INACTIVE:
-                pause_ms = await self._wait_for_turn(name, answer, pause_ms, due_ms)
+                pause_ms = await self._wait_to_retry(name, answer, pause_ms, due_ms)
             elif tag == UNSURE:
                 engine.detach(calls.ParkedCall(self.path, token, b"", root=self._root))
                 raise OutcomeUnknown(
@@ -120,7 +120,7 @@ class ObjectLink:
         """Run a query."""
         due_ms, pause_ms = self._begin(), _PAUSE_MIN_MS
         while (answer := await self._ask(name, asked, due_ms))[:1] == INACTIVE:
-            pause_ms = await self._wait_for_turn(name, answer, pause_ms, due_ms)
+            pause_ms = await self._wait_to_retry(name, answer, pause_ms, due_ms)
         return answer
 
     async def _ask(self, name: bytes, asked: bytes, due_ms: int | None) -> bytes:
@@ -136,7 +136,7 @@ class ObjectLink:
                 raise answer
         return cast("bytes", answers[1])
 
-    async def _wait_for_turn(
+    async def _wait_to_retry(
         self, name: bytes, answer: bytes, pause_ms: int, due_ms: int | None
     ) -> int:
         """Wait until a call that was not run may be sent again; return the next pause."""

@@ -42,7 +42,7 @@ def check_decorated(function: object) -> None:
 class Interruption:
     """The counterpart of ``quorate.client.caller.Interruption``: the block runs to its end."""
 
-    has_outlasted = False
+    was_sure_at_exit = False
 
     def __init__(self, hold: Hold) -> None:
         self._hold = hold

@@ -50,7 +50,7 @@ from quorate.client.sync.recipes.objects import Handle, ObjectLink
 from quorate.client.sync.recipes.setting import Setting
 from quorate.client.sync.recipes.update import Updater
 from quorate.client.sync.snapshot import Snapshot
-from quorate.client.sync.transaction import Transaction, call_multi, meet_service, transact
+from quorate.client.sync.transaction import Transaction, call_multi, discover_service, transact
 from quorate.client.sync.watch import States, Watch
 from quorate.client.values import (
     OPEN_ACL,
@@ -602,13 +602,13 @@ class Client:
     def group_of(self, path: str, *, timeout_ms: float | None = None) -> int:
         """The group that owns a path, whether or not it exists; 1 on a single cluster."""
         wire_path = encode_path(path, self._root)
-        meet_service(self._engine, self._due(timeout_ms))
+        discover_service(self._engine, self._due(timeout_ms))
         router = self._engine.router
         return ROOT_GROUP if router is None else router.group_of(wire_path)
 
     def groups(self, *, timeout_ms: float | None = None) -> Groups:
         """The groups with their servers, and the placed and spread paths."""
-        meet_service(self._engine, self._due(timeout_ms))
+        discover_service(self._engine, self._due(timeout_ms))
         return groups_of(self._engine.core, self._engine.router, self._root)
 
     def _reshard(
@@ -625,7 +625,7 @@ class Client:
 
         request = messages.reshard(encode_path(path, self._root), path, group, ranges, force=force)
         request.name = name
-        meet_service(self._engine, due_ms)
+        discover_service(self._engine, due_ms)
         if (router := self._engine.router) is not None:
             reshard.require_possible(router, request)
         if name != "move":
@@ -893,7 +893,7 @@ class Client:
         from quorate.client import actor_handles as handles  # noqa: PLC0415 - loads msgspec
 
         handle: ActorHandle[A] = handles.handle_of(
-            handles.Way(self._engine, self._root), key, cls, timeout_ms
+            handles.Scope(self._engine, self._root), key, cls, timeout_ms
         )
         return handle
 
@@ -905,8 +905,8 @@ class Client:
         """
         from quorate.client import actor_handles as handles  # noqa: PLC0415 - loads msgspec
 
-        way = handles.Way(self._engine, self._root)
-        self._engine.with_driver(handles.posting(method, way, args, kwargs))
+        scope = handles.Scope(self._engine, self._root)
+        self._engine.with_driver(handles.posting(method, scope, args, kwargs))
 
     # ---- access control ------------------------------------------------------------------------
 

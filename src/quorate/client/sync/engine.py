@@ -1,7 +1,7 @@
 """The blocking client's engine: what its callers do, in their own threads.
 
 A session must send heartbeats while the program computes, or it loses its locks, so each client has
-a thread (``keeper.py``). A caller that is alone sends its request and reads the reply itself
+a thread (``thread_driver.py``). A caller that is alone sends its request and reads the reply itself
 (``lane.py``). It posts everything else to that thread, and waits for an ``Outcome``.
 
 The thread is a daemon: a program can exit without closing its client, and the session then times
@@ -36,10 +36,10 @@ from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.driver import FORKED, Driver, Loop
 from quorate.client.environment import Environment
 from quorate.client.errors import ClientClosed
-from quorate.client.pairing import WORKS_FOR
-from quorate.client.sync.keeper import Keeper
+from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.sync.lane import Lane
 from quorate.client.sync.loop_thread import LoopThread, Outcome, Task
+from quorate.client.sync.thread_driver import ThreadDriver
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 
@@ -54,45 +54,45 @@ class Engine(Environment):
     """Runs a client's sessions for blocking callers. ``Driver`` documents the methods."""
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
-        self._keeper = Keeper(settings, tls)
-        self.connect_through = self._keeper.connect_through
-        self.forget = self._keeper.forget
-        self.warn_if_open = self._keeper.warn_if_open
+        self._driver = ThreadDriver(settings, tls)
+        self.connect_through = self._driver.connect_through
+        self.forget = self._driver.forget
+        self.warn_if_open = self._driver.warn_if_open
         self._thread: LoopThread | None = None
         self._pid = 0  # of the process that has opened it
         self._is_over = self._has_replicas = False
-        self._closers = count()
+        self._end_calls = count()
         self._waiting: set[Outcome[Any]] = set()
 
     @property
     def core(self) -> SessionCore:
         """The session's state; callers must only read it."""
-        return self._keeper.core
+        return self._driver.core
 
     @property
     def cores(self) -> list[SessionCore]:
-        return self._keeper.cores
+        return self._driver.cores
 
     @property
     def front(self) -> SessionCore | Router:
-        return self._keeper.front
+        return self._driver.front
 
     @property
     def router(self) -> Router | None:
-        return self._keeper.router
+        return self._driver.router
 
     @property
     def is_forked(self) -> bool:
         # uWSGI forks without Python's hooks, and a lane would write to the parent's socket.
-        return self._keeper.is_forked or self._pid not in (0, os.getpid())
+        return self._driver.is_forked or self._pid not in (0, os.getpid())
 
     @property
     def closer(self) -> ContenderCore | None:
-        return self._keeper.closer
+        return self._driver.closer
 
     @property
     def loop(self) -> Loop:
-        return self._keeper.loop
+        return self._driver.loop
 
     def start(self) -> None:
         if self._thread is not None:
@@ -100,8 +100,8 @@ class Engine(Environment):
         self._pid = os.getpid()
         self._thread = LoopThread(self._on_end)
         try:
-            self._post(self._keeper.begin_on, self._thread)
-            self._run(self._keeper.open)
+            self._post(self._driver.begin_on, self._thread)
+            self._run(self._driver.open)
         except BaseException:
             self._end_thread()
             raise
@@ -110,7 +110,7 @@ class Engine(Environment):
         if self._thread is not None and not self.is_forked:
             with suppress(ClientClosed):
                 if not self._run(
-                    partial(self._keeper.stop, threading.get_ident(), WORKS_FOR.get())
+                    partial(self._driver.stop, threading.get_ident(), JOB_CONTENDER.get())
                 ):
                     return
             self._end_thread()
@@ -124,12 +124,12 @@ class Engine(Environment):
                     return outcome.result() if outcome.done() else self._wait_for_core(outcome)
             except BaseException:
                 if not outcome.done():
-                    self._post(self._keeper.give_up, request)
+                    self._post(self._driver.give_up, request)
                 raise
-        return self._wait(outcome, self._keeper.submit, self._keeper.give_up, request)
+        return self._wait(outcome, self._driver.submit, self._driver.give_up, request)
 
     def call_all(self, requests: Iterable[Request[T]]) -> list[T | QuorateError]:
-        return self._run(partial(self._keeper.call_all, requests))
+        return self._run(partial(self._driver.call_all, requests))
 
     def next(self, inbox: Inbox[T], due_ms: int | None = None) -> T | None:
         is_over = False
@@ -140,28 +140,28 @@ class Engine(Environment):
             if is_over:
                 return None
             try:
-                self._run(partial(self._keeper.filled, inbox, due_ms))
+                self._run(partial(self._driver.wait_for_item, inbox, due_ms))
             except ClientClosed:
                 is_over = True
 
     def with_driver(self, work: Callable[[Driver], Coroutine[Any, Any, T]]) -> T:
-        return self._run(partial(work, self._keeper))
+        return self._run(partial(work, self._driver))
 
     def sleep(self, duration_ms: int) -> None:
         time.sleep(duration_ms / 1000)
 
     def listen(self) -> Inbox[State]:
-        return self._run(partial(_called, self._keeper.listen))
+        return self._run(partial(_as_coroutine, self._driver.listen))
 
     def watch(self, inbox: WatchInbox, path: str, due_ms: int | None = None) -> None:
-        self._run(partial(self._keeper.watch, inbox, path, due_ms))
+        self._run(partial(self._driver.watch, inbox, path, due_ms))
 
     def enter(self, participant: Participant, due_ms: int | None) -> bool:
         try:
             lane, holds = self._lane(), None
             if lane is not None and isinstance(participant, ContenderCore):
                 holds = lane.acquire(participant, due_ms)
-            wait = self._keeper.enter if holds is None else self._keeper.admitted
+            wait = self._driver.enter if holds is None else self._driver.wait_for_grant
             return holds or self._run(partial(wait, participant, due_ms))
         except BaseException:  # Ctrl-C may come just after the grant
             self.abandon(participant)
@@ -174,19 +174,19 @@ class Engine(Environment):
                 return
             if not self.is_forked:
                 with suppress(ClientClosed):
-                    self._run(partial(self._keeper.leave, participant))
+                    self._run(partial(self._driver.leave, participant))
         except BaseException:
             self.abandon(participant)
             raise
 
     def detach(self, participant: Participant) -> None:
-        self._post(self._keeper.detach, participant)
+        self._post(self._driver.detach, participant)
 
     def share(self, replica: ReplicaCore) -> None:
         from quorate.client.sync.exits import flush_at_exit  # noqa: PLC0415 - loads msgspec
 
         self._has_replicas = True
-        self._run(partial(_called, partial(self._keeper.share, replica)))
+        self._run(partial(_as_coroutine, partial(self._driver.share, replica)))
         flush_at_exit(replica, self.with_driver)
 
     def if_blocking(self, call: Callable[[], T], _advice: str) -> T:
@@ -194,18 +194,18 @@ class Engine(Environment):
 
     def finish(self, call: ParkedCall, due_ms: int | None) -> None:
         try:
-            self._run(partial(self._keeper.finish, call, due_ms))
+            self._run(partial(self._driver.finish, call, due_ms))
         except ClientClosed:
             raise OutcomeUnknown(f"call {call.parent}: the client was closed meanwhile") from None
 
-    def meet(self, party: PartyCore, due_ms: int | None) -> None:
+    def pass_barrier(self, party: PartyCore, due_ms: int | None) -> None:
         try:
-            self._run(partial(self._keeper.meet, party, due_ms))
+            self._run(partial(self._driver.pass_barrier, party, due_ms))
         except QuorateError:
             raise
         except BaseException as interruption:  # Ctrl-C cannot be put off as a cancellation can
             with suppress(QuorateError):
-                error = self._run(partial(self._keeper.conclude, party))
+                error = self._run(partial(self._driver.conclude, party))
                 if error is None:
                     interruption.add_note(f"barrier {party.parent}: this party has passed")
                 elif isinstance(error, OutcomeUnknown):
@@ -213,29 +213,29 @@ class Engine(Environment):
             raise
 
     def abandon(self, participant: Participant) -> None:
-        self._post(self._keeper.abandon, participant)
+        self._post(self._driver.abandon, participant)
 
     def wake(self, participant: Participant) -> None:
-        self._post(self._keeper.wake, participant)
+        self._post(self._driver.wake, participant)
 
     def until(
         self, participant: Participant, is_reached: Callable[[], bool], due_ms: int | None
     ) -> bool:
         with suppress(ClientClosed):
-            self._run(partial(self._keeper.until, participant, is_reached, due_ms))
+            self._run(partial(self._driver.until, participant, is_reached, due_ms))
         return is_reached()
 
     def on_lost(self, contender: ContenderCore, call: Callable[[], object]) -> None:
         """Call this in a thread of its own, where it may block and use the client."""
         start = threading.Thread(target=call, name="quorate-on-lost", daemon=True).start
         try:
-            self._run(partial(_called, partial(self._keeper.on_lost, contender, start)))
+            self._run(partial(_as_coroutine, partial(self._driver.on_lost, contender, start)))
         except ClientClosed:
             if contender.lost:
                 start()
 
     def refute(self, contender: ContenderCore, error: QuorateError | None) -> None:
-        self._run(partial(self._keeper.refute, contender, error))
+        self._run(partial(self._driver.refute, contender, error))
 
     # ---- in the caller's thread ----------------------------------------------------------------
 
@@ -244,9 +244,9 @@ class Engine(Environment):
         thread = self._thread
         if thread is None or thread.posts or thread.ident == threading.get_ident():
             return None
-        if self._has_replicas and self._keeper.interrupted_update():
+        if self._has_replicas and self._driver.interrupted_update():
             return None
-        return None if self.is_forked else self._keeper.lane
+        return None if self.is_forked else self._driver.lane
 
     def _wait_for_core(self, outcome: Outcome[T]) -> T:
         """Wait for a request that has left the lane. It may be on its way, so closing ends it."""
@@ -254,7 +254,7 @@ class Engine(Environment):
             raise UsageError(FORKED)
         self._waiting.add(outcome)
         try:
-            if self._keeper.loop.is_closed() and not outcome.done():
+            if self._driver.loop.is_closed() and not outcome.done():
                 raise OutcomeUnknown("the client's thread has ended during this call")
             return outcome.result()
         finally:
@@ -274,7 +274,7 @@ class Engine(Environment):
     ) -> T:
         if self.is_forked:
             raise UsageError(FORKED)
-        if self._has_replicas and (path := self._keeper.interrupted_update()):
+        if self._has_replicas and (path := self._driver.interrupted_update()):
             raise UsageError(  # the client's thread would wait for that update
                 f"a signal handler that has interrupted a call on {path} cannot wait for the "
                 "client; let it only set a flag, and use the client after the handler"
@@ -302,7 +302,7 @@ class Engine(Environment):
 
     def _end_thread(self) -> None:
         assert self._thread is not None
-        if next(self._closers):
+        if next(self._end_calls):
             return
         self._is_over = True
         self._thread.release()
@@ -323,13 +323,13 @@ class Engine(Environment):
         """Fail the calls that came too late."""
         if thread is self._thread:  # a lazy client may have started two
             self._is_over = True
-            self._keeper.end()
+            self._driver.end()
             for outcome in self._waiting.copy():
                 if not outcome.done():
                     outcome.set_exception(ClientClosed("this client is closed"))
 
 
-async def _called(call: Callable[[], T]) -> T:
+async def _as_coroutine(call: Callable[[], T]) -> T:
     return call()
 
 

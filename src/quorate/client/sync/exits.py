@@ -19,11 +19,11 @@ from quorate.client.log import work_logger
 from quorate.client.replica_host import flush
 from quorate.errors import QuorateError
 
-EXIT_MS: Final = 5_000
+FLUSH_TIMEOUT_MS: Final = 5_000
 
 
 def flush_at_exit(replica: ReplicaCore, with_driver: Callable[[Any], None]) -> None:
-    """Register a replica, with its engine's way to the driver."""
+    """Have a replica flushed when the process exits, through its engine's ``with_driver``."""
     _replicas_of(os.getpid())[replica] = weakref.WeakMethod(with_driver)
 
 
@@ -32,9 +32,9 @@ def _replicas_of(pid: int) -> weakref.WeakKeyDictionary[ReplicaCore, Any]:
     replicas: weakref.WeakKeyDictionary[ReplicaCore, Any] = weakref.WeakKeyDictionary()
 
     def flush_all(**_: object) -> None:
-        due_ms = now_ms() + EXIT_MS
-        for replica, way in list(replicas.items()) if os.getpid() == pid else ():
-            if not replica.is_over and (with_driver := way()):
+        due_ms = now_ms() + FLUSH_TIMEOUT_MS
+        for replica, weak_method in list(replicas.items()) if os.getpid() == pid else ():
+            if not replica.is_over and (with_driver := weak_method()):
                 try:
                     with_driver(partial(flush, replica, due_ms))
                 except QuorateError as error:

@@ -20,6 +20,6 @@ class JobWorker(Worker):
             self._thread.join()
 
 
-def to_the_end(steps: Callable[[], None]) -> None:
+def run_shielded(steps: Callable[[], None]) -> None:
     """Complete these steps. Ctrl-C ends the wait, and the run goes on."""
     steps()

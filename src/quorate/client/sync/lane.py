@@ -34,13 +34,13 @@ from quorate.client.core.free_locks import Acquisition, Release
 from quorate.client.core.requests import Request
 from quorate.client.core.shortcut import Position, Shortcut
 from quorate.client.dialling import READ_BYTES
-from quorate.client.sync.loop_thread import Bell, LoopThread
+from quorate.client.sync.loop_thread import LoopThread, WakeupSocket
 
-PATIENCE_MS: Final = 50
+REPLY_WAIT_MS: Final = 50
 """How long a caller waits for bytes before it leaves its request to the client's thread."""
 
 _READS: Final = (READ_BYTES,) * 4
-_LOOKS_MAX: Final = 5_000
+_ATTEMPTS_MAX: Final = 5_000
 _NO_CHANGES: Final[Iterator[tuple[object, str, object]]] = iter(())
 
 
@@ -54,15 +54,15 @@ class Exchange:
         permits: the arguments of the write and of the reads.
         results: what these have returned; None if the socket was not ready.
         error: what one of them has raised.
-        ends: first the position after it, or None if the client's thread has taken it over.
+        commits: first the position after it, or None if the client's thread has taken it over.
         claims: first the next exchange, or None if the lane was recalled.
         before: the changes to its contender once it is claimed.
         after: those once it is committed.
-        has_left: its caller no longer polls.
+        is_io_done: its caller no longer polls.
     """
 
     __slots__ = (
-        "after", "before", "claims", "data", "ends", "error", "has_left",
+        "after", "before", "claims", "commits", "data", "error", "is_io_done",
         "permits", "results", "sent_ms", "subject",
     )  # fmt: skip
 
@@ -74,17 +74,17 @@ class Exchange:
         self.permits: Iterator[Any] = iter((data, *_READS))
         self.results: list[Any] = []
         self.error: OSError | None = None
-        self.ends: list[Position | None] = []
+        self.commits: list[Position | None] = []
         self.claims: list[Exchange | None] = []
-        self.has_left = False
+        self.is_io_done = False
 
     def stop(self) -> tuple[bytes, list[bytes]]:
         """End the caller's I/O; return what it has written, and the chunks that it has read."""
         used = 1 + len(_READS) - len(list(self.permits))
-        for look in range(_LOOKS_MAX):  # not a time: the whole process may be paused
+        for attempt in range(_ATTEMPTS_MAX):  # not a time: the whole process may be paused
             if len(self.results) == used or self.error is not None:
                 break
-            time.sleep(0.001 if look > 10 else 0)  # the caller is within its system call
+            time.sleep(0.001 if attempt > 10 else 0)  # the caller is within its system call
         else:
             self.error = OSError("a caller's system call has left no result")
         written, *chunks = self.results or [0]
@@ -97,29 +97,31 @@ class Lane:
     Args:
         shortcut: of the session.
         file: its socket, which does not block.
-        bell: rings when the lane is recalled.
+        wakeup: rings when the lane is recalled.
         loop: of the client's thread.
 
     Attributes:
         last: the latest exchange that its caller has completed; a later one may have too.
-        is_watched: the client's thread polls the socket, and must be told to stop that.
+        loop_polls: the client's thread polls the socket, and must be told to stop that.
     """
 
-    def __init__(self, shortcut: Shortcut, file: io.FileIO, bell: Bell, loop: LoopThread) -> None:
+    def __init__(
+        self, shortcut: Shortcut, file: io.FileIO, wakeup: WakeupSocket, loop: LoopThread
+    ) -> None:
         self.shortcut = shortcut
         self.last = Exchange(None, b"", 0)
-        self.last.ends.append(shortcut.start)
-        self.is_watched = True
+        self.last.commits.append(shortcut.start)
+        self.loop_polls = True
         self._loop = loop
         self._file = file
-        self._descriptors = (file.fileno(), bell.reader.fileno())
+        self._descriptors = (file.fileno(), wakeup.reader.fileno())
         # gevent's belongs to the real thread that made it, and crashes the process in another.
         self._poll = self._new_poll() if isinstance(select.poll, BuiltinFunctionType) else None
 
     def call(self, request: Request[Any]) -> bool:
         """Send a request, whose future will get the result; return False if that cannot be done."""
         last, sent_ms = self.last, now_ms()
-        at = last.ends[0]
+        at = last.commits[0]
         assert at is not None
         exchange = Exchange(request, self.shortcut.encode(at, request), sent_ms)
         frame = self._send(last, exchange, 1, request.due_ms)
@@ -146,7 +148,7 @@ class Lane:
         self, kind: type[Acquisition | Release], contender: ContenderCore, due_ms: int | None
     ) -> bool | None:
         last, sent_ms = self.last, now_ms()
-        at = last.ends[0]
+        at = last.commits[0]
         assert at is not None
         if kind is Release and contender not in at.holds:
             return None
@@ -166,7 +168,7 @@ class Lane:
         self, last: Exchange, exchange: Exchange, frames: int, due_ms: int | None
     ) -> bytes | None:
         """Claim the lane, write, and read one or two frames; return what has come, if claimed."""
-        at = last.ends[0]
+        at = last.commits[0]
         assert at is not None
         if due_ms is None or due_ms > at.until_ms:
             due_ms = at.until_ms
@@ -177,7 +179,7 @@ class Lane:
             return None
         if exchange.before is not _NO_CHANGES:
             any(starmap(setattr, exchange.before))
-        return self._transfer(exchange, frames, min(due_ms - exchange.sent_ms, PATIENCE_MS))
+        return self._transfer(exchange, frames, min(due_ms - exchange.sent_ms, REPLY_WAIT_MS))
 
     def _new_poll(self) -> select.poll:
         poll = select.poll()
@@ -189,9 +191,9 @@ class Lane:
         results, permits, data = exchange.results, exchange.permits, b""
         try:
             results.extend(map(self._file.write, islice(permits, 1)))
-            if self.is_watched:
-                self.is_watched = False
-                self._loop.bell.ring()
+            if self.loop_polls:
+                self.loop_polls = False
+                self._loop.wakeup.wake()
             count = 1
             if results and results[0] == len(exchange.data):
                 poll = self._poll or self._new_poll()
@@ -211,12 +213,12 @@ class Lane:
                 raise  # from a signal handler
             exchange.error = error
         finally:
-            exchange.has_left = True
+            exchange.is_io_done = True
         return data
 
     def _commit(self, exchange: Exchange, after: Position) -> bool:
-        exchange.ends.append(after)
-        if exchange.ends[0] is not after:
+        exchange.commits.append(after)
+        if exchange.commits[0] is not after:
             return False
         if exchange.after is not _NO_CHANGES:
             any(starmap(setattr, exchange.after))
@@ -229,14 +231,14 @@ class Lane:
         """End the loan; return the last position, and the exchange that was not completed."""
         last = self.last
         while True:
-            at = last.ends[0]
+            at = last.commits[0]
             assert at is not None
             last.claims.append(None)
             if (following := last.claims[0]) is None:
                 return at, None
             any(starmap(setattr, following.before))
-            following.ends.append(None)
-            if following.ends[0] is None:
+            following.commits.append(None)
+            if following.commits[0] is None:
                 return at, following
             any(starmap(setattr, following.after))
             last = following

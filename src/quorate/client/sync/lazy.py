@@ -57,26 +57,26 @@ class LazyEngine(Environment):
 
     def __getattr__(self, name: str) -> Any:
         if callable(getattr(Engine, name, None)):
-            return partial(self._pass_on, name)
+            return partial(self._forward, name)
         if name.startswith("_"):  # copy and pickle ask before ``__init__`` has run
             raise AttributeError(name)
-        return getattr(self._own(), name)
+        return getattr(self._current_engine(), name)
 
     def call(self, request: Request[T]) -> T:
         """Send a request in this process's session."""
-        engine = self._own()
+        engine = self._current_engine()
         engine.begin()
         return engine.call(request)
 
     def stop(self) -> None:
         """Close this process's session. Later children begin none."""
         self._is_closed = True
-        self._own().stop()
+        self._current_engine().stop()
 
     def listen(self) -> Inbox[State]:
         """Subscribe to the states of this process's session."""
-        inbox: Inbox[State] = self._pass_on("listen")
-        self._owners[inbox] = self._own()
+        inbox: Inbox[State] = self._forward("listen")
+        self._owners[inbox] = self._current_engine()
         return inbox
 
     def forget(self, inbox: Inbox[Any]) -> None:
@@ -84,21 +84,21 @@ class LazyEngine(Environment):
         if inbox in self._owners:
             self._owners[inbox].forget(inbox)
 
-    def _pass_on(self, name: str, *arguments: Any, **named: Any) -> Any:
+    def _forward(self, name: str, *arguments: Any, **named: Any) -> Any:
         engine = self._engine_of(arguments[0] if arguments else None)
         engine.begin()
         return getattr(engine, name)(*arguments, **named)
 
     def _engine_of(self, subject: object) -> _ProcessEngine:
         if isinstance(subject, Inbox):
-            return self._owners.setdefault(subject, self._own())
+            return self._owners.setdefault(subject, self._current_engine())
         if isinstance(subject, Participant):
             for engine in list(self._engines.values()):
                 if getattr(subject, "core", None) in engine.cores:
                     return engine
-        return self._own()
+        return self._current_engine()
 
-    def _own(self) -> _ProcessEngine:
+    def _current_engine(self) -> _ProcessEngine:
         process = this_process()
         if process not in self._engines:
             engine = self._new_engine()
@@ -130,7 +130,7 @@ class _ProcessEngine(Engine):
 
     def start(self) -> None:
         """Wait for the session. After ``Unreachable`` the client goes on trying."""
-        self._run(self._keeper.connected)
+        self._run(self._driver.connected)
 
     def stop(self) -> None:
         if not self.is_forked:
@@ -147,7 +147,7 @@ class _ProcessEngine(Engine):
             self._is_over = True
         elif self._thread is None:
             _STARTED.add(self)
-            thread.call_soon_threadsafe(partial(self._keeper.begin_on, thread))
+            thread.call_soon_threadsafe(partial(self._driver.begin_on, thread))
             self._thread = thread
         return thread
 

@@ -162,7 +162,7 @@ class _Timer:
         self._timers.pop(self, None)
 
 
-class Bell:
+class WakeupSocket:
     """Wakes a thread that polls it."""
 
     def __init__(self) -> None:
@@ -170,7 +170,7 @@ class Bell:
         self.reader.setblocking(False)
         self._writer.setblocking(False)
 
-    def ring(self) -> None:
+    def wake(self) -> None:
         """Make it readable, from any thread."""
         try:
             self._writer.send(b"\0")
@@ -178,7 +178,7 @@ class Bell:
             if error.errno not in _FULL_OR_CLOSED:
                 raise  # from a signal handler
 
-    def silence(self) -> None:
+    def drain(self) -> None:
         """Take back all rings."""
         try:
             self.reader.recv(4096)
@@ -192,7 +192,7 @@ class Bell:
 
 
 class LoopThread:
-    """A running event loop. Other threads use ``call_soon_threadsafe``, ``bell`` and ``release``.
+    """A running event loop. Other threads use ``call_soon_threadsafe``, ``wakeup`` and ``release``.
 
     Args:
         on_end: called in its thread, last of all.
@@ -203,8 +203,8 @@ class LoopThread:
         tasks: those that have not ended, by their outcomes.
         posts: calls from other threads, in order.
         idle: waits between two iterations, and returns as ``wait`` does.
-        bell: ends a ``wait``.
-        callers_bell: for a caller that polls beside this thread (``lane.py``).
+        wakeup: ends a ``wait``.
+        caller_wakeup: for a caller that polls beside this thread (``lane.py``).
         ident: of its thread.
     """
 
@@ -215,8 +215,8 @@ class LoopThread:
         self.posts: deque[Call] = deque()
         self.idle: Callable[[], list[Call]] = self.wait
         with ExitStack() as undo:  # both here, so that a lack of descriptors reaches a caller
-            self.bell = undo.enter_context(closing(Bell()))
-            self.callers_bell = Bell()
+            self.wakeup = undo.enter_context(closing(WakeupSocket()))
+            self.caller_wakeup = WakeupSocket()
             undo.pop_all()
         self._ready: deque[Call] = deque()
         self._timers: dict[_Timer, float] = {}
@@ -234,7 +234,7 @@ class LoopThread:
         if not self._is_closed:
             self.posts.append(callback)
             if self._is_sleeping:
-                self.bell.ring()
+                self.wakeup.wake()
 
     def release(self) -> None:
         """End the thread when its tasks have ended, and wait for that."""
@@ -271,8 +271,8 @@ class LoopThread:
 
     def wait(self, seconds: float = _SLEEP_SECONDS_MAX, ignored: int = -1) -> list[Call]:
         """Sleep until there is work; return the calls of the descriptors that are ready."""
-        bell = self.bell.reader.fileno()
-        reading = [bell, *(each for each in self.readers if each != ignored)]
+        wakeup = self.wakeup.reader.fileno()
+        reading = [wakeup, *(each for each in self.readers if each != ignored)]
         self._is_sleeping = True  # before the look at ``posts``, so that none is overlooked
         seconds = 0 if self.posts else max(min(seconds, self._due - time.monotonic()), 0)
         readable, writable = _poll(reading, list(self.writers), seconds)
@@ -280,9 +280,9 @@ class LoopThread:
         if os.getpid() != self._pid:
             # A greenlet survives a fork. It would resume the parent's session.
             threading.Event().wait()
-        if bell in readable:
-            self.bell.silence()
-        calls = [self.readers[each] for each in readable if each != bell]
+        if wakeup in readable:
+            self.wakeup.drain()
+        calls = [self.readers[each] for each in readable if each != wakeup]
         return calls + [self.writers[each] for each in writable]
 
     def run_ready(self) -> None:
@@ -306,8 +306,8 @@ class LoopThread:
                 self.run_ready()
         finally:
             self._is_closed = True
-            self.bell.close()
-            self.callers_bell.close()
+            self.wakeup.close()
+            self.caller_wakeup.close()
             on_end(self)
 
     def _take_timers(self) -> None:

@@ -20,7 +20,7 @@ from quorate.client.errors import (
 )
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.objects import Handle
-from quorate.client.sync.transaction import meet_service
+from quorate.client.sync.transaction import discover_service
 from quorate.client.values import Acl, Stat, State, Znode
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 from quorate.objects import Shared
@@ -49,7 +49,7 @@ class Snapshot:
         engine.due(timeout_ms)  # refuses a wrong value now
         self._engine, self._timeout_ms = engine, timeout_ms
         self._max_age_ms = milliseconds("max_age_ms", max_age_ms, 0)
-        self._view = _View(engine)
+        self._view = _SnapshotEngine(engine)
         self._reader = client_on(cast("Engine", self._view))
         self._was_entered = False
 
@@ -104,7 +104,7 @@ class Snapshot:
         return self._reader.object(path, cls, reads="local", timeout_ms=timeout_ms)
 
 
-class _View:
+class _SnapshotEngine:
     """Stands for the engine of a client, and makes each of its reads one in a view.
 
     Attributes:
@@ -161,7 +161,7 @@ def take_cut(engine: Engine, max_age_ms: int, due_ms: int | None) -> Cut:
 
 def _take_cut(engine: Engine, max_age_ms: int, due_ms: int | None) -> Cut:
     if engine.router is None and engine.core.state is not State.CONNECTED:
-        meet_service(engine, due_ms)
+        discover_service(engine, due_ms)
     if engine.core.is_foreign:  # ZooKeeper would close the connection
         raise cuts.unsupported()
     alone = cuts.Alone(due_ms)

@@ -352,11 +352,11 @@ def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat | None]
             raise requests.lacks_unchanged(multi)
         if CALLS_OVERLAP:  # it must keep its place; the session refuses it when it connects
             break
-        meet_service(engine, multi.due_ms)
+        discover_service(engine, multi.due_ms)
     return engine.call(multi)
 
 
-def meet_service(engine: Engine, due_ms: int | None) -> None:
+def discover_service(engine: Engine, due_ms: int | None) -> None:
     """Wait until the client knows what kind of service it has, and the current map of groups."""
     request = requests.sync(b"/zookeeper", "/")
     request.due_ms = due_ms

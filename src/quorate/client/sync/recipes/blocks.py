@@ -22,7 +22,7 @@ class _Block(NamedTuple):
     @property
     def lost(self) -> str:
         """A loss after the block's end does not count: a leader would repeat finished work."""
-        return "" if self.interruption.has_outlasted else self.hold.lost
+        return "" if self.interruption.was_sure_at_exit else self.hold.lost
 
 
 class Blocks:

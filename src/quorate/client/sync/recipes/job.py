@@ -16,7 +16,7 @@ from quorate.client.job_work import Work, check_work
 from quorate.client.placement import core_of
 from quorate.client.schedule import Schedule
 from quorate.client.sync.engine import Engine
-from quorate.client.sync.job_worker import JobWorker, to_the_end
+from quorate.client.sync.job_worker import JobWorker, run_shielded
 from quorate.client.values import AclEntry, State
 from quorate.errors import UsageError
 
@@ -90,7 +90,7 @@ class Job:
         if worker is not None and not worker.is_inherited:
             self._engine.abandon(worker.job)
             if not worker.is_caller:
-                to_the_end(partial(self._stop, worker))
+                run_shielded(partial(self._stop, worker))
 
     def _stop(self, worker: JobWorker) -> None:
         job = worker.job

@@ -19,7 +19,7 @@ from quorate.client.errors import (
     Unreachable,
     shown_path,
 )
-from quorate.client.pairing import WORKS_FOR
+from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.sync.caller import check_decorated, checked_work
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.blocks import Blocks
@@ -103,7 +103,7 @@ class Lock(Blocks):
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
         hold, contender = self._contend(timeout_ms or None, worker, wait=timeout_ms != 0)
         if hold is None:
-            raise self._explain(contender)
+            raise self._timeout_error(contender)
         return hold
 
     def _try_acquire(self, timeout_ms: float | None, worker: object) -> Hold | None:
@@ -114,12 +114,12 @@ class Lock(Blocks):
         self, timeout_ms: float | None, worker: object, *, wait: bool
     ) -> tuple[Hold | None, ContenderCore]:
         """Return the hold, if any, and the last contender."""
-        term = WORKS_FOR.get()
+        job_contender = JOB_CONTENDER.get()
         if (
-            term
-            and term.is_at_work
-            and term.parent == self.path
-            and term.core in self._engine.cores
+            job_contender
+            and job_contender.is_at_work
+            and job_contender.parent == self.path
+            and job_contender.core in self._engine.cores
         ):
             raise UsageError(
                 f"the job {shown_path(self.path)} holds its path; give the lock another one"
@@ -142,7 +142,7 @@ class Lock(Blocks):
                 raise TimedOutUnreachable(str(error)) from None
             except TimedOutBefore:
                 if not (wait or contender.was_blocked):
-                    raise self._unanswered() from None
+                    raise self._unreachable_error() from None
                 return None, contender
             except QuorateError:
                 raise
@@ -151,18 +151,18 @@ class Lock(Blocks):
                 raise
             self._engine.abandon(contender)  # lost before the caller ran
 
-    def _explain(self, contender: ContenderCore) -> TimedOutBefore:
+    def _timeout_error(self, contender: ContenderCore) -> TimedOutBefore:
         """Ask who holds. That also shows whether a node that seems connected still answers."""
         holders: list[Contender] = []
         try:
             holders = self._holders(contender)
         except (TimedOutBefore, Unreachable):
             if contender.wait:
-                return self._unanswered()
+                return self._unreachable_error()
         except QuorateError:
             pass  # what the contender saw must do
         if not (holders or contender.was_blocked):
-            return self._unanswered()
+            return self._unreachable_error()
         notes = ", ".join(repr(each.note[:100].decode(errors="replace")) for each in holders)
         return LockBusy(
             f"{shown_path(self.path)} is not free" + (notes and f": held by {notes}"), holders
@@ -188,7 +188,7 @@ class Lock(Blocks):
         is_full = len(places) >= contender.permits and not (readers == places and contender.shared)
         return holders if is_full or contender.was_blocked else []
 
-    def _unanswered(self) -> TimedOutUnreachable:
+    def _unreachable_error(self) -> TimedOutUnreachable:
         reason = f"the node {self._client.server} did not answer within timeout_ms"
         return TimedOutUnreachable(f"{shown_path(self.path)}: {reason}; the lock may be free")
 

@@ -96,7 +96,7 @@ class ObjectLink:
                 answer = self._wait_while_parked(token, answer, due_ms)
                 tag = answer[:1]
             if tag == INACTIVE:
-                pause_ms = self._wait_for_turn(name, answer, pause_ms, due_ms)
+                pause_ms = self._wait_to_retry(name, answer, pause_ms, due_ms)
             elif tag == UNSURE:
                 engine.detach(calls.ParkedCall(self.path, token, b"", root=self._root))
                 raise OutcomeUnknown(
@@ -119,7 +119,7 @@ class ObjectLink:
         """Run a query."""
         due_ms, pause_ms = self._begin(), _PAUSE_MIN_MS
         while (answer := self._ask(name, asked, due_ms))[:1] == INACTIVE:
-            pause_ms = self._wait_for_turn(name, answer, pause_ms, due_ms)
+            pause_ms = self._wait_to_retry(name, answer, pause_ms, due_ms)
         return answer
 
     def _ask(self, name: bytes, asked: bytes, due_ms: int | None) -> bytes:
@@ -135,7 +135,7 @@ class ObjectLink:
                 raise answer
         return cast("bytes", answers[1])
 
-    def _wait_for_turn(self, name: bytes, answer: bytes, pause_ms: int, due_ms: int | None) -> int:
+    def _wait_to_retry(self, name: bytes, answer: bytes, pause_ms: int, due_ms: int | None) -> int:
         """Wait until a call that was not run may be sent again; return the next pause."""
         if not answer.startswith(LATER):
             self._wait_for_class(name, due_ms)

@@ -18,7 +18,7 @@ from quorate.client.values import AclEntry, Stat, Znode
 if TYPE_CHECKING:
     from quorate.client.sync.client import Client
 
-VERSIONS_MS: Final = 60_000
+FALLBACK_MS: Final = 60_000
 """How long a client uses versions once ``if_unchanged`` was refused. The nodes may be upgraded."""
 
 
@@ -27,7 +27,7 @@ class Updater:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._versions_until_ms = 0
+        self._fallback_until_ms = 0
 
     def update(
         self,
@@ -60,11 +60,11 @@ class Updater:
         self, client: Client, path: str, old: Znode, data: bytes, due_ms: int | None
     ) -> Stat:
         left = self._engine.left
-        if self._engine.now_ms() >= self._versions_until_ms:
+        if self._engine.now_ms() >= self._fallback_until_ms:
             try:
                 return client.set(path, data, if_unchanged=old, timeout_ms=left(due_ms))
             except Unsupported:
-                self._versions_until_ms = self._engine.now_ms() + VERSIONS_MS
+                self._fallback_until_ms = self._engine.now_ms() + FALLBACK_MS
             except UsageError as error:  # the data may just fit without the condition
                 if isinstance(error, Refused):
                     raise

@@ -1,4 +1,4 @@
-"""The programs of the ``locks`` workload that wait at barriers, as ``Engine.meet`` does.
+"""The programs of the ``locks`` workload that wait at barriers, as ``Barrier.wait`` does.
 
 Invariant: when the faults end, every party that still waits gives up.
 """

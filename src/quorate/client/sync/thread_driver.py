@@ -21,20 +21,20 @@ from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.requests import Request
 from quorate.client.core.shortcut import Shortcut
 from quorate.client.driver import Driver, Link, Loop, Owner
-from quorate.client.sync.lane import PATIENCE_MS, Exchange, Lane
+from quorate.client.sync.lane import REPLY_WAIT_MS, Exchange, Lane
 from quorate.client.sync.link import SocketLink
 from quorate.client.sync.loop_thread import Call, Cancelled, LoopThread
 from quorate.client.values import State
 
-GLANCE_MS: Final = 10
-EAGER_GLANCE_MS: Final = 2
+POLL_MS: Final = 10
+FAST_POLL_MS: Final = 2
 """While events are expected. One that comes just after a call waits for up to two glances."""
 
-CROWDED_MS: Final = 10
+CONTENTION_PAUSE_MS: Final = 10
 """No lane for this long after two callers have met. Together they are served in batches."""
 
 
-class Keeper(Driver):
+class ThreadDriver(Driver):
     """Keeps a session alive, and does for callers whatever a lane cannot.
 
     Attributes:
@@ -48,9 +48,9 @@ class Keeper(Driver):
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(settings, tls)
         self.lane: Lane | None = None
-        self._rung: Exchange | None = None  # its caller may still have to hear the bell
-        self._rung_ms = self._crowded_until_ms = 0
-        self._unseen_ms: int | None = None  # nobody has polled the socket since then
+        self._recalled: Exchange | None = None  # its caller may still have to hear the wakeup
+        self._recalled_ms = self._no_lane_until_ms = 0
+        self._unpolled_since_ms: int | None = None  # nobody has polled the socket since then
 
     def begin_on(self, thread: LoopThread) -> None:
         """Start to connect, unless that was done."""
@@ -60,7 +60,7 @@ class Keeper(Driver):
             if (
                 has_gil
                 and hasattr(select, "poll")
-                and self.settings.request_timeout_ms > PATIENCE_MS
+                and self.settings.request_timeout_ms > REPLY_WAIT_MS
             ):
                 thread.idle = self._idle
             self.begin(thread)
@@ -103,8 +103,8 @@ class Keeper(Driver):
 
     def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:
         """Count a reset from the earliest moment at which it may have come."""
-        if link in self._users and not by_node and self._unseen_ms is not None:
-            self.core.lease.hung_up(self._unseen_ms)
+        if link in self._core_by_link and not by_node and self._unpolled_since_ms is not None:
+            self.core.lease.hung_up(self._unpolled_since_ms)
         super().on_closed(link, reason, by_node=by_node)
 
     # ---- the lane ------------------------------------------------------------------------------
@@ -113,51 +113,51 @@ class Keeper(Driver):
         link, thread = self._links.get(self.core), self._thread
         if not (isinstance(link, SocketLink) and link.is_plain_and_idle and self._may_lend()):
             return thread.wait()
-        lane = self.lane = Lane(Shortcut(self.core), link.file, self._thread.callers_bell, thread)
+        lane = self.lane = Lane(Shortcut(self.core), link.file, self._thread.caller_wakeup, thread)
         try:
-            return self._stand_by(lane, link)
+            return self._monitor(lane, link)
         finally:
             self.lane = None
             self._recall(lane, link)
 
     def _may_lend(self) -> bool:
-        if self._thread.posts or not self.core.is_quiet or now_ms() < self._crowded_until_ms:
+        if self._thread.posts or not self.core.is_quiet or now_ms() < self._no_lane_until_ms:
             return False
-        if self._rung is not None:
-            if not self._rung.has_left and now_ms() < self._rung_ms + PATIENCE_MS:
+        if self._recalled is not None:
+            if not self._recalled.is_io_done and now_ms() < self._recalled_ms + REPLY_WAIT_MS:
                 return False
-            self._rung = None
-            self._thread.callers_bell.silence()
+            self._recalled = None
+            self._thread.caller_wakeup.drain()
         return True
 
-    def _stand_by(self, lane: Lane, link: SocketLink) -> list[Call]:
+    def _monitor(self, lane: Lane, link: SocketLink) -> list[Call]:
         """Return when there is work, or when the calls have stopped."""
         thread, seen = self._thread, lane.last
         expects_events = self.core.watching or self.core.participants
-        glance_seconds = (EAGER_GLANCE_MS if expects_events else GLANCE_MS) / 1000
+        poll_seconds = (FAST_POLL_MS if expects_events else POLL_MS) / 1000
         while True:
-            is_watched = lane.is_watched
-            ready = thread.wait() if is_watched else thread.wait(glance_seconds, link.descriptor)
+            loop_polls = lane.loop_polls
+            ready = thread.wait() if loop_polls else thread.wait(poll_seconds, link.descriptor)
             if thread.has_work or (self.actors and any(each != link.read for each in ready)):
                 return ready
             last = lane.last
             if last.claims:
                 current = last.claims[0]
-                if current is not None and now_ms() >= current.sent_ms + 2 * PATIENCE_MS:
+                if current is not None and now_ms() >= current.sent_ms + 2 * REPLY_WAIT_MS:
                     return ready  # its caller is held up
             elif last is seen:
-                if ready or not is_watched:
+                if ready or not loop_polls:
                     return ready
                 continue
-            lane.is_watched, seen = False, last
+            lane.loop_polls, seen = False, last
 
     def _recall(self, lane: Lane, link: SocketLink) -> None:
         at, exchange = lane.recall()
         lane.shortcut.catch_up(at)
         if at is not lane.shortcut.start:
-            self._unseen_ms = at.heard_ms
+            self._unpolled_since_ms = at.heard_ms
         elif exchange is not None:
-            self._unseen_ms = exchange.sent_ms
+            self._unpolled_since_ms = exchange.sent_ms
         else:
             return
         if exchange is not None:
@@ -165,16 +165,16 @@ class Keeper(Driver):
         elif at.holds:
             self._turn()
         link.read()
-        self._unseen_ms = None
+        self._unpolled_since_ms = None
 
     def _take_over(self, exchange: Exchange, link: SocketLink) -> None:
         """Put the core where it would be if it had made this round trip itself."""
         link.written, chunks = exchange.stop()
-        if not exchange.has_left:
-            self._rung, self._rung_ms = exchange, now_ms()
-            self._thread.callers_bell.ring()
+        if not exchange.is_io_done:
+            self._recalled, self._recalled_ms = exchange, now_ms()
+            self._thread.caller_wakeup.wake()
             if self._thread.posts:
-                self._crowded_until_ms = self._rung_ms + CROWDED_MS
+                self._no_lane_until_ms = self._recalled_ms + CONTENTION_PAUSE_MS
         subject = exchange.subject
         assert subject is not None
         is_sent = bool(link.written) or exchange.error is not None
@@ -196,4 +196,4 @@ class Keeper(Driver):
         if exchange.error is not None:
             link.lose(exchange.error)
         if isinstance(subject, Request) and subject.due_ms is not None and not subject.is_settled:
-            self._limit(subject, subject.due_ms)
+            self._set_deadline(subject, subject.due_ms)
