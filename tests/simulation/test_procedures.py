@@ -250,7 +250,7 @@ def test_a_decide_that_outlasts_its_timeout_is_finished_by_the_supervisor(groups
     groups.call(guarded("/g1", put("/g2")))
     multi = guarded("/g1", put("/g1"), put("/g2"))
     multi.due_ms = groups.run.world.now_ms + 100
-    for core, link in groups.client._links.items():
+    for core, link in groups.client.engine._links.items():
         if core.group == 1:
             link.socket.stall(groups.run.world.now_us + 200_000, only_replies=True)
     with pytest.raises(OutcomeUnknown):
@@ -282,6 +282,6 @@ def test_closing_forgets_what_was_committed(groups):
     """Without waiting for the delay, or for a supervisor."""
     groups.call(guarded("/g1", put("/g2")))
     closed_ms = groups.run.world.now_ms
-    groups.client.after(0, lambda: groups.client.client.close(closed_ms))
+    groups.client.after(0, lambda: groups.client.front.close(closed_ms))
     groups.until(groups.is_clean)
     assert groups.run.world.now_ms - closed_ms < commit.FORGET_AFTER_MS

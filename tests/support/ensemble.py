@@ -122,7 +122,7 @@ class SimulatedClient(ClientProcess):
     def act(self, method, *arguments) -> None:
         """Call a method of the core, with the time as its last argument, and carry out effects."""
         method(*arguments, self.ensemble.world.now_ms)
-        self._turn()
+        self.engine.turn()
 
     def send(self, request):
         """Send a request and return it."""
@@ -132,7 +132,7 @@ class SimulatedClient(ClientProcess):
             self.outcomes[request] = value, error
 
         self.call(request, finish)
-        self._turn()
+        self.engine.turn()
         return request
 
     def wait(self, request):

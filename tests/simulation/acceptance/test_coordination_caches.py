@@ -82,7 +82,7 @@ def test_ch_7_a_write_waits_for_a_silent_cache_and_reads_do_not():
     """CH-7: meanwhile nobody gets a copy, and afterwards copies are read again, not updated."""
     ensemble, ann, bob, eve = cached()
     eve.read()
-    ann.pause(ensemble.world.now_us + 5_000 * SESSION_MS)
+    ann.strike("pause", ensemble.world.now_us + 5_000 * SESSION_MS)
     bob.queue()
     assert eve.wait_ms(lambda: not eve.has_copy) < SLACK_MS
     assert (eve.read(), bob.read(), eve.has_copy, bob.has_copy) == (b"old", b"old", False, False)
@@ -122,7 +122,7 @@ def test_a_read_that_began_before_the_grant_is_not_kept():
     eve.act(eve.core.wake, eve.cache)
     while not eve.cache.watched_paths():
         ensemble.world.run(10)
-    eve.pause(ensemble.world.now_us + 400_000)
+    eve.strike("pause", ensemble.world.now_us + 400_000)
     ensemble.world.run(100_000)
     bob.set(b"new")
     seen = []

@@ -75,7 +75,7 @@ def test_ch_8_a_hold_survives_an_outage_shorter_than_its_lease():
 def test_ch_8_after_a_longer_outage_the_hold_is_lost_and_no_write_under_it_happens():
     """CH-8: the lease ends before the next grant, and a new session does not revive the hold."""
     ensemble, ann, bob, hold, waiter = contended()
-    ann.pause(ensemble.world.now_us + 1_500 * SESSION_MS)
+    ann.strike("pause", ensemble.world.now_us + 1_500 * SESSION_MS)
     wait_ms(ensemble, lambda: waiter.was_granted)
     assert not hold.is_sure(ensemble.world.now_ms)
     write_under(bob, waiter, b"bob")

@@ -11,6 +11,7 @@ import pytest
 
 import quorate
 from quorate.client.client import Client
+from quorate.client.environment import Environment
 from quorate.errors import UsageError
 
 
@@ -30,7 +31,7 @@ class Asked(Exception):
     """Carries the request that a call has made."""
 
 
-class Recording:
+class Recording(Environment):
     async def call(self, request):
         raise Asked(request)
 

@@ -178,7 +178,10 @@ class Run:
         except Exception as error:
             self.checkers.conduct.nothing_unexpected_happens(_where(error))
             raise
-        return self._outcome()
+        else:
+            return self._outcome()
+        finally:
+            self.world.close()
 
     def _build_for(self, checkers: Checkers) -> Build:
         """A core builder for outsiders, backed by a separate copy of the workload."""

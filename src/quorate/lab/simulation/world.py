@@ -74,6 +74,7 @@ class World:
         events_max: a run with more of them is taken for one that never ends, and stopped.
         trace: checksum over everything that was marked so far: equal runs, equal traces.
         observers: are told what happens; usually none.
+        closers: what ``close`` calls.
     """
 
     def __init__(self, seed: int) -> None:
@@ -83,7 +84,8 @@ class World:
         self.events_max = EVENTS_MAX
         self.trace = 0
         self.observers: list[Observer] = []
-        self._queue: list[tuple[int, int, Callable[[], None]]] = []
+        self.closers: list[Callable[[], None]] = []
+        self._queue: list[tuple[int, int, Callable[[], object]]] = []
         self._scheduled = 0
         rng = Rng(seed, "world")
         self.draw = rng.draw
@@ -104,13 +106,13 @@ class World:
         """Make something that happened part of the run's trace."""
         self.trace = crc32(data, self.trace)
 
-    def after(self, delay_us: int, action: Callable[[], None]) -> None:
+    def after(self, delay_us: int, action: Callable[[], object]) -> None:
         """Schedule an action."""
         assert delay_us >= 0
         self._scheduled = number = self._scheduled + 1
         heapq.heappush(self._queue, (self.now_us + delay_us, number, action))
 
-    def at(self, time_us: int, action: Callable[[], None]) -> None:
+    def at(self, time_us: int, action: Callable[[], object]) -> None:
         """Schedule an action at a time, or now if that has passed."""
         self.after(max(0, time_us - self.now_us), action)
 
@@ -135,6 +137,11 @@ class World:
             self.events += count
         self.now_us = end
 
+    def close(self) -> None:
+        """End the programs that still wait for an event. The world must not run again."""
+        while self.closers:
+            self.closers.pop()()
+
 
 class GroupWorld(World):
     """One group's view of a World: the same time, queue and trace, with its own streams.
@@ -144,7 +151,7 @@ class GroupWorld(World):
 
     def __init__(self, world: World, group: int) -> None:
         self._world, self._prefix = world, f"group {group}/"
-        self.seed = world.seed
+        self.seed, self.closers = world.seed, world.closers
         self.observers = []
         rng = self.rng("world")
         self.draw, self.chance = rng.draw, rng.chance

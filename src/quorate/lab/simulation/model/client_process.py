@@ -1,57 +1,52 @@
-"""A simulated process that runs quorate's own client: the counterpart of ``client/driver.py``.
+"""A simulated process that runs quorate's public ``Client``, and the faults that can hit it.
 
-It passes socket events and virtual time to the production ``SessionCore`` and performs the core's
-effects, through a ``Router`` if its node belongs to a group. It knows nothing of the program that
-uses the client.
-
-Invariant: a paused process handles no event, but its clock runs on.
+Everything from the ``Client`` down to the bytes is production code, on the asyncio engine. The
+process supplies what an operating system would: an event loop, connections, clocks and randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from random import Random
+from typing import Any, Final
 
-from quorate.client.core.effects import Effects, SessionSettings
+from quorate.client.client import Client
+from quorate.client.core.effects import SessionSettings
+from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.routing.router import Router
 from quorate.client.core.session import SessionCore
+from quorate.client.dialling import CLOSED_BY_NODE
+from quorate.client.driver import Link, Owner
+from quorate.client.engine import Engine
+from quorate.client.naming import own_note
+from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
+from quorate.lab.simulation.model.event_loop import VirtualLoop
 from quorate.lab.simulation.model.sockets import Route, Socket, Sockets
-from quorate.lab.simulation.world import Rng
+from quorate.protocol.extensions import SocketAddress
 
-if TYPE_CHECKING:  # it loads msgspec, which the playground lacks in a browser
-    from quorate.client.core.merging.replicas import Replicas
+FAULTS: Final = ("kill", "crash", "close", "pause", "cut", "stall", "deafen", "pin", "lag", "reset")
+"""What ``strike`` takes. docs/workloads.md describes each."""
 
-
-class _WideRng:
-    """Draws the 128-bit numbers that the client makes names of."""
-
-    def __init__(self, rng: Rng) -> None:
-        self._rng = rng
-
-    def randrange(self, stop: int, /) -> int:
-        return int.from_bytes(self._rng.bytes(16), "big") % stop
-
-
-@dataclass(slots=True)
-class _Link:
-    """The connections of one session."""
-
-    socket: Socket | None = None
-    lingering: Socket | None = None
+EXIT_US: Final = 100_000
+"""Longest time from the end of a client to the end of its process."""
 
 
 class ClientProcess:
     """One start of a client program. The hosts of its endpoints are keys of ``Sockets.hosts``.
 
     Attributes:
-        core: its first session.
-        client: what the program calls: that session, or the router once there is one.
-        replicas: of merging values, if the program has any.
+        client: what the program calls. Its requests wait for the first session.
+        core: the client's first session, for checks.
         write: writes to a socket; a fault may take its place.
+        on_enter: shows a check each participant that a recipe starts, in the recipe's task.
+        on_exit: is told when to restart the process, after a fault has ended it.
+        ahead_ms: the error of its wall clock.
         heard_us: when its bytes last reached a node.
         disturbed_until_us: the end of the latest fault that hit it.
         died_us: when it died; None while it lives.
@@ -61,32 +56,63 @@ class ClientProcess:
     def __init__(
         self, name: str, settings: SessionSettings, sockets: Sockets, route: Route
     ) -> None:
-        self.name, self.route = name, route
-        self._world, self._sockets = sockets.world, sockets
-        self.core = SessionCore(settings, _WideRng(route.rng), self._world.now_ms)
-        self.router: Router | None = None
-        self.client: SessionCore | Router = self.core
-        self.replicas: Replicas | None = None
+        self.name, self.route, self.world, self._sockets = name, route, sockets.world, sockets
         self.write: Callable[[Socket, bytes], None] = Socket.send
-        self.heard_us = self.disturbed_until_us = self._world.now_us
+        self.on_enter: Callable[[Participant], None] = lambda _participant: None
+        self.on_exit: Callable[[int], None] = lambda _restart_us: None
+        self.heard_us = self.disturbed_until_us = self.world.now_us
+        self.ahead_ms, self.has_hung_up = 0, False
         self.died_us: int | None = None
-        self.has_hung_up = False
-        self._links: dict[SessionCore, _Link] = {}
-        self._timer_ms: int | None = None
-        self._paused_until_us: int | None = None
-        self._late_input: list[Callable[[], None]] = []
-        self._late_timers: list[Callable[[], None]] = []
-        self._turn()
+        self.links: dict[Socket, _Link] = {}
+        self.loop = VirtualLoop(self.world, route.rng)
+        self.engine = VirtualEngine(self, settings)
+        self.engine.begin(self.loop)
+        self.client, self.core = Client(self.engine), self.engine.core
+
+    @property
+    def router(self) -> Router | None:
+        """The client's router, once a node has told it of groups."""
+        return self.engine.router
+
+    @property
+    def front(self) -> SessionCore | Router:
+        """The router if there is one, or else the only session."""
+        return self.engine.front
 
     # ---- for the program -----------------------------------------------------------------------
 
-    def after(self, delay_us: int, action: Callable[[], None]) -> None:
-        """Run a part of the program later, unless the process dies first."""
-        self._world.after(delay_us, partial(self._run, action, self._late_timers))
+    def spawn(self, program: Callable[..., Awaitable[object]], *args: object) -> asyncio.Task[None]:
+        """Run a coroutine function as a task. An exception that it lets out fails the run."""
+
+        async def run() -> None:
+            try:
+                await program(*args)
+            except Exception as error:
+                self.fail(error)
+
+        return self.loop.create_task(run())
+
+    def fail(self, error: BaseException) -> None:
+        """End the run with this error, from outside the process, where no handler can catch it."""
+
+        def raise_it() -> None:
+            raise error
+
+        if self.died_us is None:
+            self.world.after(0, raise_it)
+
+    def after(self, delay_us: int, action: Callable[[], object]) -> None:
+        """Call a function later, unless the process dies first. It may use ``front`` directly."""
+
+        def run() -> None:
+            action()
+            self.engine.turn()
+
+        self.loop.call_later(delay_us / 1e6, run)
 
     def enter(self, participant: Participant) -> None:
         """Start a participant; its observers are called after each change."""
-        self.client.enter(participant, self._world.now_ms)
+        self.engine.detach(participant)
 
     def submit(self, request: Request[Any], then: Callable[[Exception | None], None]) -> None:
         """Send a request; ``then`` gets its error or None."""
@@ -94,130 +120,160 @@ class ClientProcess:
 
     def call(self, request: Request[Any], then: Callable[[Any, Exception | None], None]) -> None:
         """Send a request; ``then`` gets its value and its error."""
-        request.future = then
-        self.client.submit(request, self._world.now_ms)
+
+        def finish(future: Any) -> None:
+            then(None if future.exception() else future.result(), future.exception())
+            self.engine.turn()
+
+        request.future = self.loop.create_future()
+        request.future.add_done_callback(finish)
+        self.engine.submit(request)
 
     # ---- faults --------------------------------------------------------------------------------
 
     @property
     def is_paused(self) -> bool:
         """Whether the process is suspended."""
-        return self._paused_until_us is not None
+        return self.loop.is_paused
 
     def open_sockets(self) -> list[Socket]:
         """The connections in use and the lingering ones."""
-        sockets = [each for link in self._links.values() for each in (link.lingering, link.socket)]
-        return [socket for socket in sockets if socket is not None]
+        return list(self.links)
+
+    def strike(self, fault: str, until_us: int, lag_us: int = 0) -> bool:
+        """Let one of ``FAULTS`` hit the process until this time; return False if it cannot."""
+        # A paused client would notice a reset later than its node: docs/sessions.md excludes that.
+        if self.died_us is not None or (fault == "reset" and self.is_paused):
+            return False
+        if fault in ("kill", "crash"):
+            self.die(hangs_up=fault == "kill")
+            self.on_exit(until_us)
+        elif fault == "close":
+            self.spawn(self._close, until_us)
+        else:
+            self._disturb(fault, until_us, lag_us)
+        return True
+
+    def _disturb(self, fault: str, until_us: int, lag_us: int) -> None:
+        route = self.route
+        self.disturbed_until_us = max(self.disturbed_until_us, until_us + lag_us)
+        if fault == "pause":
+            self.loop.pause(until_us)
+        elif fault == "lag":
+            route.lag_us, route.lag_until_us = lag_us, until_us
+        elif fault != "stall":
+            route.no_dial_until_us = max(route.no_dial_until_us, until_us)
+        for socket in self.open_sockets():
+            if fault == "reset":
+                socket.reset()
+            elif fault in ("cut", "stall", "deafen"):
+                socket.stall(until_us, only_replies=fault == "deafen")
+
+    async def _close(self, restart_us: int) -> None:
+        await self.client.close()
+        await sleep(1 + self.route.rng.draw(EXIT_US))
+        self.strike("kill", restart_us)
 
     def die(self, *, hangs_up: bool) -> None:
         """End the process; without ``hangs_up``, its machine too."""
-        self.died_us, self.has_hung_up = self._world.now_us, hangs_up
-        for socket in self.open_sockets() if hangs_up else ():
+        self.died_us, self.has_hung_up = self.world.now_us, hangs_up
+        self.loop.kill()
+        for socket in self.links if hangs_up else ():
             socket.close()
+        self.links.clear()
 
-    def pause(self, until_us: int) -> None:
-        """Suspend the process."""
-        self._paused_until_us = max(self._paused_until_us or 0, until_us)
-        self._world.at(until_us, self._resume)
+    # ---- connections ---------------------------------------------------------------------------
 
-    def _resume(self) -> None:
-        if self._paused_until_us == self._world.now_us:
-            self._paused_until_us = None
-            # Event loops differ in whether input or timers come first.
-            for backlog in self.route.rng.some((self._late_input, self._late_timers), 2):
-                while backlog and not self.is_paused:
-                    self._run(backlog.pop(0), backlog)
-
-    # ---- events and effects --------------------------------------------------------------------
+    def connect(self, endpoint: Endpoint, owner: Owner) -> Link:
+        """Start to connect to a node."""
+        socket = self._sockets.dial(self._sockets.key_of(endpoint), self.route, self)
+        for observer in self.world.observers:
+            observer.on_dial(socket.number, self.name)
+        link = self.links[socket] = _Link(self, socket, owner)
+        return link
 
     def on_opened(self, socket: Socket) -> None:
-        """Handle an established connection."""
-        self._on_input(socket, lambda core: core.opened(self._world.now_ms, socket.ends))
+        """Report an established connection to the driver."""
+        if link := self.links.get(socket):
+            self.loop.on_input(link.owner.on_opened, link)
 
     def on_data(self, socket: Socket, data: bytes) -> None:
-        """Pass received bytes to the core."""
-        self._on_input(socket, lambda core: core.received(data, self._world.now_ms))
+        """Pass received bytes to the driver."""
+        if link := self.links.get(socket):
+            self.loop.on_input(link.owner.on_data, link, data)
 
     def on_closed(self, socket: Socket, *, is_reset: bool) -> None:
-        """Handle a closed connection or a failed attempt."""
+        """Report a closed connection or a failed attempt to the driver."""
+        if link := self.links.pop(socket, None):
+            reason = "connection reset" if is_reset else CLOSED_BY_NODE
+            self.loop.on_input(partial(link.owner.on_closed, link, reason, by_node=not is_reset))
 
-        def handle() -> None:
-            for core, link in self._links.items():
-                if socket is link.socket:
-                    link.socket = None
-                    reason = "connection reset" if is_reset else "it closed the connection"
-                    core.closed(reason, self._world.now_ms, by_node=not is_reset)
-                elif socket is link.lingering:
-                    link.lingering = None
-                    if is_reset:
-                        core.lease.hung_up(self._world.now_ms)
-                        if self.router is not None:
-                            self.router.touch(core)
 
-        self._run(handle, self._late_input)
+class _Link:
+    """A simulated socket, with the interface that the driver has for a connection."""
 
-    def _on_input(self, socket: Socket, handle: Callable[[SessionCore], None]) -> None:
-        def handle_if_in_use() -> None:
-            for core, link in self._links.items():
-                if link.socket is socket:
-                    handle(core)
+    def __init__(self, process: ClientProcess, socket: Socket, owner: Owner) -> None:
+        self._process, self.socket, self.owner = process, socket, owner
 
-        self._run(handle_if_in_use, self._late_input)
+    def write(self, data: bytes) -> None:
+        if self.socket in self._process.links:
+            self._process.write(self.socket, data)
 
-    def _run(self, action: Callable[[], None], backlog: list[Callable[[], None]]) -> None:
-        if self.died_us is not None:
-            return
-        if self.is_paused:
-            backlog.append(action)
-        else:
-            action()
-            self._turn()
+    def abort(self) -> None:
+        if self._process.links.pop(self.socket, None):
+            self.socket.close()
 
-    def _tick(self, due_ms: int) -> None:
-        if due_ms == self._timer_ms:
-            self._timer_ms = None
-            self.client.tick(self._world.now_ms)
-            if self.replicas is not None:
-                self.replicas.tick(self.client, self._world.now_ms)
+    def ends(self) -> tuple[SocketAddress, SocketAddress]:
+        return self.socket.ends
 
-    def _turn(self) -> None:
-        if self.router is None and self.core.layout is not None:
-            self.client = self.router = Router(self.core, self._world.now_ms)
-        taken = [(self.core, self.core.take())] if self.router is None else self.router.take()
-        if self.replicas is not None:
-            taken = [*taken, *self.replicas.take()]
-        for core, effects in taken:
-            self._use_sockets(core, effects)
-            if self.died_us is not None:
-                return
-            for participant in effects.changed:
-                for observe in participant.observers:
-                    observe()
-            for inbox in effects.woken:
-                if inbox.waiter is not None:
-                    inbox.waiter()
-            for request, value, error in effects.finished:
-                request.future(value, error)
-        due_ms = self.client.deadline_ms
-        if self.replicas is not None:
-            due_ms = self.replicas.deadline_ms(due_ms)
-        if due_ms is not None and (self._timer_ms is None or due_ms < self._timer_ms):
-            self._timer_ms = due_ms
-            self.after(max(due_ms - self._world.now_ms, 1) * 1_000, partial(self._tick, due_ms))
+    def disown(self) -> None:
+        pass  # the socket has no descriptor that a forked child could keep open
 
-    def _use_sockets(self, core: SessionCore, effects: Effects) -> None:
-        link = self._links.get(core) or self._links.setdefault(core, _Link())
-        if effects.linger:
-            link.lingering, link.socket = link.socket, None
-        if effects.hang_up and link.socket is not None:
-            link.socket.close()
-            link.socket = None
-        if link.lingering is not None and not core.is_lingering:
-            link.lingering.close()
-            link.lingering = None
-        if effects.dial is not None:
-            link.socket = self._sockets.dial(self._sockets.key_of(effects.dial), self.route, self)
-            for observer in self._world.observers:
-                observer.on_dial(link.socket.number, self.name)
-        if effects.out and link.socket is not None:
-            self.write(link.socket, effects.out)
+
+class VirtualEngine(Engine):
+    """The asyncio engine with the clocks, randomness, name and connections of a simulation."""
+
+    def __init__(self, process: ClientProcess, settings: SessionSettings) -> None:
+        self._process, self._world = process, process.world
+        self.random = Random(process.route.rng.bytes(16))  # noqa: S311 - repeatable on purpose
+        super().__init__(settings)
+
+    def now_ms(self) -> int:
+        return self._world.now_us // 1_000
+
+    def wall_ms(self) -> int:
+        return WALL_ORIGIN_MS + self.now_ms() + self._process.ahead_ms
+
+    def own_note(self, note: bytes | str | None = None) -> bytes:
+        return own_note(self._process.name if note is None else note)
+
+    def connect(self, endpoint: Endpoint, owner: Owner) -> Link:
+        return self._process.connect(endpoint, owner)
+
+    async def enter(self, participant: Participant, due_ms: int | None) -> bool:
+        self._process.on_enter(participant)
+        return await super().enter(participant, due_ms)
+
+    def detach(self, participant: Participant) -> None:
+        self._process.on_enter(participant)
+        super().detach(participant)
+
+    def turn(self) -> None:
+        """Perform the effects of a change that was made to the core directly."""
+        self._turn()
+
+
+async def sleep(duration_us: int) -> None:
+    """Let a program wait."""
+    await asyncio.sleep(duration_us / 1e6)
+
+
+def _is_from_a_real_client(_record: logging.LogRecord) -> bool:
+    """Keep the warnings of simulated clients, which meet faults all the time, out of the log."""
+    with suppress(RuntimeError):  # no loop runs
+        return type(asyncio.get_running_loop()) is not VirtualLoop
+    return True
+
+
+for _name in ("client", "work", "actors"):
+    logging.getLogger(f"quorate.{_name}").addFilter(_is_from_a_real_client)

@@ -155,7 +155,7 @@ class LocksWorkload(ServerWorkload):
         lag_us = step.options.get("by", 0)
         process.disturbed_until_us = max(process.disturbed_until_us, until_us + lag_us)
         if verb == "pause":
-            process.pause(until_us)
+            process.loop.pause(until_us)
         elif verb == "lag":
             route.lag_us, route.lag_until_us = lag_us, until_us
         elif verb != "stall":

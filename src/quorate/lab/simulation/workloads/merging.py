@@ -13,7 +13,6 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.client.core.merging.replica import ReplicaCore
-from quorate.client.core.merging.replicas import Replicas
 from quorate.lab.simulation.checks.merging import PATH, MergingChecker, Tally, Use
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import ClientProcess
@@ -118,7 +117,6 @@ class MergingWorkload(LocksWorkload):
 
     def _start(self, client: int, calls: tuple[LockStep, ...] = ()) -> ClientProcess:
         process = super()._start(client, calls)
-        process.replicas = Replicas()
         process.after(0, partial(self._act, client, "reach", self._reached.get(client, 0)))
         process.after(self._limited(1 << 62), partial(self._act, client, "reach", 0))
         return process
@@ -129,8 +127,7 @@ class MergingWorkload(LocksWorkload):
         use = self._uses[process] = Use(len(uses), process, ReplicaCore(state, 100))
         uses.append(use)
         use.core.observers.append(partial(self._on_news, use))
-        assert process.replicas is not None
-        process.replicas.add(use.core, process.client, self._world.now_ms)
+        process.engine.share(use.core)
         return use
 
     def _on_news(self, use: Use) -> None:
@@ -158,9 +155,9 @@ class MergingWorkload(LocksWorkload):
             self._seal(use)
         elif verb != "update":
             use.core.observers.append(partial(_note_flush, use, use.core.flush(), len(use.made)))
-            process.client.wake(use.core, now_ms)
+            process.front.wake(use.core, now_ms)
             if verb == "reopen":
-                process.client.leave(use.core, now_ms)
+                process.front.leave(use.core, now_ms)
                 self._open(process)
 
     def _seal(self, use: Use) -> None:

@@ -134,7 +134,7 @@ class ObjectsWorkload(ServerWorkload):
         until_us = max(now_us, min(now_us + duration_us, self._scenario.duration_us))
         self._report_event(process.name, f"fault: {verb}")
         if verb == "pause":
-            process.pause(until_us)
+            process.loop.pause(until_us)
         elif verb == "kill":
             process.die(hangs_up=True)
             self._open = {call: each for call, each in self._open.items() if each is not process}

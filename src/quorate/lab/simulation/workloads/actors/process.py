@@ -14,10 +14,10 @@ from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import WatchInbox
 from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.lab.simulation.workloads.actors.account import OUTSIDE, Hiccup
 from quorate.lab.simulation.workloads.actors.connections import Side
+from quorate.lab.simulation.workloads.actors.core_process import ClientProcess
 from quorate.lab.simulation.workloads.actors.tasks import Future, Tasks
 
 if TYPE_CHECKING:

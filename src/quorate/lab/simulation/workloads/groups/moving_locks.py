@@ -126,7 +126,7 @@ class MovingLocksWorkload(GroupsWorkload):
                 process.after(step.options["for"], leave)
 
     def _leave(self, process: ClientProcess, participant: Participant) -> None:
-        process.client.leave(participant, self._world.now_ms)
+        process.front.leave(participant, self._world.now_ms)
 
     def _register(self, process: ClientProcess) -> None:
         def note(created: Any, error: Exception | None) -> None:
@@ -154,7 +154,7 @@ class MovingLocksWorkload(GroupsWorkload):
                 self._report_event(process.name, f"holds {hold.parent} with fence {hold.fence}")
                 left_us = max(self._scenario.duration_us - self._world.now_us, 0)
                 process.after(min(step.options["for"], left_us), leave)
-            if hold.lost and not process.client.is_closing:
+            if hold.lost and not process.front.is_closing:
                 self.moves_alone_disturb_nobody(f"{attempt} was lost: {hold.lost}")
         if hold.error is not None and not isinstance(hold.error, ClientClosed):
             self.moves_alone_disturb_nobody(f"{attempt} failed: {hold.error}")
@@ -179,7 +179,7 @@ class MovingLocksWorkload(GroupsWorkload):
                 if router is not None and router.shards.version > version:
                     self._count_once("holds_moved", attempt)
         for process, path, version in self._registered:
-            is_alive = process.died_us is None and not process.client.is_closing
+            is_alive = process.died_us is None and not process.front.is_closing
             if is_alive and self._is_gone(path, version + 1, 0):
                 self.moves_alone_disturb_nobody(f"{path.decode()} of {process.name} is gone")
 

@@ -66,7 +66,7 @@ class Client:
 
     def retire(self) -> None:
         """Close its client, at the end of the run."""
-        if self.program is not None and not self.program.process.client.is_closing:
+        if self.program is not None and not self.program.process.front.is_closing:
             self.program.process.after(0, partial(self.close, self.program))
 
     def when_alive(self, action: Callable[[Program], None]) -> None:
@@ -154,7 +154,7 @@ class Client:
             process.after(0, lambda: self._world.after(0, partial(_reset, process)))
         else:
             if verb == "pause":
-                process.pause(until_us)
+                process.loop.pause(until_us)
             else:
                 process.route.no_dial_until_us = max(process.route.no_dial_until_us, until_us)
             # A pause within a turn also holds back what that turn has yet to send.
@@ -180,8 +180,8 @@ class Client:
     def close(self, program: Program, back_us: int = 0) -> None:
         """Close the client, and exit when that is done."""
         process = program.process
-        process.client.close(self._world.now_ms)
-        if process.client.state is State.CLOSED:
+        process.front.close(self._world.now_ms)
+        if process.front.state is State.CLOSED:
             self._end(program, back_us, hangs_up=True)
         else:
             process.after(SAMPLE_US, partial(self.close, program, back_us))
@@ -229,14 +229,14 @@ class NodeSupervisor:
     @property
     def is_over(self) -> bool:
         """Whether its client is closed."""
-        return self.process.client.state is State.CLOSED
+        return self.process.front.state is State.CLOSED
 
     def sample(self) -> None:
         """Follow the node's pauses, and attend to its work."""
         now_us = self._space.world.now_us
         if self._host.paused:
-            self.process.pause(now_us + SAMPLE_US + 1)
-        elif now_us >= self._attended_us + ATTEND_US and not self.process.client.is_closing:
+            self.process.loop.pause(now_us + SAMPLE_US + 1)
+        elif now_us >= self._attended_us + ATTEND_US and not self.process.front.is_closing:
             self.process.after(0, self._attend)
 
     def _attend(self) -> None:
@@ -251,7 +251,7 @@ class NodeSupervisor:
         elif router is None or not (self._supervisor is None or self._supervisor.is_idle):
             self._busy_us = world.now_us
         if world.now_us - self._busy_us >= IDLE_US or not server.replica.leadership.established:
-            self.process.client.close(world.now_ms)
+            self.process.front.close(world.now_ms)
 
     def _tell(self, subject: str, result: str, error: Exception | None) -> None:
         self._space.report(self.process.name, f"settles {subject}: {error or result}")

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator
 from functools import partial
+from types import SimpleNamespace
 from typing import Any, Final, TypeAlias, TypeVar
 
 from quorate.client.core import cuts, requests
@@ -120,8 +121,8 @@ class Program:
 
         def time_out(request: Request[Any]) -> None:
             if request not in results:
-                self.process.client.now_ms = self.space.world.now_ms
-                self.process.client.time_out(request)
+                self.process.front.now_ms = self.space.world.now_ms
+                self.process.front.time_out(request)
 
         for request in asked:
             if self._patience_us:
@@ -289,11 +290,11 @@ class Program:
     def _watch(self, path: str) -> Waits[None]:
         inbox = WatchInbox(path.encode(), 0, recursive="flat" not in self._options)
         watcher = Watcher(self.process, inbox)
-        inbox.waiter = partial(self._on_events, watcher)
+        inbox.waiter = SimpleNamespace(done=bool, set_result=lambda _: self._on_events(watcher))
         try:
-            yield from self.ask(self.process.client.watch(inbox, path))
+            yield from self.ask(self.process.front.watch(inbox, path))
         except _ERRORS:
-            self.process.client.unwatch(inbox)
+            self.process.front.unwatch(inbox)
             raise
         watcher.owed_from = self._ledger.now()
         self.space.watchers.append(watcher)
@@ -444,7 +445,7 @@ class Program:
             answer = _described(error)
         if hold.is_sure(self.space.world.now_ms):
             self.space.released_at[lock] = self._ledger.now()
-        self.process.client.leave(hold, self.space.world.now_ms)
+        self.process.front.leave(hold, self.space.world.now_ms)
         return answer
 
     def _work_under(self, hold: ContenderCore, path: str) -> Waits[None]:
