@@ -32,10 +32,14 @@ def pages() -> dict[str, str]:
     root = click.Context(cli, info_name="quorate")
     listing = click.HelpFormatter(width=1000, max_width=1000)
     cli.format_commands(root, listing)
-    summaries = (line.split(maxsplit=1) for line in listing.getvalue().splitlines()[1:])
-    rows = [(f"[`{name}`](#quorate-{name})", prose(summary)) for name, summary in summaries]
+    tables = []
+    for section in listing.getvalue().split("\n\n"):
+        purpose, *lines = section.splitlines()
+        summaries = (line.split(maxsplit=1) for line in lines)
+        rows = [(f"[`{name}`](#quorate-{name})", prose(summary)) for name, summary in summaries]
+        tables += [f"**{purpose.rstrip(':')}**", table(("command", "does"), rows)]
     blocks = [block for context in _below(root) for block in _command(context, "##")]
-    return {"commands.md": page(HEAD, table(("command", "does"), rows), *blocks)}
+    return {"commands.md": page(HEAD, *tables, *blocks)}
 
 
 def _below(context: click.Context) -> list[click.Context]:

@@ -28,52 +28,70 @@ from quorate.errors import QuorateError, UsageError
 from quorate.platforms import require_posix
 from quorate.printable import printable_lines
 
-_COMMANDS = {
-    "up": ("quorate.cli.up", "Run a local cluster, one process per node, until Ctrl-C."),
-    "serve": ("quorate.cli.serve", "Run one node in the foreground."),
-    "machine": (
-        "quorate.cli.machine",
-        "Run the replicas of groups that are placed on this machine.",
-    ),
-    "status": ("quorate.cli.status", "Show the leader, replication lag and fault tolerance."),
-    "shell": (
-        "quorate.cli.shell.group",
-        "Read and change znodes, interactively or with one command.",
-    ),
-    "lock": ("quorate.cli.locking.commands:lock", "Run a command while holding a lock."),
-    "lead": ("quorate.cli.locking.commands:lead", "Run a service on one machine at a time."),
-    "jobs": ("quorate.cli.jobs", "Show periodic jobs: last and next run, and the last error."),
-    "worker": ("quorate.cli.worker", "Run the actors of some classes."),
-    "actors": ("quorate.cli.actors.group", "Show actors; retry or drop their failed jobs."),
-    "convert": ("quorate.cli.convert.group", "Print the settings that correspond to a zoo.cfg."),
-    "import": (
-        "quorate.cli.importing.group",
-        "Copy a running ZooKeeper's tree, and follow it until clients move.",
-    ),
-    "snapshot": (
-        "quorate.cli.snapshot.group",
-        "Back up a running cluster; check and restore backups.",
-    ),
-    "log": ("quorate.cli.log.group", "Inspect a data directory offline; verify every byte."),
-    "cluster": (
-        "quorate.cli.cluster.group",
-        "Add, remove and replace nodes, transfer leadership, and show cluster status.",
-    ),
-    "groups": ("quorate.cli.groups", "Show several groups; spread or place paths among them."),
-    "compile": ("quorate.cli.compile", "Compile the request path, so that nodes need less CPU."),
-    "certs": ("quorate.cli.certs", "Generate TLS certificates for development."),
-    "check": ("quorate.cli.check", "Check whether recorded histories are linearizable."),
-    "replay": (
-        "quorate.cli.replay.command",
-        "Run recorded nodes again, offline, and show the run.",
-    ),
-    "simulate": (
-        "quorate.cli.simulate.group",
-        "Run clusters under faults, in virtual time, from seeds.",
-    ),
-    "calm": ("quorate.cli.calm", "Show where a merging class or rule program needs coordination."),
-    "learn": ("quorate.cli.learn.command", "Learn how consensus works, from narrated runs."),
+_BY_PURPOSE = {
+    "Run": {
+        "up": ("quorate.cli.up", "Run a local cluster, one process per node, until Ctrl-C."),
+        "serve": ("quorate.cli.serve", "Run one node in the foreground."),
+        "machine": (
+            "quorate.cli.machine",
+            "Run the replicas of groups that are placed on this machine.",
+        ),
+        "worker": ("quorate.cli.worker", "Run the actors of some classes."),
+        "compile": (
+            "quorate.cli.compile",
+            "Compile the request path, so that nodes need less CPU.",
+        ),
+        "certs": ("quorate.cli.certs", "Generate TLS certificates for development."),
+    },
+    "Operate": {
+        "status": ("quorate.cli.status", "Show the leader, replication lag and fault tolerance."),
+        "cluster": (
+            "quorate.cli.cluster.group",
+            "Add, remove and replace nodes, transfer leadership, and show cluster status.",
+        ),
+        "groups": ("quorate.cli.groups", "Show several groups; spread or place paths among them."),
+        "snapshot": (
+            "quorate.cli.snapshot.group",
+            "Back up a running cluster; check and restore backups.",
+        ),
+        "log": ("quorate.cli.log.group", "Inspect a data directory offline; verify every byte."),
+        "replay": (
+            "quorate.cli.replay.command",
+            "Run recorded nodes again, offline, and show the run.",
+        ),
+        "import": (
+            "quorate.cli.importing.group",
+            "Copy a running ZooKeeper's tree, and follow it until clients move.",
+        ),
+        "convert": (
+            "quorate.cli.convert.group",
+            "Print the settings that correspond to a zoo.cfg.",
+        ),
+    },
+    "Use": {
+        "shell": (
+            "quorate.cli.shell.group",
+            "Read and change znodes, interactively or with one command.",
+        ),
+        "lock": ("quorate.cli.locking.commands:lock", "Run a command while holding a lock."),
+        "lead": ("quorate.cli.locking.commands:lead", "Run a service on one machine at a time."),
+        "jobs": ("quorate.cli.jobs", "Show periodic jobs: last and next run, and the last error."),
+        "actors": ("quorate.cli.actors.group", "Show actors; retry or drop their failed jobs."),
+    },
+    "Study": {
+        "learn": ("quorate.cli.learn.command", "Learn how consensus works, from narrated runs."),
+        "simulate": (
+            "quorate.cli.simulate.group",
+            "Run clusters under faults, in virtual time, from seeds.",
+        ),
+        "check": ("quorate.cli.check", "Check whether recorded histories are linearizable."),
+        "calm": (
+            "quorate.cli.calm",
+            "Show where a merging class or rule program needs coordination.",
+        ),
+    },
 }
+_COMMANDS = {name: where for each in _BY_PURPOSE.values() for name, (where, _) in each.items()}
 _NEED_POSIX = ("up", "serve", "machine", "import", "snapshot", "log", "compile", "replay")
 _NEED_LINUX = ("lock", "lead")
 
@@ -103,17 +121,18 @@ class _LazyGroup(click.Group):
             require_posix(f"`quorate {cmd_name}`")
         elif cmd_name in _NEED_LINUX:
             require_posix(f"`quorate {cmd_name}`", "Linux")
-        module, _, attribute = _COMMANDS[cmd_name][0].partition(":")
+        module, _, attribute = _COMMANDS[cmd_name].partition(":")
         command = getattr(_import(module), attribute or "command")
         assert isinstance(command, click.Command)
         expand_paths(command)
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
-        with formatter.section("Commands"):
-            formatter.write_dl(
-                [(name, description) for name, (_, description) in _COMMANDS.items()]
-            )
+        width = max(map(len, _COMMANDS))
+        for purpose, commands in _BY_PURPOSE.items():
+            rows = [(name.ljust(width), summary) for name, (_, summary) in commands.items()]
+            with formatter.section(purpose):
+                formatter.write_dl(rows)
 
 
 _HELP = """Consensus for Python: a replicated coordination service for ZooKeeper clients.

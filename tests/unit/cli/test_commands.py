@@ -83,6 +83,18 @@ def test_a_file_that_cannot_be_used_is_a_line_and_no_traceback(
         main.main()
 
 
+def test_the_help_groups_the_commands_by_purpose(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each command is listed under one of four headings, and none is imported for that."""
+    monkeypatch.setattr(main, "_import", pytest.fail)
+    output = CliRunner().invoke(cli, ["--help"], terminal_width=200).output
+    sections = [each.splitlines() for each in output.split("\n\n")[-4:]]
+    listed = {title: [row.split()[0] for row in rows] for title, *rows in sections}
+    firsts = {title: names[0] for title, names in listed.items()}
+    assert firsts == {"Run:": "up", "Operate:": "status", "Use:": "shell", "Study:": "learn"}
+    everything = [name for names in listed.values() for name in names]
+    assert everything == cli.list_commands(click.Context(cli))
+
+
 def test_the_lists_of_commands_are_not_cut_off() -> None:
     """A line for each command says what it does, to its end."""
     for group in ("cluster", "snapshot", "log", "certs", "simulate"):
