@@ -11,13 +11,13 @@ import plots
 from command_line import Progress, finish, in_virtual_time
 from results import Results
 
-from quorate.lab.simulation.machines import trials
+from support import fleet_trials
 
 
 def plot(path: Path) -> None:
     figure, (axes,) = plots.axes(1, 1, 6.4, 3.0)
     for style, is_soft in zip(plots.STYLES, (False, True), strict=False):
-        rates = [20 * each for each in trials.writes_around_kill(is_soft=is_soft)]
+        rates = [20 * each for each in fleet_trials.writes_around_kill(is_soft=is_soft)]
         seconds = [(step - 9.5) / 20 for step in range(len(rates))]
         axes.plot(seconds, rates, label="after a transfer" if is_soft else "hard", **style)
     axes.set(xlabel="seconds after the signal", ylabel="writes per second", ylim=(0, None))
@@ -43,13 +43,15 @@ def main() -> None:
     )
     for seed in range(1, args.seeds + 1):
         progress.step(f"seed {seed}")
-        pause_ms, seconds = trials.lose_machine_and_coordinator(seed)
+        pause_ms, seconds = fleet_trials.lose_machine_and_coordinator(seed)
         figures = {
             "one of 5 machines with 6 groups dies: the longest pause of writes, s": pause_ms / 1000,
             "the coordinator is then away for 5 s: from the death until all are whole, s": seconds,
         }
         for size_mb in (1, 4):
-            one, four = (trials.rebuild_seconds(each, size_mb * 10**6, seed) for each in (1, 4))
+            one, four = (
+                fleet_trials.rebuild_seconds(each, size_mb * 10**6, seed) for each in (1, 4)
+            )
             figures[f"four groups of {size_mb} MB are rebuilt on one machine, s"] = one
             figures[f"{size_mb} MB: on four machines, s"] = four
             figures[f"{size_mb} MB: one / four"] = one / four

@@ -8,7 +8,7 @@ from __future__ import annotations
 from command_line import Progress, finish, in_virtual_time, positive
 from results import Results, median
 
-from quorate.lab.simulation.machines.trials import CLIENTS, CORE, DEPTH, saturate
+from support.fleet_trials import CLIENTS, CORE, DEPTH, saturate
 
 COUNTS = (1, 2, 4, 8, 16)
 

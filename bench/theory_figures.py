@@ -10,9 +10,9 @@ import statistics
 
 from results import quantile
 
-from quorate.lab.lessons.theory.flp_adversary import Adversary
 from quorate.lab.lessons.theory.partial_synchrony import stabilise
 from quorate.lab.lessons.theory.valence import BIVALENT, explore
+from support.flp_adversary import Adversary
 
 
 def adversary(steps: int) -> None:

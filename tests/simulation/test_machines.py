@@ -19,6 +19,7 @@ from quorate.machines.agent import Agent, Key
 from quorate.machines.coordinator import Coordinator
 from quorate.machines.records import PLAN, Replica, Report, Stage, Verb, Wish, encode
 from quorate.machines.rounds import Rounds
+from support import fleet_trials
 from support.mutants import catches
 
 pytestmark = pytest.mark.long
@@ -71,19 +72,21 @@ def test_groups_survive_faults_of_machines(seed):
 
 def test_rc_6_a_rebuild_outlives_its_coordinator():
     """One of 5 machines dies, then the coordinator: writes resume in 1 s, and all is rebuilt."""
-    pause_ms, seconds = trials.lose_machine_and_coordinator(1)
+    pause_ms, seconds = fleet_trials.lose_machine_and_coordinator(1)
     assert pause_ms < 1_000
     assert seconds < 30
 
 
 def test_rc_4_a_rebuild_is_faster_on_more_machines():
     """Four machines rebuild three times as fast as one, and keep writes and deletes."""
-    assert trials.rebuild_seconds(1, 2_000_000) >= 3 * trials.rebuild_seconds(4, 2_000_000)
+    assert fleet_trials.rebuild_seconds(1, 2_000_000) >= 3 * fleet_trials.rebuild_seconds(
+        4, 2_000_000
+    )
 
 
 def test_writes_grow_with_groups():
     """Saturated, with a core for each replica, 16 groups take 12 times the writes of one."""
-    one, many = trials.saturate(1, seconds=4), trials.saturate(16, seconds=1)
+    one, many = fleet_trials.saturate(1, seconds=4), fleet_trials.saturate(16, seconds=1)
     for found in (one, many):
         assert found.busy > 0.9
         assert min(found.halves) > 0.9 * max(found.halves)
@@ -92,7 +95,7 @@ def test_writes_grow_with_groups():
 
 def test_sp_11_a_soft_kill_costs_less_than_a_hard_one():
     """A hard kill stops the machine's groups for an election; after a transfer writes go on."""
-    hard, soft = (trials.writes_around_kill(is_soft=each) for each in (False, True))
+    hard, soft = (fleet_trials.writes_around_kill(is_soft=each) for each in (False, True))
     assert mean(hard[10:14]) < 0.75 * mean(hard[:10])
     assert mean(soft[10:14]) > 0.85 * mean(soft[:10])
     assert mean(hard[20:]) > 0.85 * mean(hard[:10])

@@ -2,7 +2,7 @@
 
 A mutant of ``lab/mutants/`` is given by its name. A rule that no seed reaches has no place in
 that catalogue, whose mutants ``quorate simulate mutants`` must all catch. Its patch stands beside
-its test, and has the same form: a function that takes ``Patches``.
+its test, as a function that takes ``Patches``.
 
 For a mutant that few seeds catch, ``tests/simulation/mutants/caught.txt`` may name such a test.
 """

@@ -1,4 +1,4 @@
-"""For users' tests: a real node with faults on request, and their classes in the simulator.
+"""For users' tests: a real node with faults on request, and workers for their actors.
 
 The ``quorate_server`` fixture is a ``QuorateServer``. This package does not depend on pytest.
 See docs/testing.md.

@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from quorate.lab import seed_runs
 from quorate.lab.campaigns import batch
-from quorate.testing import campaigns
 from quorate.testing.campaigns import CampaignFailed, Failure, ScenarioOptions, run_seeds
 from support import ROOT
 from support.campaigns import CELLS, Programs, all_end, verdicts_in
@@ -168,7 +168,7 @@ def test_the_time_limit_of_a_seed_holds_in_a_thread(programs, monkeypatch):
 
 def test_a_seed_that_ignores_its_time_limit_loses_its_process(programs, monkeypatch, capfd):
     """The worker prints where it was."""
-    monkeypatch.setattr(campaigns, "STUCK_SECONDS", 0.2)
+    monkeypatch.setattr(seed_runs, "STUCK_SECONDS", 0.2)
     options = ScenarioOptions(workload=f"{programs.directory}/machines.py:DEAF")
     monkeypatch.setattr("quorate.lab.campaigns.pool.TRIES", 1)
     (lost,) = run_seeds([7], options, seconds_max=0.2)

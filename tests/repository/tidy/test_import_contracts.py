@@ -15,6 +15,7 @@ from support import ROOT
 
 LINT_IMPORTS = Path(sys.executable).with_name("lint-imports")
 PLANTED = {
+    "cli": "import quorate.lab.simulation.world",
     "client": "import quorate.tree",
     "consensus": "import quorate.storage",
     "consensus/raft": "import quorate.consensus.study",

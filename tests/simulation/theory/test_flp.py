@@ -7,22 +7,36 @@ import pytest
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
 from quorate.lab.lessons.theory.bare_engines import BareCluster
-from quorate.lab.lessons.theory.flp_adversary import Adversary
 from quorate.lab.lessons.theory.partial_synchrony import stabilise
 from quorate.lab.lessons.theory.single_decree import (
+    Configuration,
     Move,
     apply,
     canonical,
     duel,
-    fair_run,
     initial,
     moves,
     run,
 )
 from quorate.lab.lessons.theory.valence import BIVALENT, explore
+from support.flp_adversary import Adversary
 
 FAIR_LIMIT_MS = 3_000
 """Ten of the longest election timeouts."""
+
+
+def fair_run(configuration: Configuration, steps_max: int) -> list[Configuration]:
+    """Let one proposer at a time finish, the lowest-numbered first: a decision follows."""
+    path = [configuration]
+    while not path[-1].decided():
+        assert len(path) <= steps_max, "no decision although no proposer interferes"
+        choice = min(moves(path[-1]), key=_fair_order)
+        path.append(apply(path[-1], choice))
+    return path
+
+
+def _fair_order(move: Move) -> tuple[int, int, int]:
+    return move.proposer, ("retry", "accept", "prepare").index(move.kind), move.acceptor
 
 
 # ---- the adversary -----------------------------------------------------------------------------

@@ -24,12 +24,12 @@ from quorate.cli.simulate.report import (
     write_scenario,
 )
 from quorate.cli.simulate.stopping import StopSignals
+from quorate.lab import seed_runs
 from quorate.lab.campaigns.campaign import NoVerdict
 from quorate.lab.campaigns.journal import Journal
 from quorate.lab.campaigns.pages import record
 from quorate.lab.campaigns.trial import Failure, Verdict, attempt
 from quorate.lab.simulation.faults.plan import draw_scenario
-from quorate.testing import campaigns
 
 PAGES_MAX = 10
 """Maximum number of violations that get a page; each page costs another run."""
@@ -85,7 +85,7 @@ class Runs:
 
     def alone(self, outputs: pages.Outputs) -> Generator[Verdict, None, None]:
         """Run the single seed in this process."""
-        workload_of = campaigns.workload_of(self.machine)
+        workload_of = seed_runs.workload_of(self.machine)
         scenario = draw_scenario(self.first_seed, self.scenario_options, workload_of)
         self.facts = [f"seed {scenario.seed}", scenario.summary()]
         if any(outputs):
@@ -203,7 +203,7 @@ class Recorder:
         runs = self._runs
         if file and self._with_pages and len(runs.tally.failures) <= PAGES_MAX:
             again = runs.identity_of(failure.seed, 1).command
-            self._say(pages.page_beside(file, failure, campaigns.workload_of(runs.machine), again))
+            self._say(pages.page_beside(file, failure, seed_runs.workload_of(runs.machine), again))
 
 
 def show_report(runs: Runs, *, as_json: bool) -> None:

@@ -17,12 +17,12 @@ from quorate.cli.simulate.places import workers_at
 from quorate.cli.simulate.results import Recorder, Runs, show_report
 from quorate.cli.simulate.stopping import Stopped, StopSignals
 from quorate.errors import QuorateError, UsageError
+from quorate.lab import seed_runs
 from quorate.lab.campaigns.campaign import Answers
 from quorate.lab.campaigns.journal import open_journal
 from quorate.lab.campaigns.sources import user_code
 from quorate.lab.simulation.units import format_duration
 from quorate.printable import printable_lines
-from quorate.testing import campaigns
 
 UNFINISHED = 3
 """The exit code after an error that is neither a violation nor the user's."""
@@ -95,7 +95,7 @@ def command(
         try:
             with recorder.progress, ExitStack() as stack:
                 if not is_alone:
-                    campaigns.workload_of(runs.machine)  # a mistake in it is found before all else
+                    seed_runs.workload_of(runs.machine)  # a mistake in it is found before all else
                 code = user_code(runs.machine).hash if journal else ""
                 opened = journal and stack.enter_context(
                     open_journal(journal, _head(options), code)
@@ -121,7 +121,7 @@ def command(
 def _many(runs: Runs, recorder: Recorder, on: str | None, jobs: int | None) -> Answers:
     rest = (seed for seed in runs.all_seeds if seed not in runs.tally.digests)
     with closing(workers_at(on, recorder.progress.say)) if on else nullcontext() as workers:
-        yield from campaigns.run_seeds(rest, runs.scenario_options, executor=workers, jobs=jobs)
+        yield from seed_runs.run_seeds(rest, runs.scenario_options, executor=workers, jobs=jobs)
 
 
 def _head(options: dict[str, Any]) -> dict[str, Any]:

@@ -20,6 +20,7 @@ from quorate.cli.simulate.report import (
     write_scenario,
 )
 from quorate.errors import UsageError
+from quorate.lab import seed_runs
 from quorate.lab.campaigns import shrink as shrinking
 from quorate.lab.campaigns.pages import record
 from quorate.lab.campaigns.trial import Failure, attempt
@@ -29,7 +30,6 @@ from quorate.lab.simulation.scenario import Scenario, format_scenario
 from quorate.lab.simulation.timeline import Timeline, TraceLine
 from quorate.lab.user_classes.isolated_runs import IsolatedRuns
 from quorate.lab.user_classes.loading import load_machine_test
-from quorate.testing import campaigns
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
@@ -67,7 +67,7 @@ def replay(
         if trace:
             Timeline(run, happenings.append)
 
-    outputs, workload_of = pages.Outputs(html, shiviz), campaigns.workload_of(machine)
+    outputs, workload_of = pages.Outputs(html, shiviz), seed_runs.workload_of(machine)
     if any(outputs):
         verdict, recorded = record(
             scenario, workload_of=workload_of, watch=watch, title=file.name, again=identity.command
@@ -193,7 +193,7 @@ def _scenario(file: Path | None, seed: int | None, options: dict[str, Any]) -> S
         return given.read_scenario(file, options["machine"])
     wanted = given.scenario_options(options)
     assert seed is not None
-    return draw_scenario(seed, wanted, campaigns.workload_of(options["machine"]))
+    return draw_scenario(seed, wanted, seed_runs.workload_of(options["machine"]))
 
 
 def _size(scenario: Scenario) -> dict[str, int]:

@@ -232,17 +232,3 @@ def run(configuration: Configuration, steps: Iterable[Move]) -> list[Configurati
         assert move in moves(path[-1]), f"{move} is not possible here"
         path.append(apply(path[-1], move))
     return path
-
-
-def fair_run(configuration: Configuration, steps_max: int) -> list[Configuration]:
-    """Let one proposer at a time finish, the lowest-numbered first: a decision follows."""
-    path = [configuration]
-    while not path[-1].decided():
-        assert len(path) <= steps_max, "no decision although no proposer interferes"
-        choice = min(moves(path[-1]), key=_fair_order)
-        path.append(apply(path[-1], choice))
-    return path
-
-
-def _fair_order(move: Move) -> tuple[int, int, int]:
-    return move.proposer, ("retry", "accept", "prepare").index(move.kind), move.acceptor
