@@ -1,11 +1,28 @@
-"""Finds the threads that the block of a lock has started, and that its cancellation left running.
+"""Tracks executor calls made under a lock, so that the lock is kept until their threads finish.
 
-Cancelling ``await asyncio.to_thread(step)`` ends the wait, but not the step, and asyncio has no way
-to learn when the step ends. So the first block on an event loop wraps that loop's
-``run_in_executor``. Calls from outside a block pass through unchanged.
+Cancelling ``await asyncio.to_thread(step)`` ends the wait but not ``step``, and asyncio cannot tell
+when ``step`` ends. So the first ``async with lock`` block on an event loop wraps that loop's
+``run_in_executor``. Calls from outside such a block pass through unchanged. For example:
 
-anyio, and so FastAPI, has threads of its own and no hook. The main loop of such a thread holds the
-caller's future and a copy of its context, and a context shows whether a thread runs in it.
+    1. Inside the block, a task awaits ``to_thread(step)``. The wrapper records two futures:
+       ``waiter``, which the task awaits, and ``end``, which the pool's thread completes.
+    2. A timeout cancels ``waiter``, and the task reaches ``__aexit__`` while ``step`` still runs. A
+       release at this point would let the next holder run at the same time as ``step``.
+    3. ``__aexit__`` finds the cancelled ``waiter``, and waits for ``end``, at most for one lease.
+    4. ``step`` returns, its thread completes ``end``, and the client releases the lock.
+
+anyio, and so FastAPI, has its own threads and no hook, so their stacks are inspected instead.
+
+This relies on details of CPython and anyio:
+    * ``to_thread`` calls ``loop.run_in_executor``, which an instance attribute can override.
+    * The method ``run`` of anyio's worker thread has the caller's future and a copy of its context
+      in local variables. If anyio changes that, its threads are silently not waited for.
+    * ``Context.run`` raises ``RuntimeError`` while another thread runs in that context.
+
+Rejected alternatives:
+    * Setting a default executor would replace the program's, and miss calls to other executors.
+    * Waiting for all of a pool's calls would keep the lock for the work of unrelated tasks.
+    * A ``to_thread`` of our own would miss the calls that libraries make inside the block.
 """
 
 from __future__ import annotations
@@ -29,11 +46,11 @@ _WRAPPED: Final[weakref.WeakSet[asyncio.AbstractEventLoop]] = weakref.WeakSet()
 
 
 class ExecutorCalls:
-    """The calls that the current task, and tasks that it starts, give to executors from now on."""
+    """Records the executor calls of the current task, and of tasks it starts, until ``end``."""
 
     def __init__(self) -> None:
         self.is_open = True
-        self.waiters: dict[Future[Any], asyncio.Future[Any]] = {}  # by the call's real end
+        self.waiters: dict[Future[Any], asyncio.Future[Any]] = {}  # {end: waiter}; see ``add``
         loop: Any = asyncio.get_running_loop()
         if loop not in _WRAPPED:
             _WRAPPED.add(loop)
@@ -41,7 +58,10 @@ class ExecutorCalls:
         _OPEN.set((*_open_calls(), self))
 
     def end(self) -> asyncio.Future[Any] | None:
-        """Stop recording. Return the end of the calls that run on after a cancellation, if any."""
+        """Stop recording; return a future for the end of all abandoned calls, or None if none.
+
+        A call is abandoned if the wait for it was cancelled but the executor still runs it.
+        """
         self.is_open = False
         ends = [end for end, waiter in self.waiters.copy().items() if waiter.cancelled()]
         waits: list[Awaitable[Any]] = [*map(asyncio.wrap_future, ends)]
@@ -51,7 +71,7 @@ class ExecutorCalls:
         return asyncio.gather(*waits, return_exceptions=True) if waits else None
 
     def add(self, end: Future[Any], waiter: asyncio.Future[Any]) -> None:
-        """Record a call until it has ended."""
+        """Track one call: the executor completes ``end``, and the task awaits ``waiter``."""
         self.waiters[end] = waiter
         end.add_done_callback(self.waiters.pop)
 
@@ -73,6 +93,7 @@ def _abandoned_in_anyio() -> Iterator[Context]:
 
 
 async def _until_unused(context: Context) -> None:
+    """Poll until no thread runs in ``context``, which means that anyio's call has returned."""
     while True:
         await asyncio.sleep(_POLL_SECONDS)  # first, since a thread may be about to enter
         with suppress(RuntimeError):  # a context cannot be entered twice
@@ -88,7 +109,7 @@ def _run_in_executor(
     *args: object,
 ) -> asyncio.Future[Any]:
     blocks = _open_calls()
-    if not blocks or func is socket.getaddrinfo:  # a slow name server changes nothing
+    if not blocks or func is socket.getaddrinfo:  # a lookup has no effect to protect
         return original(executor, func, *args)
     if executor is None:
         end: Future[Any] = Future()

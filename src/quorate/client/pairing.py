@@ -1,12 +1,29 @@
-"""Finds the ``__enter__`` to which an ``__exit__`` belongs, when many callers share one lock.
+"""Matches each ``__exit__`` of a shared lock object with its ``__enter__``.
 
-Python passes nothing from one to the other, and the thread does not tell: a web framework runs the
-halves of a dependency in whichever threads of its pool are free. The stack does. Both halves run in
-the frame of the generator, or else of the function, that contains the ``with`` statement,
-or in methods of one ``ExitStack``.
+Many callers can be inside ``with semaphore:`` at once. Each such *block* has its own hold, but
+Python passes nothing from ``__enter__`` to ``__exit__``. This module uses the call stack: both run
+below the frame that has the ``with`` statement, or below methods of one ``ExitStack``.
 
-Invariant: a block is never given up while it may still run. An exit that matches no block is only
-counted, and the remaining blocks end together when there are as many such exits as blocks.
+For example, FastAPI runs the two halves of ``with semaphore: yield`` in any threads of its pool:
+
+    1. Thread 1 starts generator A, which enters. Hold A is recorded under A's frame.
+    2. Thread 1 starts generator B, which enters. A's frame is not on the stack, so this is not
+       refused as nesting. Hold B is recorded under B's frame.
+    3. Thread 2 resumes B, which exits. B's frame is on the stack, so hold B is released.
+
+This relies on details of CPython:
+    * A generator keeps one frame object, whichever thread resumes it.
+    * Frames of ``contextlib`` and of thread pools can be recognised by their module's name.
+    * Signal handlers run at calls and backward jumps, not between plain assignments (``exit``).
+
+Rejected alternatives:
+    * Matching by thread or task alone would refuse step 2, and find no block in step 3.
+    * A context variable alone fails because anyio runs each half in a new copy of the context.
+    * Releasing the oldest or the newest hold can release that of a block which still runs.
+
+Invariant: a block's hold is never released while the block may still run. An exit that matches no
+block is only counted; the remaining blocks end together when there are as many such exits as
+blocks.
 """
 
 from __future__ import annotations
@@ -27,7 +44,7 @@ from quorate.client.core.contender import ContenderCore
 T = TypeVar("T")
 
 JOB_CONTENDER: Final[ContextVar[ContenderCore | None]] = ContextVar("quorate_run", default=None)
-"""In the run of a job, which is a block without ``with``: the contender that holds for it."""
+"""While a job's function runs: the contender that holds the job's lock. Otherwise None."""
 
 _GENERATOR: Final = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _OWN_MODULES: Final = (__name__, "recipes.blocks")
@@ -40,13 +57,14 @@ if hasattr(os, "register_at_fork"):
 
 
 class _Block(Generic[T]):
-    """One open block.
+    """One execution of a ``with`` statement that was entered and has not exited yet.
 
     Attributes:
-        keys: its task, its ``ExitStack`` and the frames of the generators around it.
-        function: the frame of the function that entered it. A pool's main loop is one too, so it
-            counts only together with the caller and its context.
-        stays_in_thread: it began outside any task, generator or thread pool.
+        keys: objects that identify the block: its task, ``ExitStack`` and generator frames.
+        function: the frame of the nearest ordinary function. Several blocks may share it, as with a
+            pool's main loop, so it matches only in the same thread or task and the same context.
+        stays_in_thread: the block began outside any task, generator or thread pool, so an exit in
+            the same thread matches it if no frame does.
     """
 
     def __init__(self, value: T, caller: object) -> None:
@@ -68,12 +86,12 @@ class _Block(Generic[T]):
 
 
 class Exit(NamedTuple, Generic[T]):
-    """What an ``__exit__`` does.
+    """The result of matching one ``__exit__`` call with the open blocks.
 
     Attributes:
-        possible: the values of the blocks that it may belong to.
-        ended: the values of the blocks that end with it.
-        blocks: those blocks.
+        possible: the value of the matching block; without a match, those of all open blocks.
+        ended: the values of the blocks that end now, whose holds the caller must release.
+        blocks: the blocks that end now.
     """
 
     possible: list[T]
@@ -82,9 +100,9 @@ class Exit(NamedTuple, Generic[T]):
 
 
 class Pairing(Generic[T]):
-    """The open blocks of one context manager, each with a value. Thread-safe.
+    """The open ``with`` blocks of one context manager, each with a value such as its hold.
 
-    In every method, ``caller`` is the task or thread.
+    Thread-safe. In every method, ``caller`` identifies the current task or thread.
     """
 
     def __init__(self) -> None:
@@ -93,12 +111,12 @@ class Pairing(Generic[T]):
         self._unmatched = 0
 
     def is_inside(self, caller: object) -> bool:
-        """Whether the caller runs within one of the blocks. A forked child does not."""
+        """Whether the caller is inside an open block that it has entered in this process."""
         block = self._find(caller)
         return block is not None and block.caller == caller and block.pid == os.getpid()
 
     def enter(self, value: T, caller: object) -> None:
-        """Record a block."""
+        """Record that the caller enters a block. The block's ``exit`` will return ``value``."""
         block = _Block(value, caller)
         try:
             with _MUTEX[0]:
@@ -111,9 +129,10 @@ class Pairing(Generic[T]):
             raise
 
     def exit(self, caller: object, decided: list[Exit[T]]) -> Exit[T]:
-        """End the caller's block. ``decided`` is empty at first.
+        """Record that the caller leaves its block, and return which blocks end as a result.
 
-        If a signal handler interrupts this, call it again with the same list: the exit counts once.
+        Pass an empty list as ``decided``; the result is stored there. If a signal handler raises
+        during this call, repeat the call with the same list, so that the exit counts only once.
         """
         with _MUTEX[0]:
             while not decided:
@@ -127,11 +146,11 @@ class Pairing(Generic[T]):
         return decided[0]
 
     def _decide(self, block: _Block[T] | None) -> tuple[int, Exit[T]]:
-        """The count of unmatched exits after that of this block, and what it ends."""
+        """Compute an exit from ``block`` (None: no match), and the new count of unmatched exits."""
         unmatched = self._unmatched
         ended = possible = [block] if block else []
         if block is None or unmatched:
-            pid = os.getpid()  # a parent's other threads do not end their blocks here
+            pid = os.getpid()  # blocks that a fork has copied may never exit in the child
             others = [each for each in self._open if each.pid == pid and each is not block]
             possible = possible or others
             unmatched += block is None
@@ -141,6 +160,7 @@ class Pairing(Generic[T]):
         return unmatched, Exit(*values, ended)
 
     def _find(self, caller: object) -> _Block[T] | None:
+        """The open block that the caller is in, matched by stack frame, task or thread."""
         if not self._open:
             return None
         own = [each for each in _ENTERED.get() if each in self._open and each.caller == caller]
@@ -162,8 +182,8 @@ class Pairing(Generic[T]):
 
 
 def _stack() -> Iterator[FrameType]:
-    """The caller's frames, from the innermost, without those of the machinery here."""
-    frame: FrameType | None = sys._getframe(3)  # noqa: SLF001 - beyond its caller and that one's
+    """The frames of the call stack, innermost first, except those of ``_OWN_MODULES``."""
+    frame: FrameType | None = sys._getframe(3)  # noqa: SLF001 - the first three are ours
     while frame is not None:
         if not str(frame.f_globals.get("__name__")).endswith(_OWN_MODULES):
             yield frame
@@ -171,7 +191,7 @@ def _stack() -> Iterator[FrameType]:
 
 
 def _exit_stack(frame: FrameType) -> object:
-    """The stack whose method runs in this frame, if any."""
+    """The ``ExitStack`` or ``AsyncExitStack`` whose method runs in ``frame``, or None."""
     owner = frame.f_locals.get("self") if frame.f_globals.get("__name__") == "contextlib" else None
     return owner if isinstance(owner, (ExitStack, AsyncExitStack)) else None
 
@@ -185,6 +205,6 @@ def _runs_in_a_pool(frame: FrameType | None) -> bool:
 
 
 def _is_wrapper(frame: FrameType) -> bool:
-    """Whether a function only enters the block on behalf of its caller."""
+    """Whether ``frame`` is of ``contextlib`` or an ``__enter__``, and so enters for its caller."""
     is_contextlib = frame.f_globals.get("__name__") == "contextlib"
     return is_contextlib or frame.f_code.co_name in ("__enter__", "__aenter__")

@@ -1,4 +1,4 @@
-"""The thread that runs the block of a lock. Unlike a task, it cannot be interrupted safely."""
+"""The blocking client's counterpart of ``client/caller.py``: a caller is a thread, not a task."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ CALLS_OVERLAP: bool = False
 
 
 def current() -> object:
-    """Identifies the caller."""
+    """The identifier of the calling thread."""
     return threading.get_ident()
 
 
 def checked_work(result: T, name: str = "work") -> T:
-    """Check what a caller's function has returned: a coroutine would run too late, or never."""
+    """Return the result of a user's function; refuse a coroutine, which nothing would await."""
     if inspect.iscoroutine(result):
         result.close()
         raise UsageError(f"{name} must be a plain function; for an `async def` use quorate.connect")
@@ -28,7 +28,7 @@ def checked_work(result: T, name: str = "work") -> T:
 
 
 def check_decorated(function: object) -> None:
-    """Check what a lock decorates: the body of a coroutine or generator would run without it."""
+    """Refuse to decorate a coroutine or generator function: its body would run without the lock."""
     if isinstance(function, (classmethod, staticmethod)):
         raise UsageError(f"put the lock below @{type(function).__name__}")
     if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
@@ -40,7 +40,7 @@ def check_decorated(function: object) -> None:
 
 
 class Interruption:
-    """The counterpart of ``quorate.client.caller.Interruption``: the block runs to its end."""
+    """Stands in for the asyncio class that cancels a block; a thread cannot be cancelled safely."""
 
     was_sure_at_exit = False
 
@@ -48,7 +48,7 @@ class Interruption:
         self._hold = hold
 
     def end(self, _error: BaseException | None) -> bool:
-        """No error of the block is an interruption."""
+        """Return False: a lost hold never interrupts a thread, so no error comes from that."""
         return False
 
     def give_up(self) -> None:
@@ -56,4 +56,4 @@ class Interruption:
         self._hold.engine.abandon(self._hold.contender)
 
     def wait_for_threads(self) -> None:
-        """A thread has ended its own work."""
+        """Do nothing: only a cancelled asyncio task leaves executor calls running."""

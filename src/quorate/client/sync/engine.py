@@ -1,8 +1,8 @@
-"""The blocking client's engine: what its callers do, in their own threads.
+"""The blocking client's engine: the code that runs in the calling threads.
 
 A session must send heartbeats while the program computes, or it loses its locks, so each client has
-a thread (``thread_driver.py``). A caller that is alone sends its request and reads the reply itself
-(``lane.py``). It posts everything else to that thread, and waits for an ``Outcome``.
+a thread (``thread_driver.py``). A caller posts its work to that thread, and waits for an
+``Outcome``. If no other call is in progress, it may do the I/O itself instead (``lane.py``).
 
 The thread is a daemon: a program can exit without closing its client, and the session then times
 out. Threads do not survive ``fork``: a child's calls raise ``UsageError``.
@@ -226,7 +226,7 @@ class Engine(Environment):
         return is_reached()
 
     def on_lost(self, contender: ContenderCore, call: Callable[[], object]) -> None:
-        """Call this in a thread of its own, where it may block and use the client."""
+        """When the hold is lost, run ``call`` in a new thread, where it may use the client."""
         start = threading.Thread(target=call, name="quorate-on-lost", daemon=True).start
         try:
             self._run(partial(_as_coroutine, partial(self._driver.on_lost, contender, start)))
@@ -240,7 +240,10 @@ class Engine(Environment):
     # ---- in the caller's thread ----------------------------------------------------------------
 
     def _lane(self) -> Lane | None:
-        """The lane, unless the caller's request would overtake something that it has posted."""
+        """The lane, if the calling thread may do its own I/O now; otherwise None.
+
+        It may not while work is queued for the client's thread: its request would overtake that.
+        """
         thread = self._thread
         if thread is None or thread.posts or thread.ident == threading.get_ident():
             return None
@@ -249,7 +252,10 @@ class Engine(Environment):
         return None if self.is_forked else self._driver.lane
 
     def _wait_for_core(self, outcome: Outcome[T]) -> T:
-        """Wait for a request that has left the lane. It may be on its way, so closing ends it."""
+        """Wait for a request that began in this thread and that the client's thread took over.
+
+        The request may have been sent, so if that thread has ended, its outcome is unknown.
+        """
         if self.is_forked:
             raise UsageError(FORKED)
         self._waiting.add(outcome)
@@ -272,6 +278,7 @@ class Engine(Environment):
         cancel: Callable[[Any], None],
         argument: object,
     ) -> T:
+        """Post ``begin(argument)`` and wait for ``outcome``; if interrupted, post ``cancel``."""
         if self.is_forked:
             raise UsageError(FORKED)
         if self._has_replicas and (path := self._driver.interrupted_update()):
@@ -320,7 +327,7 @@ class Engine(Environment):
             self._thread.tasks[outcome].cancel()
 
     def _on_end(self, thread: LoopThread) -> None:
-        """Fail the calls that came too late."""
+        """As the client's thread ends, close the sockets and fail the calls that still wait."""
         if thread is self._thread:  # a lazy client may have started two
             self._is_over = True
             self._driver.end()
@@ -334,7 +341,10 @@ async def _as_coroutine(call: Callable[[], T]) -> T:
 
 
 def _before_fork() -> None:
-    """Load what a first replica needs: a child never ends an import of another thread."""
+    """Import the modules of merging values, so that no thread is importing them during the fork.
+
+    The child would inherit that import unfinished, and never complete it.
+    """
     if "quorate.merging" in sys.modules:
         for name in ("sync.recipes.merging", "sync.exits", "core.merging.replicas"):
             import_module(f"quorate.client.{name}")

@@ -1,4 +1,4 @@
-"""Flushes the replicas of blocking clients when their process ends.
+"""Sends the pending updates of blocking clients' merging values when the process exits.
 
 The workers of multiprocessing and Celery end without ``atexit``, but each has a hook of its own.
 """
@@ -29,6 +29,7 @@ def flush_at_exit(replica: ReplicaCore, with_driver: Callable[[Any], None]) -> N
 
 @cache
 def _replicas_of(pid: int) -> weakref.WeakKeyDictionary[ReplicaCore, Any]:
+    """The replicas to flush when process ``pid`` exits. The first call installs the exit hooks."""
     replicas: weakref.WeakKeyDictionary[ReplicaCore, Any] = weakref.WeakKeyDictionary()
 
     def flush_all(**_: object) -> None:
@@ -44,7 +45,7 @@ def _replicas_of(pid: int) -> weakref.WeakKeyDictionary[ReplicaCore, Any]:
     if util := sys.modules.get("multiprocessing.util"):
         register = partial(util.Finalize, None, exitpriority=0)
         register(flush_all)
-        util.register_after_fork(flush_all, register)  # a worker clears those of its imports
+        util.register_after_fork(flush_all, register)  # a new worker clears earlier finalizers
     if signals := sys.modules.get("celery.signals"):
         signals.worker_process_shutdown.connect(flush_all, weak=False)
     return replicas

@@ -9,7 +9,7 @@ from quorate.client.job_work import Awaiting, Worker
 
 
 class JobWorker(Worker):
-    """Gives each coroutine an event loop of its own, so that it cannot stall the session."""
+    """Runs a job for the blocking client. Async work gets a new event loop for each run."""
 
     def _complete(self, awaiting: Awaiting, _loop: object) -> object:
         return asyncio.run(awaiting)
@@ -21,5 +21,5 @@ class JobWorker(Worker):
 
 
 def run_shielded(steps: Callable[[], None]) -> None:
-    """Complete these steps. Ctrl-C ends the wait, and the run goes on."""
+    """Call ``steps``. A thread needs no shield from cancellation; Ctrl-C does interrupt it."""
     steps()

@@ -1,21 +1,42 @@
-"""The connection of a quiet session, lent to callers: one sends a request and reads its reply.
+"""The blocking client's fast path: a calling thread writes its request and reads the reply itself.
 
-The client's thread may take the connection back at any moment without the caller's help, because
-the caller may stand in a signal handler that waits for that thread, or may never come back. So no
-lock is held, and the caller changes what is shared by single calls of C functions, between which
-Python runs no handler and no other thread:
+While no request is outstanding, the client's thread lends its socket to callers; one loan is a
+*lane*. That thread must be able to *recall* the lane at any moment without the caller's help,
+because a signal handler may have interrupted the caller. So nobody holds a lock, and each of the
+caller's steps is a single call of a C function:
 
-    claim     ``append`` to the list of the last turn; the first item has won
-    write     ``results.extend(map(write, islice(permits, 1)))``: takes a permit, makes the system
-    read      call and keeps its result. The client's thread ends both by taking all permits
-    commit    ``append`` to another list; again the first item has won
-    change    ``any(starmap(setattr, changes))``: whichever thread comes first uses the iterator up
+    claim     ``append`` to the previous exchange's ``claims``; the first item wins
+    I/O       ``results.extend(map(write, islice(permits, 1)))`` takes a permit, makes the system
+              call and stores its result. A recall stops further I/O by taking all permits
+    commit    ``append`` to the exchange's ``commits``; the first item wins
+    change    ``any(starmap(setattr, changes))``; the first thread to run it exhausts the iterator
 
-A caller that loses, or meets anything but a plain reply, leaves its request to the client's thread.
+A caller that loses a race, or gets anything but an ordinary reply, leaves its request to the
+client's thread and the session core. For example:
+
+    1. The main thread claims the lane and writes request A.
+    2. A signal handler interrupts it and makes request B. The handler's claim comes second, so it
+       posts B to the client's thread and waits.
+    3. The client's thread recalls the lane: it appends None to A's ``commits`` and takes A's
+       permits. It submits A to the core, but skips the bytes that were written. Then it sends B.
+    4. The client's thread reads both replies and completes both futures. The handler returns.
+    5. The main thread has no permit left, so it reads nothing, and takes A's result from the
+       future.
+
+This relies on details of CPython:
+    * Signal handlers and thread switches happen between bytecodes, and a step runs no bytecode. So
+      ``write``, ``read`` and the setters must not be Python code. Without the GIL there is no lane.
+    * A system call does release the GIL, so ``Exchange.stop`` waits for one that has its permit.
+
+Rejected alternatives:
+    * Posting every request costs two thread switches, which take longer than a read itself.
+    * A mutex around the core would deadlock in step 2, and a reentrant one would let the handler
+      see a half-updated core. A handler that raises would leave the core half-updated.
+    * ``data = sock.recv(n)`` loses the bytes if a handler raises before the assignment.
 
 Invariants:
-    * a request is completed either by its caller or by the core
-    * every byte that a caller has written or read is in ``Exchange.results``
+    * a request is completed either by its caller or by the core, never by both
+    * ``Exchange.results`` accounts for every byte that a caller has written or read
 """
 
 from __future__ import annotations
@@ -45,20 +66,21 @@ _NO_CHANGES: Final[Iterator[tuple[object, str, object]]] = iter(())
 
 
 class Exchange:
-    """One round trip on a lane.
+    """One round trip that a calling thread makes itself, recorded so that it can be taken over.
 
     Attributes:
-        subject: its request, or the contender that enters or leaves by it.
-        data: its bytes.
-        sent_ms: when it began.
-        permits: the arguments of the write and of the reads.
-        results: what these have returned; None if the socket was not ready.
-        error: what one of them has raised.
-        commits: first the position after it, or None if the client's thread has taken it over.
-        claims: first the next exchange, or None if the lane was recalled.
-        before: the changes to its contender once it is claimed.
-        after: those once it is committed.
-        is_io_done: its caller no longer polls.
+        subject: the request, or the contender whose lock is being acquired or released.
+        data: the bytes to send.
+        sent_ms: when the round trip began.
+        permits: one argument for each system call still allowed: ``data``, then sizes to read.
+        results: what each system call has returned; None if the socket was not ready.
+        error: what a system call has raised.
+        commits: only the first item counts: the session's new position if the caller has completed
+            the round trip, or None if the client's thread has taken it over.
+        claims: only the first item counts: the next exchange, or None if the lane was recalled.
+        before: ``setattr`` arguments that update the contender once the claim has won.
+        after: ``setattr`` arguments that update the contender once the commit has won.
+        is_io_done: the calling thread has stopped polling, and needs no wake-up.
     """
 
     __slots__ = (
@@ -79,9 +101,9 @@ class Exchange:
         self.is_io_done = False
 
     def stop(self) -> tuple[bytes, list[bytes]]:
-        """End the caller's I/O; return what it has written, and the chunks that it has read."""
+        """Forbid the calling thread further I/O; return the bytes it wrote and chunks it read."""
         used = 1 + len(_READS) - len(list(self.permits))
-        for attempt in range(_ATTEMPTS_MAX):  # not a time: the whole process may be paused
+        for attempt in range(_ATTEMPTS_MAX):  # a deadline could pass while the process is paused
             if len(self.results) == used or self.error is not None:
                 break
             time.sleep(0.001 if attempt > 10 else 0)  # the caller is within its system call
@@ -92,17 +114,17 @@ class Exchange:
 
 
 class Lane:
-    """One loan of a connection.
+    """One loan of the session's socket to calling threads, which use it one at a time.
 
     Args:
-        shortcut: of the session.
-        file: its socket, which does not block.
-        wakeup: rings when the lane is recalled.
-        loop: of the client's thread.
+        shortcut: encodes requests and decodes replies without changing the session core.
+        file: the session's non-blocking socket.
+        wakeup: interrupts a caller's ``poll`` when the client's thread ends the loan.
+        loop: the event loop of the client's thread.
 
     Attributes:
-        last: the latest exchange that its caller has completed; a later one may have too.
-        loop_polls: the client's thread polls the socket, and must be told to stop that.
+        last: the latest completed exchange; it lags if a caller is interrupted after its commit.
+        loop_polls: the client's thread polls the socket too; the next caller tells it to stop.
     """
 
     def __init__(
@@ -115,11 +137,14 @@ class Lane:
         self._loop = loop
         self._file = file
         self._descriptors = (file.fileno(), wakeup.reader.fileno())
-        # gevent's belongs to the real thread that made it, and crashes the process in another.
+        # Do not reuse gevent's poll object: it crashes the process if another OS thread uses it.
         self._poll = self._new_poll() if isinstance(select.poll, BuiltinFunctionType) else None
 
     def call(self, request: Request[Any]) -> bool:
-        """Send a request, whose future will get the result; return False if that cannot be done."""
+        """Try to send a request from the calling thread; False means that nothing was sent.
+
+        After True, the request has its result or will get it from the client's thread.
+        """
         last, sent_ms = self.last, now_ms()
         at = last.commits[0]
         assert at is not None
@@ -137,11 +162,14 @@ class Lane:
         return True
 
     def acquire(self, contender: ContenderCore, due_ms: int | None) -> bool | None:
-        """Start a contender; return whether it holds already, or None if it was not started."""
+        """Try to take a free lock from the calling thread; return True if it is now held.
+
+        False: the attempt has begun, and the client's thread continues it. None: nothing was sent.
+        """
         return self._contend(Acquisition, contender, due_ms)
 
     def release(self, contender: ContenderCore) -> bool:
-        """Release a hold of this lane; return whether its znode is gone."""
+        """Try to release a lock taken on this lane; after False, the client's thread must do it."""
         return bool(self._contend(Release, contender, None))
 
     def _contend(
@@ -167,7 +195,7 @@ class Lane:
     def _send(
         self, last: Exchange, exchange: Exchange, frames: int, due_ms: int | None
     ) -> bytes | None:
-        """Claim the lane, write, and read one or two frames; return what has come, if claimed."""
+        """Claim the lane, write, and read up to ``frames`` replies; None if it was not claimed."""
         at = last.commits[0]
         assert at is not None
         if due_ms is None or due_ms > at.until_ms:
@@ -210,13 +238,14 @@ class Lane:
                         break
         except OSError as error:
             if error.__traceback__ and error.__traceback__.tb_next:
-                raise  # from a signal handler
+                raise  # it comes from a Python frame, so from a signal handler
             exchange.error = error
         finally:
             exchange.is_io_done = True
         return data
 
     def _commit(self, exchange: Exchange, after: Position) -> bool:
+        """Mark an exchange as completed by its caller; False if it was taken over first."""
         exchange.commits.append(after)
         if exchange.commits[0] is not after:
             return False
@@ -228,7 +257,7 @@ class Lane:
     # ---- in the client's thread ----------------------------------------------------------------
 
     def recall(self) -> tuple[Position, Exchange | None]:
-        """End the loan; return the last position, and the exchange that was not completed."""
+        """Take the socket back; return the session's position, and any unfinished exchange."""
         last = self.last
         while True:
             at = last.commits[0]

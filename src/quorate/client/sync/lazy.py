@@ -1,7 +1,7 @@
 """The engine of ``connect_sync(lazy=True)``: one session per process, started at its first use.
 
-No call waits for the opening. It queues its request as during any outage, so the first call has
-the timeouts and errors of every later one, and no opening can fail for good.
+The first call starts connecting and queues its request, as during an outage. So it has the same
+timeouts and errors as later calls, and an unreachable service does not close the client.
 
 Nothing here takes a lock, which a fork, a signal handler or gevent's patches could leave locked.
 Of several threads that want to create something, ``dict.setdefault`` chooses one.
@@ -40,16 +40,19 @@ _STARTED: Final[set[_ProcessEngine]] = set()
 
 
 def this_process() -> tuple[int, int]:
-    """Identifies the process. A pid may be reused, and uWSGI forks without Python's hooks."""
+    """Identify the process by its pid and by the number of forks that led to it.
+
+    Neither is enough alone: a pid may be reused, and uWSGI forks without Python's hooks.
+    """
     return os.getpid(), len(_FORKS)
 
 
 class LazyEngine(Environment):
-    """Stands for an ``Engine``, and passes each call to the engine of the right process."""
+    """A proxy for ``Engine`` that keeps one real engine per process, started at first use."""
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> None:
         self._new_engine = partial(_ProcessEngine, settings, tls)
-        # Those of ancestors stay: participants and inboxes of theirs must find them.
+        # The engines of parent processes are kept for inherited participants and inboxes.
         self._engines: dict[tuple[int, int], _ProcessEngine] = {}
         self._owners: weakref.WeakKeyDictionary[Inbox[Any], _ProcessEngine]
         self._owners = weakref.WeakKeyDictionary()
@@ -69,7 +72,7 @@ class LazyEngine(Environment):
         return engine.call(request)
 
     def stop(self) -> None:
-        """Close this process's session. Later children begin none."""
+        """Close this process's session. Children that are forked later find the client closed."""
         self._is_closed = True
         self._current_engine().stop()
 
@@ -109,7 +112,7 @@ class LazyEngine(Environment):
 
 
 class _ProcessEngine(Engine):
-    """The session of one process."""
+    """The engine that a lazy client uses in one process."""
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> None:
         super().__init__(settings, tls)
@@ -140,7 +143,10 @@ class _ProcessEngine(Engine):
                 _STARTED.discard(self)
 
     def _choose(self, offered: LoopThread | None) -> LoopThread | None:
-        """Every caller completes the choice, because the one that made it may be interrupted."""
+        """Decide the race to start the engine (with a thread) or close it (None); the first wins.
+
+        Return the winning offer. Losers also do the set-up, since the winner may be interrupted.
+        """
         thread = self._chosen.setdefault("thread", offered)
         if thread is None:
             self.core.close(now_ms())
@@ -153,7 +159,10 @@ class _ProcessEngine(Engine):
 
 
 def _refuse_gevents_pool() -> None:
-    """The client's thread would be a greenlet of the caller's real thread, and stop with it."""
+    """Under gevent, raise ``UsageError`` unless the caller runs in the main OS thread.
+
+    Elsewhere the client's thread, being a greenlet, would stall whenever that OS thread is idle.
+    """
     monkey = sys.modules.get("gevent.monkey")
     is_patched = monkey is not None and monkey.is_module_patched("threading")
     if is_patched and not sys.modules["gevent"].get_hub().main_hub:

@@ -37,11 +37,11 @@ _CONGESTED_BYTES: Final = 64 << 10
 
 
 class SocketLink:
-    """Connects to any of the addresses that the node's name has now, and reports to a driver.
+    """One connection to a node. It tries each address of the node, and reports to ``driver``.
 
     Attributes:
-        descriptor: of its socket; -1 without one.
-        written: the beginning of the next ``write``, which a caller has sent already.
+        descriptor: the socket's file descriptor; -1 without a socket.
+        written: a prefix that the next ``write`` skips, because a calling thread has sent it.
     """
 
     _file: io.FileIO | None = None
@@ -60,19 +60,19 @@ class SocketLink:
 
     @property
     def is_plain_and_idle(self) -> bool:
-        """Whether bytes pass as they are, and none waits to be sent."""
+        """Whether the link has a socket, uses no TLS, and has no buffered bytes to send."""
         return self._socket is not None and self._tls is None and not self._unsent
 
     @property
     def file(self) -> io.FileIO:
-        """The open socket, with methods that are written in C even under gevent."""
+        """The socket as a file, whose methods are C functions even under gevent (``lane.py``)."""
         # Before Python 3.12, ``cached_property`` takes a lock that a fork can leave locked.
         if self._file is None:
             self._file = io.FileIO(self.descriptor, "r+", closefd=False)
         return self._file
 
     def write(self, data: bytes) -> None:
-        """Send, or buffer."""
+        """Send bytes without blocking; buffer what the socket cannot take yet."""
         if self.written:
             assert data.startswith(self.written)
             data, self.written = data[len(self.written) :], b""
@@ -83,7 +83,7 @@ class SocketLink:
         self._send(data)
 
     def abort(self) -> None:
-        """Close, or stop connecting."""
+        """Close the connection and discard unsent bytes, or cancel the attempt to connect."""
         self._dialling.cancel()
         self._close()
 
@@ -93,7 +93,7 @@ class SocketLink:
         return _address(self._socket.getsockname), _address(self._socket.getpeername)
 
     def disown(self) -> None:
-        """In a forked child, let go of the socket."""
+        """In a forked child, drop the inherited socket without affecting the parent."""
         if self._socket is not None:
             replace_descriptor(self.descriptor)
 
@@ -127,7 +127,7 @@ class SocketLink:
         driver.on_closed(self, reason)
 
     def _look_up(self, endpoint: Endpoint) -> Future:
-        """Ask in a thread, because the resolver cannot be interrupted."""
+        """Resolve the endpoint's name in a new thread, because a lookup cannot be interrupted."""
         found, post = Future(), self._loop.call_soon_threadsafe
 
         def look_up() -> None:
@@ -168,7 +168,7 @@ class SocketLink:
                     tls.do_handshake()
                     return
             finally:
-                self._send(self._outgoing.read())  # after a failure, its alert
+                self._send(self._outgoing.read())  # after a failure, this sends the TLS alert
             await self._ready(self._loop.readers)
             with suppress(BlockingIOError):
                 if not self._incoming.write(self._socket.recv(READ_BYTES)):
@@ -200,7 +200,7 @@ class SocketLink:
     # ---- bytes ---------------------------------------------------------------------------------
 
     def read(self) -> None:
-        """Pass on what has arrived, if anything."""
+        """Read from the socket without blocking, and report data or an error to the driver."""
         if self._socket is None:
             return
         try:
@@ -213,7 +213,7 @@ class SocketLink:
             self.receive(data)
 
     def receive(self, data: bytes) -> None:
-        """Process the result of a read."""
+        """Pass received bytes to the driver, decrypted if need be; no bytes mean end of stream."""
         if not data:
             self.lose(None)
         elif self._tls is None:
@@ -238,7 +238,7 @@ class SocketLink:
             self.lose(failure)
 
     def lose(self, error: OSError | None) -> None:
-        """Report the end of the connection: an error, or None for the end of the stream."""
+        """Close the socket and tell the driver why: ``error``, or None if the node closed it."""
         self._close()
         reason = CLOSED_BY_NODE if error is None else str(error)
         self._driver.on_closed(self, reason, by_node=error is None)
@@ -264,7 +264,7 @@ class SocketLink:
                 self._close()  # a read would now find only the end of the stream
                 self._loop.call_soon(partial(self.lose, error))
                 return
-            self._unsent.clear()  # the handshake learns it by reading
+            self._unsent.clear()  # the TLS handshake will fail at its next read
         if self._unsent:
             self._loop.writers[self.descriptor] = self._flush
         else:

@@ -1,4 +1,4 @@
-"""A small event loop in a daemon thread, and the passing of results from it.
+"""A small event loop in a daemon thread, and futures that pass its results to other threads.
 
 It is not asyncio's: under gevent all threads are greenlets of one real thread, in which asyncio
 runs only one loop, and that one belongs to the program.
@@ -45,7 +45,7 @@ class Cancelled(BaseException):
 
 
 class Outcome(Generic[T]):
-    """A future that is completed once, and that one thread waits for."""
+    """A future on which one thread blocks until the result of its call is set."""
 
     __slots__ = ("_error", "_gate", "_is_done", "_value")
     _value: T
@@ -57,21 +57,21 @@ class Outcome(Generic[T]):
         self._gate.acquire()
 
     def done(self) -> bool:
-        """Whether it has a value or an error."""
+        """Whether a result or an exception has been set."""
         return self._is_done
 
     def set_result(self, value: T) -> None:
-        """Complete it with a value."""
+        """Store the result, and unblock the waiting thread."""
         self._value, self._is_done = value, True
         self._gate.release()
 
     def set_exception(self, error: BaseException) -> None:
-        """Complete it with an error."""
+        """Store an exception, and unblock the waiting thread."""
         self._error, self._is_done = error, True
         self._gate.release()
 
     def result(self) -> T:
-        """Wait; return the value or raise the error."""
+        """Block until completion; return the result or raise the exception. Call it only once."""
         self._gate.acquire()
         if self._error is not None:
             raise self._error
@@ -79,7 +79,7 @@ class Outcome(Generic[T]):
 
 
 class Future:
-    """What a task awaits. It is used in the loop's thread only."""
+    """A minimal ``asyncio.Future`` that one ``Task`` can await. Not thread-safe."""
 
     __slots__ = ("_result", "resume")
 
@@ -88,22 +88,22 @@ class Future:
         self.resume: Call | None = None
 
     def done(self) -> bool:
-        """Whether it has a value or an error."""
+        """Whether a result or an exception has been set."""
         return self._result is not None
 
     def set_result(self, value: object, error: BaseException | None = None) -> None:
-        """Complete it, unless that was done."""
+        """Complete the future and schedule the awaiting task. Later calls do nothing."""
         if self._result is None:
             self._result = (value, error)
             if self.resume is not None:
                 self.resume()
 
     def set_exception(self, error: BaseException) -> None:
-        """Complete it with an error."""
+        """Make the awaiting task raise ``error``, unless the future is done."""
         self.set_result(None, error)
 
     def cancel(self) -> None:
-        """Complete it with ``Cancelled``."""
+        """Make the awaiting task raise ``Cancelled``, unless the future is done."""
         self.set_exception(Cancelled())
 
     def __await__(self) -> Generator[Future, None, Any]:
@@ -117,7 +117,7 @@ class Future:
 
 
 class Task:
-    """Runs a coroutine on the loop, and passes its result to an outcome."""
+    """Runs a coroutine on the loop, and stores its result or exception in ``outcome``."""
 
     def __init__(
         self, loop: LoopThread, steps: Coroutine[Any, Any, T], outcome: Outcome[T] | None = None
@@ -130,13 +130,13 @@ class Task:
         loop.tasks[self._outcome] = self
 
     def cancel(self) -> None:
-        """Raise ``Cancelled`` in its wait."""
+        """Have ``Cancelled`` raised in the coroutine, at the ``await`` where it is suspended."""
         self._must_cancel = True
         if self._awaited is not None:
             self._awaited.cancel()
 
     def step(self) -> None:
-        """Run it to its next wait."""
+        """Run the coroutine until it awaits a pending future or ends."""
         must_cancel, self._must_cancel = self._must_cancel, False
         try:
             awaited = self._steps.throw(Cancelled()) if must_cancel else self._steps.send(None)
@@ -163,7 +163,7 @@ class _Timer:
 
 
 class WakeupSocket:
-    """Wakes a thread that polls it."""
+    """A socket pair with which any thread can interrupt another thread's ``poll`` on ``reader``."""
 
     def __init__(self) -> None:
         self.reader, self._writer = socket.socketpair()
@@ -171,7 +171,7 @@ class WakeupSocket:
         self._writer.setblocking(False)
 
     def wake(self) -> None:
-        """Make it readable, from any thread."""
+        """Make ``reader`` readable until the next ``drain``. Thread-safe."""
         try:
             self._writer.send(b"\0")
         except OSError as error:
@@ -179,33 +179,35 @@ class WakeupSocket:
                 raise  # from a signal handler
 
     def drain(self) -> None:
-        """Take back all rings."""
+        """Discard pending wake-ups, so that polling ``reader`` blocks again."""
         try:
             self.reader.recv(4096)
         except BlockingIOError:
             return
 
     def close(self) -> None:
-        """Release its sockets."""
+        """Close both sockets."""
         self._writer.close()
         self.reader.close()
 
 
 class LoopThread:
-    """A running event loop. Other threads use ``call_soon_threadsafe``, ``wakeup`` and ``release``.
+    """An event loop in a daemon thread, which starts at once.
+
+    Other threads may use ``call_soon_threadsafe``, ``wakeup`` and ``release``.
 
     Args:
-        on_end: called in its thread, last of all.
+        on_end: called in the loop's thread just before that thread ends.
 
     Attributes:
-        readers: what to call when a descriptor is readable, or has failed.
-        writers: the same for writing.
-        tasks: those that have not ended, by their outcomes.
-        posts: calls from other threads, in order.
-        idle: waits between two iterations, and returns as ``wait`` does.
-        wakeup: ends a ``wait``.
-        caller_wakeup: for a caller that polls beside this thread (``lane.py``).
-        ident: of its thread.
+        readers: for each descriptor, what to call when it is readable or has failed.
+        writers: for each descriptor, what to call when it is writable or has failed.
+        tasks: the unfinished tasks, by their outcomes.
+        posts: the callbacks that other threads have queued, in order.
+        idle: called between iterations to wait for work; ``wait`` unless the driver replaces it.
+        wakeup: interrupts ``wait``.
+        caller_wakeup: interrupts a calling thread that polls the socket itself (``lane.py``).
+        ident: the identifier of the loop's thread.
     """
 
     def __init__(self, on_end: Callable[[LoopThread], None]) -> None:
@@ -230,14 +232,14 @@ class LoopThread:
         self.ident = self._thread.ident
 
     def call_soon_threadsafe(self, callback: Call) -> None:
-        """Have the loop call this, unless it has ended."""
+        """Queue a callback from any thread. It is dropped if the loop has ended."""
         if not self._is_closed:
             self.posts.append(callback)
             if self._is_sleeping:
                 self.wakeup.wake()
 
     def release(self) -> None:
-        """End the thread when its tasks have ended, and wait for that."""
+        """Stop the loop and join its thread. Tasks are cancelled after a grace period."""
         self.call_soon_threadsafe(self._stop)
         self._thread.join()
 
@@ -252,11 +254,11 @@ class LoopThread:
         return Future()
 
     def call_soon(self, callback: Call) -> None:
-        """Call this before the loop waits again."""
+        """Schedule a callback to run before the loop waits again."""
         self._ready.append(callback)
 
     def call_later(self, seconds: float, callback: Call) -> _Timer:
-        """Call this after a delay."""
+        """Schedule a callback to run after a delay; return a timer that can be cancelled."""
         timer = _Timer(self._timers, callback)
         due = self._timers[timer] = time.monotonic() + seconds
         self._due = min(self._due, due)
@@ -264,21 +266,24 @@ class LoopThread:
 
     @property
     def has_work(self) -> bool:
-        """Whether a post or a timer is due."""
+        """Whether another thread has queued a callback, or a timer is due."""
         if not self.posts and self._due <= time.monotonic():
             self._due = min(self._timers.values(), default=math.inf)  # it may have been cancelled
         return bool(self.posts) or self._due <= time.monotonic()
 
     def wait(self, seconds: float = _SLEEP_SECONDS_MAX, ignored: int = -1) -> list[Call]:
-        """Sleep until there is work; return the calls of the descriptors that are ready."""
+        """Poll all descriptors but ``ignored``; return the callbacks of those that are ready.
+
+        The wait also ends at a wake-up, at the next timer, and after ``seconds``.
+        """
         wakeup = self.wakeup.reader.fileno()
         reading = [wakeup, *(each for each in self.readers if each != ignored)]
-        self._is_sleeping = True  # before the look at ``posts``, so that none is overlooked
+        self._is_sleeping = True  # set before ``posts`` is read, or a wake-up could be lost
         seconds = 0 if self.posts else max(min(seconds, self._due - time.monotonic()), 0)
         readable, writable = _poll(reading, list(self.writers), seconds)
         self._is_sleeping = False
         if os.getpid() != self._pid:
-            # A greenlet survives a fork. It would resume the parent's session.
+            # gevent's threads survive a fork. Block for ever, to stay off the parent's session.
             threading.Event().wait()
         if wakeup in readable:
             self.wakeup.drain()
@@ -286,7 +291,7 @@ class LoopThread:
         return calls + [self.writers[each] for each in writable]
 
     def run_ready(self) -> None:
-        """Make the calls that are due, and those that they add."""
+        """Run the scheduled callbacks, including any that they schedule; log their exceptions."""
         ready = self._ready
         while ready:
             try:
@@ -334,7 +339,10 @@ def _report_error() -> None:
 
 
 def _poll(reading: list[int], writing: list[int], seconds: float) -> tuple[list[int], list[int]]:
-    """Those that are ready or have failed. ``select`` cannot take high descriptors."""
+    """Wait up to ``seconds``; return the readable and the writable descriptors.
+
+    A failed descriptor counts as ready. ``select`` is a fallback: it refuses high descriptors.
+    """
     if not hasattr(select, "poll"):
         readable, writable, failed = select.select(reading, writing, writing, seconds)
         return readable, writable + failed

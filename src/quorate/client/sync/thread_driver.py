@@ -1,11 +1,11 @@
-"""The blocking client's thread: ``driver.py`` on a ``LoopThread``. No other one changes the core.
+"""The blocking client's driver, which runs in the client's thread. Only it changes the core.
 
-While the session is quiet, it lends the connection to callers (``lane.py``), and takes it back
-before it does anything else. It does not poll the socket while they use it, or every reply would
-wake it. It glances at the lane instead, and polls again when the calls have stopped. A session in
-a group is never quiet, because a router must see every request.
+While no request is outstanding, this thread lends the socket to calling threads (``lane.py``), and
+takes it back before it does anything else. It does not poll the socket while they use it, or every
+reply would wake it. Instead it checks at intervals whether the calls have stopped. There is no lane
+with TLS, nor with groups, whose router must see every request.
 
-Invariant: the core and the link do not change while a lane is out.
+Invariant: the core and the link do not change while the socket is lent.
 """
 
 from __future__ import annotations
@@ -27,18 +27,20 @@ from quorate.client.sync.loop_thread import Call, Cancelled, LoopThread
 from quorate.client.values import State
 
 POLL_MS: Final = 10
+"""How often the client's thread checks whether calling threads still use the lent socket."""
+
 FAST_POLL_MS: Final = 2
-"""While events are expected. One that comes just after a call waits for up to two glances."""
+"""Replaces ``POLL_MS`` while watch events are expected, since one may wait for two intervals."""
 
 CONTENTION_PAUSE_MS: Final = 10
-"""No lane for this long after two callers have met. Together they are served in batches."""
+"""How long the socket is not lent after two calls have overlapped; batching serves them better."""
 
 
 class ThreadDriver(Driver):
-    """Keeps a session alive, and does for callers whatever a lane cannot.
+    """Runs the blocking client's sessions in a background thread, which also sends heartbeats.
 
     Attributes:
-        lane: for callers, if one is out.
+        lane: lets calling threads use the socket directly; None while the socket is not lent.
     """
 
     CANCELLED = Cancelled
@@ -48,12 +50,12 @@ class ThreadDriver(Driver):
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(settings, tls)
         self.lane: Lane | None = None
-        self._recalled: Exchange | None = None  # its caller may still have to hear the wakeup
+        self._recalled: Exchange | None = None  # its calling thread may still be in poll()
         self._recalled_ms = self._no_lane_until_ms = 0
-        self._unpolled_since_ms: int | None = None  # nobody has polled the socket since then
+        self._unpolled_since_ms: int | None = None  # set only during ``_recall``
 
     def begin_on(self, thread: LoopThread) -> None:
-        """Start to connect, unless that was done."""
+        """Start connecting, with ``thread`` as the event loop. Later calls do nothing."""
         if self._loop is None:
             self._thread = thread
             has_gil = getattr(sys, "_is_gil_enabled", lambda: True)()  # a lane's steps need it
@@ -66,7 +68,7 @@ class ThreadDriver(Driver):
             self.begin(thread)
 
     def end(self) -> None:
-        """Release all sockets, because the thread ends. After an error, tell the holders first."""
+        """Close all sockets as the thread ends. If the client is open, mark its holds lost."""
         if self._loop is None:
             return
         if self.front.state is not State.CLOSED:
@@ -82,27 +84,33 @@ class ThreadDriver(Driver):
         self._turn()
 
     def interrupted_update(self) -> str:
-        """The path of a merging value whose update the calling thread has not finished, if any."""
+        """The path of the merging value that the calling thread is updating right now, or "".
+
+        A path means that the caller is nested in that update, usually as a signal handler.
+        """
         stores = (replica.ledger.state.store for replica in self._replicas or ())
         return next((store.path for store in stores if store.is_mid_update), "")
 
     @property
     def survives_fork(self) -> bool:
-        """A thread does not."""
+        """Always False: a forked child does not have the client's thread."""
         return False
 
     def connect(self, endpoint: Endpoint, owner: Owner) -> Link:
-        """Start to connect."""
+        """Start connecting to ``endpoint``. The returned link reports its events to ``owner``."""
         return SocketLink(owner, self._thread, endpoint)
 
     def _callers_loop(self) -> Loop:
         return self._thread
 
     def _cancel_later(self) -> None:
-        pass  # the caller has left with its exception
+        pass  # the calling thread has already raised its exception
 
     def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:
-        """Count a reset from the earliest moment at which it may have come."""
+        """Handle a closed connection. A reset while the socket was lent may be noticed late.
+
+        The node's hang-up timer may have run since then, so the lease assumes the earliest time.
+        """
         if link in self._core_by_link and not by_node and self._unpolled_since_ms is not None:
             self.core.lease.hung_up(self._unpolled_since_ms)
         super().on_closed(link, reason, by_node=by_node)
@@ -110,6 +118,7 @@ class ThreadDriver(Driver):
     # ---- the lane ------------------------------------------------------------------------------
 
     def _idle(self) -> list[Call]:
+        """Wait for the loop's next work; if possible, lend the socket to callers meanwhile."""
         link, thread = self._links.get(self.core), self._thread
         if not (isinstance(link, SocketLink) and link.is_plain_and_idle and self._may_lend()):
             return thread.wait()
@@ -125,13 +134,13 @@ class ThreadDriver(Driver):
             return False
         if self._recalled is not None:
             if not self._recalled.is_io_done and now_ms() < self._recalled_ms + REPLY_WAIT_MS:
-                return False
+                return False  # that thread has yet to see the wake-up, so do not drain it
             self._recalled = None
             self._thread.caller_wakeup.drain()
         return True
 
     def _monitor(self, lane: Lane, link: SocketLink) -> list[Call]:
-        """Return when there is work, or when the calls have stopped."""
+        """Wait while callers use the socket, until the loop has work or the calls stop or stall."""
         thread, seen = self._thread, lane.last
         expects_events = self.core.watching or self.core.participants
         poll_seconds = (FAST_POLL_MS if expects_events else POLL_MS) / 1000
@@ -144,7 +153,7 @@ class ThreadDriver(Driver):
             if last.claims:
                 current = last.claims[0]
                 if current is not None and now_ms() >= current.sent_ms + 2 * REPLY_WAIT_MS:
-                    return ready  # its caller is held up
+                    return ready  # the calling thread has stalled during its round trip
             elif last is seen:
                 if ready or not loop_polls:
                     return ready
@@ -152,6 +161,7 @@ class ThreadDriver(Driver):
             lane.loop_polls, seen = False, last
 
     def _recall(self, lane: Lane, link: SocketLink) -> None:
+        """Take the socket back, and update the core with what the callers have done on it."""
         at, exchange = lane.recall()
         lane.shortcut.catch_up(at)
         if at is not lane.shortcut.start:
@@ -168,7 +178,7 @@ class ThreadDriver(Driver):
         self._unpolled_since_ms = None
 
     def _take_over(self, exchange: Exchange, link: SocketLink) -> None:
-        """Put the core where it would be if it had made this round trip itself."""
+        """Replay a caller's unfinished round trip into the core, without sending any byte twice."""
         link.written, chunks = exchange.stop()
         if not exchange.is_io_done:
             self._recalled, self._recalled_ms = exchange, now_ms()
@@ -189,7 +199,7 @@ class ThreadDriver(Driver):
             link.abort()  # how much was written may be unknown
         if is_sent:
             self._turn()
-        else:  # behind the post by which its caller may have given up
+        else:  # send later, since a cancellation by the caller may be waiting in ``posts``
             self._thread.posts.append(self._turn)
         for chunk in chunks:
             link.receive(chunk)
