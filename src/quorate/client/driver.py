@@ -30,7 +30,7 @@ from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Participant, Stage
 from quorate.client.core.parties import PartyCore
 from quorate.client.core.requests import Kind, Request
-from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore
+from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore, session_of
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.dialling import error_text
 from quorate.client.environment import Environment
@@ -469,7 +469,7 @@ class Driver(Environment, ABC):
         self.abandon(party)
         await self.until(party, party.is_decided, self.now_ms() + CLOSE_TIMEOUT_MS)
         error = party.conclude()
-        self._turn_for(party.core)  # a closing client waits for this party no longer
+        self._turn_for(session_of(party))  # a closing client waits for this party no longer
         return error
 
     async def _withdraw(self, call: ParkedCall) -> None:
@@ -523,7 +523,7 @@ class Driver(Environment, ABC):
         self.front.tick(self.now_ms())
         if error is not None:
             contender.is_refuted_by(error)
-        self._turn_for(contender.core)
+        self._turn_for(session_of(contender))
 
     def warn_if_open(self) -> None:
         """Report a client that its program can no longer close. Its session goes on."""

@@ -17,6 +17,7 @@ from typing import Any, TypeVar, cast
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
+from quorate.client.core.session import session_of
 from quorate.client.dialling import (
     CLOSED_BY_NODE,
     NO_ADDRESS,
@@ -87,7 +88,7 @@ class Engine(Driver):
         """End a hold, and release it when this work is done; wait for that, within the lease."""
         self.front.tick(self.now_ms())
         contender.retire()
-        self._turn_for(contender.core)
+        self._turn_for(session_of(contender))
         work.add_done_callback(lambda _: self.abandon(contender))  # the wait may be cancelled
         while not work.done() and self.now_ms() < contender.work_due_ms:
             await asyncio.wait([work], timeout=(contender.work_due_ms - self.now_ms()) / 1000)

@@ -44,7 +44,7 @@ COMPILED_PARTS = (
     *("recording/credentials", "recording/recorded_server", "recording/tape"),
     *("client/core/session", "client/core/traffic", "client/core/requests"),
     *("client/core/frames", "client/core/numbering", "client/core/lease"),
-    *("client/core/in_doubt_writes", "client/core/shortcut"),
+    *("client/core/in_doubt_writes", "client/core/shortcut", "client/core/session_state"),
 )
 """The packages and modules on the request path."""
 INTERPRETED_PARTS = (

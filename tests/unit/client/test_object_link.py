@@ -50,7 +50,7 @@ class Scripted(Engine):
         self.pauses_ms.append(duration_ms)
 
     async def finish(self, call: Any, due_ms: int | None) -> None:
-        call.core = self.core
+        call.attach(self.core, self.core.participants)
         steps, answers = call.run(), None
         with pytest.raises(StopIteration):
             while True:

@@ -220,7 +220,7 @@ class CacheCore(Participant):
         while not self.wants_out:
             yield from self._take_part()
         self._unwatch(keep=())
-        self.core.alarms.unwatch(self.wire_parent)
+        self.scheduler.alarms.unwatch(self.wire_parent)
         self._set_stage(Stage.OUT)
 
     def _take_part(self) -> Steps[None]:
@@ -239,7 +239,7 @@ class CacheCore(Participant):
 
     def _reply(self, ticket: int, answer: Znode | QuorateError | None) -> None:
         self.answer, self.answered = answer, ticket
-        self.core.participants.changed[self] = None
+        self.scheduler.report(self)
 
     def _fetch(self) -> Steps[Znode | None]:
         reader = self.reader
@@ -290,6 +290,6 @@ def _shows(answer: Stat | QuorateError, znode: Znode | None) -> bool:
 
 def _wake(participant: Participant) -> None:
     """Wake a participant that may be in another group's session."""
-    participant.core.participants.wake(participant)
+    participant.scheduler.wake(participant)
     if participant.core.sibling is not None:
         participant.core.sibling.touch()

@@ -137,7 +137,8 @@ class ParkedCall(Participant):
 
     def _ask_for_claim(self, owner: int) -> None:
         """Once for each adoption: the claim wakes it, and may have failed to take the call."""
-        self.core.participants.wants_claim |= owner != self._adopter
+        if owner != self._adopter:
+            self.scheduler.ask_for_claim()
         self._adopter = owner
 
     def _finish(self, answer: bytes) -> None:

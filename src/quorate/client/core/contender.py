@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from quorate.client.core import requests
 from quorate.client.core.lease import MARGIN_PARTS
@@ -32,19 +32,18 @@ from quorate.client.core.participant import (
     RETRY_MS,
     UNIQUE_MAX,
     Participant,
+    Scheduler,
     Stage,
     Steps,
     ask,
 )
+from quorate.client.core.session_state import SessionState
 from quorate.client.errors import BadVersion, NodeExists, NoNode, Refused, Unreachable
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import Overloaded, QuorateError
 from quorate.protocol import recipe_layout as layout
 from quorate.protocol.groups import Presence
 from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place
-
-if TYPE_CHECKING:
-    from quorate.client.core.session import SessionCore
 
 Changes: TypeAlias = list[tuple[object, str, object]]
 """Arguments of ``setattr``, for an engine that must make several changes in one step."""
@@ -111,13 +110,10 @@ class ContenderCore(Participant):
         lease = self.core.lease
         return self.own_until_ms if self.is_unclaimed else min(self.own_until_ms, lease.until_ms)
 
-    def move_to(self, core: SessionCore) -> None:
+    def move_to(self, core: SessionState, scheduler: Scheduler) -> None:
         """Go on there with what is left of its lease."""
-        old = self.core
         self.own_until_ms = self.until_ms
-        super().move_to(core)
-        if self in old.lease_keeper.holders:
-            core.lease_keeper.holders[self] = old.lease_keeper.holders.pop(self)
+        super().move_to(core, scheduler)
 
     def is_sure(self, now_ms: int) -> bool:
         """Whether its caller may act as the holder."""
@@ -138,7 +134,7 @@ class ContenderCore(Participant):
                 span_ms = self.core.session.timeout_ms
             self.work_due_ms = self._ended_ms + span_ms
             self._set_stage(Stage.LEAVING)
-            self.core.participants.wake(self)
+            self.scheduler.wake(self)
 
     def leave(self) -> None:
         """Release, or stop waiting. The work has ended."""
@@ -186,13 +182,6 @@ class ContenderCore(Participant):
         super()._on_deleted()
         self.lose("its znode was deleted")
 
-    def _set_stage(self, stage: Stage) -> None:
-        super()._set_stage(stage)
-        if stage is Stage.HOLDING:
-            self.core.lease_keeper.holders[self] = None
-        else:
-            self.core.lease_keeper.holders.pop(self, None)
-
     def _may_retry(self, error: QuorateError) -> bool:
         if not (self.wait or self.was_granted) and isinstance(error, (Unreachable, Overloaded)):
             return False
@@ -209,20 +198,16 @@ class ContenderCore(Participant):
             if not ((yield from self._wait_for_turn()) and (yield from self._confirm())):
                 return
             self._unwatch(keep=(PARENT, self._name))
+            assert self._name and not self.lost
             self._set_stage(Stage.HOLDING)
         yield from self._while_it_exists()
 
     # ---- aside from the core (``free_locks.py``) -------------------------------------------
 
-    def open_aside(self, core: SessionCore) -> list[requests.Request[Any]]:
+    def open_aside(self) -> list[requests.Request[Any]]:
         """The requests of its first step, without changing the core; none unless it is plain."""
-        parent = self.wire_parent
-        is_watched = core.watching.has(parent) or core.alarms.has(parent)
-        if self.delay_ms or is_watched or core.participants.crowded == parent:
-            return []
-        self.core = core
         self._drawn = self._new_prefix()
-        listing = requests.children(parent, self.parent)
+        listing = requests.children(self.wire_parent, self.parent)
         requests.set_watch_flag(listing)
         return [self._creation_of(self._drawn), listing]
 
@@ -254,9 +239,8 @@ class ContenderCore(Participant):
     def resume(self) -> None:
         """Let the core go on with such a hold, and with the watch of its listing."""
         self._watches[PARENT] = None
-        self.core.alarms.add(self.wire_parent, self, PARENT)
+        self.scheduler.alarms.add(self.wire_parent, self, PARENT)
         self._set_stage(self.stage)
-        self.core.participants.add(self)
 
     # ---- waiting -------------------------------------------------------------------------------
 
@@ -270,7 +254,7 @@ class ContenderCore(Participant):
     def _listing_for_create(self) -> requests.Request[list[str]]:
         listing = requests.children(*self._at())
         # Its own marker, or a queue that moves, would only wake it for nothing.
-        if not self.delay_ms and self.core.participants.crowded != self.wire_parent:
+        if not self.delay_ms and self.scheduler.crowded != self.wire_parent:
             self._watch(PARENT, listing)
         return listing
 
@@ -300,7 +284,7 @@ class ContenderCore(Participant):
                 yield from self._wait_for_one_of(self._worth_watching(ahead))
                 if self._is_blocked_by(ahead):
                     continue
-            self.core.participants.crowded = self.wire_parent if self.was_blocked else b""
+            self.scheduler.crowded = self.wire_parent if self.was_blocked else b""
             return (yield from self._watch_itself())
         return False
 

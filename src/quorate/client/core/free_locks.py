@@ -39,9 +39,12 @@ class Acquisition:
         self.before: Changes = []
         self._shortcut, self._at, self._contender, self._sent_ms = shortcut, at, contender, now_ms
         self._requests: list[Request[Any]] = []
-        core = shortcut.core
+        core, path = shortcut.core, contender.wire_parent
         if shortcut.has_locks and now_ms - core.lease.proved_ms < core.lease.span_ms // 4:
-            self._requests = contender.open_aside(core)
+            is_watched = core.watching.has(path) or core.alarms.has(path)
+            if not (contender.delay_ms or is_watched or core.participants.crowded == path):
+                contender.attach(core, core.participants)
+                self._requests = contender.open_aside()
         if self._requests and (create := shortcut.encode_write(at, self._requests[0])):
             listing = self._requests[1]
             self.data = create + encode_request(at.xid + 2, listing.opcode, listing.body)

@@ -70,11 +70,11 @@ class Term(ContenderCore):
 
     def _set_stage(self, stage: Stage) -> None:
         super()._set_stage(stage)
-        self.core.participants.changed[self._job] = None
-        self.core.participants.wake(self._job)
+        self.scheduler.report(self._job)
+        self.scheduler.wake(self._job)
 
     def _take_part(self) -> Steps[None]:
-        self.core.participants.wake(self._job)  # it has its znode
+        self.scheduler.wake(self._job)  # it has its znode
         return super()._take_part()
 
     def _delete_own(self) -> Steps[None]:
@@ -194,7 +194,7 @@ class JobCore(Participant):
             raise term.error.with_traceback(None)
         elif term is None or term.stage is Stage.OUT:
             self.term = Term(self, root=self._root, note=self._note, acl=self._acl)
-            self.core.enter(self.term, self.core.now_ms)
+            self.scheduler.enter(self.term)
         elif not self.is_admitted and term.path and term.stage is not Stage.LEAVING:
             yield from self._try_rights(term)
         elif term.stage is Stage.HOLDING:
@@ -204,11 +204,11 @@ class JobCore(Participant):
 
     def _remark(self, text: str) -> None:
         self.remarks.append(text)
-        self.core.participants.changed[self] = None
+        self.scheduler.report(self)
 
     def _resign(self) -> None:
         if self.term is not None:
-            self.core.leave(self.term, self.core.now_ms)
+            self.scheduler.leave(self.term)
 
     def _step_back(self, error: QuorateError) -> Steps[None]:
         """Let the other processes try, which may have the rights that this one lacks."""
@@ -232,7 +232,7 @@ class JobCore(Participant):
             yield from self._read_record()
             yield from ask(requests.set_data(*self._at(job_record.NAME), b"", (1 << 31) - 1))
         self.is_admitted = True
-        self.core.participants.changed[self] = None
+        self.scheduler.report(self)
 
     # ---- leading -------------------------------------------------------------------------------
 
@@ -305,7 +305,7 @@ class JobCore(Participant):
         is_claimed = yield from self._write(claimed, znode, term, agenda.remarks)
         if is_claimed and self._may_begin(term):
             self.running, self.refusal = claim, None
-            self.core.participants.changed[self] = None
+            self.scheduler.report(self)
 
     def _conclude(self, claim: Claim) -> Steps[None]:
         """Record the end of the run, or give back a claim whose work has not started.

@@ -155,6 +155,10 @@ class Lease:
             self._lapsed_ms = None
         self.proved_ms = max(self.proved_ms, sent_ms)
 
+    def set_hangup_timeout(self, timeout_ms: int) -> None:
+        """Record the hang-up timeout that the client has asked for, or the node has granted."""
+        self.hangup_timeout_ms = timeout_ms
+
     def hung_up(self, now_ms: int) -> None:
         """Record that the node may have seen this client hang up, and has started its timer."""
         if self.hangup_timeout_ms and self._hangup_due_ms is None:

@@ -8,13 +8,12 @@ Invariant: a hold that outlasts the lease is lost before any later proof is coun
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
+from quorate.client.core.contender import ContenderCore
+from quorate.client.core.participant import Stage
+from quorate.client.core.session_state import SessionState
+from quorate.client.core.traffic import Traffic
 from quorate.errors import QuorateError
-
-if TYPE_CHECKING:
-    from quorate.client.core.contender import ContenderCore
-    from quorate.client.core.session import SessionCore
 
 
 class LeaseKeeper:
@@ -24,10 +23,17 @@ class LeaseKeeper:
         holders: the contenders that depend on the lease.
     """
 
-    def __init__(self, core: SessionCore) -> None:
+    def __init__(self, core: SessionState, traffic: Traffic) -> None:
         self.holders: dict[ContenderCore, None] = {}
-        self._core = core
+        self._core, self._traffic = core, traffic
         self._probe_ms: int | None = None  # when the probe without a successful reply was sent
+
+    def track(self, contender: ContenderCore) -> None:
+        """Update ``holders`` after a contender has changed its stage or its session."""
+        if contender.stage is Stage.HOLDING and contender.core is self._core:
+            self.holders[contender] = None
+        else:
+            self.holders.pop(contender, None)
 
     def due_ms(self, *, is_connected: bool) -> int:
         """When ``check_lease`` or ``renew`` is due, if there are holders."""
@@ -39,7 +45,7 @@ class LeaseKeeper:
         if self.holders and self._core.now_ms >= self._core.lease.until_ms:
             self.end_holds("the service did not confirm the session in time")
             if self._core.sibling is not None:
-                self._core.sibling.lose()
+                self._core.sibling.report_loss()
 
     def end_holds(self, reason: str) -> None:
         """Tell every holder that it has lost its hold."""
@@ -65,7 +71,7 @@ class LeaseKeeper:
         holder = next(iter(self.holders))
         probe = holder.probe()
         probe.then = partial(self._on_probe, holder)
-        self._core.traffic.send(probe)  # ahead of the queue, which may be long
+        self._traffic.send(probe)  # ahead of the queue, which may be long
         return True
 
     def _on_probe(

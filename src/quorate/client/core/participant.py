@@ -17,18 +17,18 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Sequence
 from copy import copy
 from enum import Enum
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast
+from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast
 
 from quorate.client.address import encode_path
 from quorate.client.core import requests
+from quorate.client.core.alarms import Alarms
+from quorate.client.core.made_paths import MadePaths
 from quorate.client.core.requests import Request
+from quorate.client.core.session_state import SessionState
 from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, UsageError
 from quorate.protocol.recipe_layout import Place, prefix_of
-
-if TYPE_CHECKING:
-    from quorate.client.core.session import SessionCore
 
 T = TypeVar("T")
 
@@ -57,6 +57,23 @@ class Stage(Enum):
     OUT = "out"
 
 
+class Scheduler(Protocol):
+    """What a participant may ask for besides requests. ``Participants`` documents the members."""
+
+    alarms: Alarms
+    made_paths: MadePaths
+    crowded: bytes
+
+    @property
+    def request_bytes_max(self) -> int: ...
+    def enter(self, participant: Participant) -> None: ...
+    def leave(self, participant: Participant) -> None: ...
+    def wake(self, participant: Participant) -> None: ...
+    def report(self, participant: Participant) -> None: ...
+    def cancel(self, request: Request[Any]) -> None: ...
+    def ask_for_claim(self) -> None: ...
+
+
 class Participant(ABC):
     """One use of a recipe. ``SessionCore.enter`` starts it and ``SessionCore.leave`` ends it.
 
@@ -80,7 +97,8 @@ class Participant(ABC):
         outlives_sessions: it has work for a closing client even while that has no session.
     """
 
-    core: SessionCore
+    core: SessionState
+    scheduler: Scheduler
     is_unclaimed = _has_moved = outlives_sessions = False
     own_until_ms = 0
 
@@ -117,7 +135,7 @@ class Participant(ABC):
 
     def run(self) -> Steps[None]:
         """Take part, starting over with a new znode whenever the old one is gone."""
-        self.core.made_paths.postpone(self._root, self.parent)
+        self.scheduler.made_paths.postpone(self._root, self.parent)
         while self.stage is not Stage.LEAVING and not self.wants_out:
             try:
                 yield from self._create()
@@ -128,14 +146,26 @@ class Participant(ABC):
         if self._prefix:  # it has begun with a znode, and was released before its first step
             yield from self._clean_up()
         if self._made_czxid:
-            self.core.made_paths.add(self._root, self.parent, self._made_czxid, self._acl)
+            self.scheduler.made_paths.add(self._root, self.parent, self._made_czxid, self._acl)
         self._set_stage(Stage.OUT)
 
-    def move_to(self, core: SessionCore) -> None:
+    def attach(self, core: SessionState, scheduler: Scheduler) -> None:
+        """Tell the participant which session it runs in."""
+        self.scheduler, self.core = scheduler, core
+
+    def set_own_lease(self, until_ms: int) -> None:
+        """Record until when the participant's znode cannot expire, in whichever group it is."""
+        self.own_until_ms = until_ms
+
+    def on_claim_sent(self) -> None:
+        """Record that after a move, the znode may now belong to the session in the new group."""
+        self.is_unclaimed = False
+
+    def move_to(self, core: SessionState, scheduler: Scheduler) -> None:
         """Go on in another group's session, with the same znode."""
         self._owner = ADOPTED if self._has_znode else None
         self.is_unclaimed = self._has_moved = True
-        self.core = core  # last: another thread may be asking whether a hold is sure
+        self.attach(core, scheduler)  # last: another thread may be asking whether a hold is sure
 
     def forget_adoption(self) -> None:
         """The session that it has moved to is over."""
@@ -158,7 +188,7 @@ class Participant(ABC):
         """React to a watch."""
         if kind is EventKind.DELETED and name == self._name:
             self._on_deleted()
-        self.core.participants.wake(self)
+        self.scheduler.wake(self)
 
     def _on_deleted(self) -> None:
         self._owner = None
@@ -207,7 +237,7 @@ class Participant(ABC):
     def _set_stage(self, stage: Stage) -> None:
         self.stage = stage
         self.was_granted |= stage is Stage.HOLDING
-        self.core.participants.changed[self] = None
+        self.scheduler.report(self)
 
     @property
     def _is_present(self) -> bool:
@@ -226,7 +256,7 @@ class Participant(ABC):
         """Take back a create that was not sent, so that no znode appears after an outage."""
         if self._creation and not self._creation[0].sendings:
             for request in self._creation:
-                self.core.traffic.time_out(request)
+                self.scheduler.cancel(request)
             self._prefix = ""
 
     def _new_prefix(self) -> str:
@@ -269,7 +299,7 @@ class Participant(ABC):
                 if core.sibling is not None:
                     self._note_creation(core, creation.sent_ms)
 
-    def _note_creation(self, asked: SessionCore, sent_ms: int) -> None:
+    def _note_creation(self, asked: SessionState, sent_ms: int) -> None:
         """It may have moved since it asked, and then either group may have answered."""
         self.own_until_ms = sent_ms + asked.lease.span_ms if asked is self.core else 0
         if self._has_moved:
@@ -417,7 +447,7 @@ class Participant(ABC):
     def _watch(self, name: str, read: Request[Any]) -> None:
         """Wake at the first change after this read of a child or of the parent."""
         self._watches[name] = None
-        if self.core.alarms.add(self._at(name)[0], self, name):
+        if self.scheduler.alarms.add(self._at(name)[0], self, name):
             requests.set_watch_flag(read)
 
     def _note_watched(self, name: str, stat: Stat | None) -> None:
@@ -426,19 +456,19 @@ class Participant(ABC):
                 self._watches[name] = stat
         else:  # the service watches for a creation that never comes
             self._forget(name)
-            self.core.alarms.unwatch(self._at(name)[0])
+            self.scheduler.alarms.unwatch(self._at(name)[0])
 
     def _forget(self, name: str) -> None:
         if name in self._watches:
             del self._watches[name]
-            self.core.alarms.remove(self._at(name)[0], self)
+            self.scheduler.alarms.remove(self._at(name)[0], self)
 
     def _unwatch(self, keep: Sequence[str]) -> None:
         for name in list(self._watches):
             if name not in keep:
                 self._forget(name)
                 if name not in (PARENT, self._name):  # deleting its znode consumes those two
-                    self.core.alarms.unwatch(self._at(name)[0])
+                    self.scheduler.alarms.unwatch(self._at(name)[0])
 
     def _while_it_exists(self) -> Steps[None]:
         """Sleep until its znode or its session is gone, or it leaves."""

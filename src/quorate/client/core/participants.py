@@ -13,18 +13,23 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from quorate.client.core.alarms import Alarms, parents_of_deleted
+from quorate.client.core.contender import ContenderCore
+from quorate.client.core.lease_keeper import LeaseKeeper
+from quorate.client.core.made_paths import MadePaths
 from quorate.client.core.participant import RETRY_MS, Participant, Steps
-from quorate.client.core.requests import Request
-from quorate.client.errors import Moved, NodeExists, NoNode
+from quorate.client.core.requests import Request, Submit
+from quorate.client.core.session_state import SessionState
+from quorate.client.core.sweeper import Sweeper
+from quorate.client.core.traffic import Traffic
+from quorate.client.errors import ClientClosed, Moved, NodeExists, NoNode
+from quorate.client.values import EventKind
 from quorate.errors import QuorateError
 from quorate.protocol.jute import Reader
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import OpCode
-
-if TYPE_CHECKING:
-    from quorate.client.core.session import SessionCore
 
 
 class _Run:
@@ -52,12 +57,21 @@ class Participants:
         wants_claim: one has found its znode adopted.
     """
 
-    def __init__(self, core: SessionCore) -> None:
+    def __init__(
+        self,
+        core: SessionState,
+        traffic: Traffic,
+        alarms: Alarms,
+        lease_keeper: LeaseKeeper,
+        submit: Submit,
+    ) -> None:
+        self._core, self._traffic, self._submit = core, traffic, submit
+        self.alarms, self.lease_keeper = alarms, lease_keeper
+        self.made_paths = MadePaths(core, lambda made: self.add(Sweeper(made)))
         self.changed: dict[Participant, None] = {}
         self.ready: dict[Participant, None] = {}
         self.crowded = b""
         self.is_misplaced = self.wants_claim = False
-        self._core = core
         self.runs: dict[Participant, _Run] = {}
         self._timers: dict[Participant, int] = {}
 
@@ -75,22 +89,71 @@ class Participants:
         """Whether ending the session would hand over a hold whose work still runs."""
         return any(participant.is_at_work for participant in self.runs)
 
+    @property
+    def request_bytes_max(self) -> int:
+        """The size of the largest request that the session's node accepts."""
+        return self._traffic.request_bytes_max
+
+    def enter(self, participant: Participant) -> None:
+        """Start a participant, or end it with an error if the client is closing."""
+        if self._core.is_closing:
+            participant.attach(self._core, self)
+            participant.end(self._core.failure or ClientClosed("this client is closed"))
+        else:
+            self.add(participant)
+
     def add(self, participant: Participant) -> None:
-        """Start a participant."""
+        """Start a participant, even if the client is closing."""
+        participant.attach(self._core, self)
         self.runs[participant] = _Run(participant.run())
         self.ready[participant] = None
 
-    def hand_over(self, participant: Participant, core: SessionCore) -> None:
+    def leave(self, participant: Participant) -> None:
+        """Tell a participant to release or stop waiting. An expired hold counts as lost first."""
+        participant.attach(self._core, self)  # a caller may be interrupted before ``enter``
+        self.lease_keeper.check_lease()
+        participant.leave()
+        self.wake(participant)
+
+    def report(self, participant: Participant) -> None:
+        """Announce a change of a participant to its observers and to the lease keeper."""
+        self.changed[participant] = None
+        if isinstance(participant, ContenderCore):
+            self.lease_keeper.track(participant)
+
+    def cancel(self, request: Request[Any]) -> None:
+        """Fail a participant's request at once, with a timeout error."""
+        self._traffic.time_out(request)
+
+    def before_request(self, request: Request[Any]) -> None:
+        """If a caller's request deletes a child of a held lock, let the holder watch its znode.
+
+        A caller that deletes the znode of its own hold then finds the hold lost with the reply.
+        """
+        for parent in parents_of_deleted(request):
+            if self.alarms.has(parent):
+                self.alarms.ring(parent, EventKind.CHILDREN)
+                self.advance()
+
+    def ask_for_claim(self) -> None:
+        """Have the router claim the ephemeral znodes that have moved to this session's group."""
+        self.wants_claim = True
+
+    def hand_over(self, participant: Participant, target: Participants) -> None:
         """Let a participant go on in another session."""
-        self._core.alarms.ring_all(participant)
-        run = core.participants.runs[participant] = self.runs.pop(participant)
+        assert participant.scheduler is self
+        for wire_path in participant.watched_paths():
+            self.alarms.ring(wire_path, EventKind.MISSED)
+        run = target.runs[participant] = self.runs.pop(participant)
         self.ready.pop(participant, None)
         self._timers.pop(participant, None)
         if run.resend_ms is not None:
             run.resend_ms = 0
-        participant.move_to(core)
-        core.expect_participants()
-        core.participants.wake(participant)
+        participant.move_to(target._core, target)
+        if isinstance(participant, ContenderCore):
+            self.lease_keeper.track(participant)
+            target.lease_keeper.track(participant)
+        target.wake(participant)
 
     def wake(self, participant: Participant) -> None:
         """End a participant's current or next sleep."""
@@ -106,6 +169,7 @@ class Participants:
                 self._step(participant, self.runs[participant])
 
     def _step(self, participant: Participant, run: _Run) -> None:
+        assert not run.unanswered
         self._timers.pop(participant, None)
         if run.answers is None:
             run.is_woken = False
@@ -129,7 +193,7 @@ class Participants:
             del self.ready[participant]
         for position, request in enumerate(wanted):
             request.reply_to = partial(self._on_answer, participant, position)
-            self._core.submit(request, self._core.now_ms)
+            self._submit(request, self._core.now_ms)
 
     def _resend(self, participant: Participant, run: _Run, due_ms: int) -> None:
         del self.ready[participant]
@@ -143,10 +207,11 @@ class Participants:
             request.renew()
             request.is_bound = False
             request.reply_to = partial(self._on_answer, participant, position)
-            self._core.submit(request, self._core.now_ms)
+            self._submit(request, self._core.now_ms)
 
     def _on_answer(self, participant: Participant, position: int, answer: object) -> None:
-        home = participant.core.participants
+        home = participant.scheduler  # another group's, if it has moved since it asked
+        assert isinstance(home, Participants)
         if run := home.runs.get(participant):
             if isinstance(answer, Moved):
                 answer = self._on_moved(participant, run, run.asked[position], answer)
@@ -189,21 +254,22 @@ class Participants:
 
     def end_session(self) -> None:
         """End all holds; the other participants notice that their znodes are gone."""
-        self._core.lease_keeper.end_holds("the session has expired")
+        self.lease_keeper.end_holds("the session has expired")
+        assert not self.lease_keeper.holders
         for participant in self.runs:
             participant.forget_adoption()
             self.wake(participant)
 
     def wind_down(self, error: QuorateError) -> None:
         """End all holds and waits, because the client closes when their work has ended."""
-        self._core.lease_keeper.end_holds("the client was closed")
+        self.lease_keeper.end_holds("the client was closed")
         for participant in self.runs:
             participant.wind_down(error)
             self.wake(participant)
 
     def end(self, error: QuorateError) -> None:
         """Stop all participants because the client is closing."""
-        self._core.lease_keeper.end_holds("the client was closed")
+        self.lease_keeper.end_holds("the client was closed")
         for participant in self.runs:
             participant.end(error)
         for table in (self.runs, self._timers, self.ready):

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from enum import IntEnum
 from functools import partial
 from struct import Struct
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
 
 from quorate.client.errors import BadVersion, Unsupported, error_of, where_of
 from quorate.client.values import OPEN_ACL, Acl, AclEntry, Stat, Znode, inherits
@@ -194,6 +194,10 @@ class Request(Generic[T]):
         if self.values_of_errors is not None and code in self.values_of_errors:
             return self.values_of_errors[code], None
         return None, error_of(code, self.name, self.path)
+
+
+Submit: TypeAlias = Callable[[Request[Any], int], None]
+"""Queues a request in a session, given the current time in milliseconds."""
 
 
 # ---- reply decoders ------------------------------------------------------------------------------

@@ -19,19 +19,19 @@ from __future__ import annotations
 
 from functools import partial
 from itertools import chain, count
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from quorate.client.core.alarms import Alarms
 from quorate.client.core.effects import Effects, Phase, SessionSettings
 from quorate.client.core.frames import Frames
 from quorate.client.core.host_selector import Endpoint, HostSelector, Rng
 from quorate.client.core.lease_keeper import LeaseKeeper
-from quorate.client.core.made_paths import MadePaths
 from quorate.client.core.participant import Participant
 from quorate.client.core.participants import Participants
 from quorate.client.core.requests import Request, add_watch, close_session, negotiate
 from quorate.client.core.restoring import claims, watches
 from quorate.client.core.sasl import prove
+from quorate.client.core.session_state import RouterHooks, SessionState
 from quorate.client.core.traffic import MALFORMED, Reconnect, Traffic
 from quorate.client.core.watching import WatchInbox, Watching
 from quorate.client.errors import ClientClosed
@@ -50,9 +50,6 @@ from quorate.protocol.jute import Reader
 from quorate.protocol.shards import LAYOUT_EVENT, Layout, read_layout
 from quorate.protocol.zookeeper import decode_event
 
-if TYPE_CHECKING:
-    from quorate.client.core.routing.siblings import Sibling
-
 CLOSE_TIMEOUT_MS: Final = 2_000
 HANGUP_TIMEOUT_MS: Final = 500
 STEADY_MS: Final = 1_000
@@ -64,70 +61,57 @@ _EVENT_XID: Final = b"\xff\xff\xff\xff"
 _READY: Final = Phase.READY
 
 
-class SessionCore:
-    """One client's session.
-
-    Args:
-        settings: hosts, timeouts and credentials.
-        rng: for host order, backoff jitter, SASL nonces and the names of participants.
-        now_ms: the time on a monotonic clock.
+class SessionCore(SessionState):
+    """One session of a client, across all its connections, and its successors after an expiry.
 
     Attributes:
-        state: the connection state that callers see.
-        session: its id and timeout.
+        settings: hosts, timeouts and credentials.
         endpoint: the node it is connected or connecting to.
-        last_failure: why the last connection failed, for error messages.
-        failure: the fatal error that closed the client.
-        watching: the watches of callers.
-        alarms: the watches of participants.
-        traffic: the requests.
-        lease: until when the session is certain to live.
-        lease_keeper: renews it for the holders of locks.
+        watching: the persistent watches of callers.
+        alarms: the one-shot watches of participants.
+        traffic: the pending requests.
+        lease_keeper: renews the lease while a lock is held.
         participants: the locks and other recipes in progress.
         made_paths: the paths of recipes that this client has to remove.
-        call_tokens: names the calls of replicated objects.
-        is_closing: the client is closed or about to be.
+        call_tokens: yields a unique number for each call of a replicated object.
         is_lingering: an abandoned connection must stay open (``Effects.linger``).
-        layout: what its node knows of all groups; None on a single cluster.
-        sibling: its tie to the client's other sessions; None without a router.
     """
 
     def __init__(self, settings: SessionSettings, rng: Rng, now_ms: int) -> None:
+        password = OWN_SUPERVISOR if settings.is_supervisor else OWN_CLIENT
+        super().__init__(settings.timeout_ms, password, rng, now_ms)
         self.settings = settings
-        self.state = State.SUSPENDED
-        self.session = Session(0, settings.timeout_ms)
         self.endpoint: Endpoint | None = None
-        self.last_failure = "no node has answered yet"
-        self.failure: QuorateError | None = None
         self.watching = Watching()
-        self.alarms = Alarms(self)
-        self.traffic = Traffic(settings)
-        self.lease = self.traffic.lease
-        self.lease_keeper = LeaseKeeper(self)
-        self.participants = Participants(self)
-        self.made_paths = MadePaths(self)
-        self.is_closing = self.is_lingering = False
+        self.alarms = Alarms(self, self.watching, self.submit)
+        self.traffic = Traffic(
+            self.lease,
+            settings.exactly_once,
+            settings.request_timeout_ms,
+            settings.outstanding_max,
+            settings.request_bytes_max,
+            settings.credentials,
+        )
+        self.lease_keeper = LeaseKeeper(self, self.traffic)
+        self.participants = Participants(
+            self, self.traffic, self.alarms, self.lease_keeper, self.submit
+        )
+        self.made_paths = self.participants.made_paths
+        self.is_lingering = False
         self.call_tokens = count(1)
-        self.layout: Layout | None = None
-        self.sibling: Sibling | None = None
         self._is_kept = False  # it is closing, and its router says when
         self._is_new_session = False  # made by the latest handshake
         self._hangup_timeout_ms = settings.hangup_timeout_ms
         self._ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS
-        self._greeting = OWN_SUPERVISOR if settings.is_supervisor else OWN_CLIENT
-        self._password = self._greeting
-        self.rng = rng
         self._hosts = HostSelector(settings.endpoints, rng)
-        self.now_ms = now_ms
         self._phase = Phase.BACKOFF
         self._phase_due_ms = now_ms  # end of the backoff or of the connection attempt
-        self._heard_ms = self._sent_ms = self._ready_ms = self._handshake_ms = now_ms
+        self._sent_ms = self._ready_ms = self._handshake_ms = now_ms
         self._seen_zxid = 0  # highest zxid seen on earlier connections
         self._failed_handshakes = 0  # consecutive
         self._pending_replies = 0  # to auth and negotiate requests, before the state is CONNECTED
         self._knows_limits = False
         self._frames = Frames()
-        self._work_due_ms: int | None = None  # closed for callers; the session waits for work
         self._closing_due_ms: int | None = None
         self._hang_up = self._linger = False
         self._dial: Endpoint | None = None
@@ -145,35 +129,28 @@ class SessionCore:
             if self.lease_keeper.holders:
                 request.is_bound = True
                 if request.reply_to is None:
-                    self.alarms.precede(request)
+                    self.participants.before_request(request)
             self.traffic.submit(request, now_ms)
 
     def enter(self, participant: Participant, now_ms: int) -> None:
         """Start a participant. The next ``take`` sends its first request."""
         self.now_ms = now_ms
-        participant.core = self
-        if self.is_closing:
-            participant.end(self.failure or ClientClosed("this client is closed"))
-            return
-        self.participants.add(participant)
-        if self._hangup_timeout_ms is None or self._phase is not _READY:
+        self.participants.enter(participant)
+        if not self.is_closing and (self._hangup_timeout_ms is None or self._phase is not _READY):
             self.expect_participants()
 
     def expect_participants(self) -> None:
         """Ask for the hang-up timeout, and connect soon."""
         if self._hangup_timeout_ms is None:
             self._hangup_timeout_ms = HANGUP_TIMEOUT_MS
-            if self._phase is _READY and is_own_session(self._password):
+            if self._phase is _READY and self.is_own:
                 self._negotiate()
         self._limit_backoff()
 
     def leave(self, participant: Participant, now_ms: int) -> None:
         """Release a participant or cancel its wait. It cleans up by itself; idempotent."""
         self.now_ms = now_ms
-        participant.core = self  # a caller may be interrupted before ``enter``
-        self.lease_keeper.check_lease()
-        participant.leave()
-        self.participants.wake(participant)
+        self.participants.leave(participant)
 
     def wake(self, participant: Participant, now_ms: int) -> None:
         """Let a participant see what its caller has changed."""
@@ -193,11 +170,20 @@ class SessionCore:
 
     def add_credentials(self, body: bytes) -> None:
         """Use an identity that another group has accepted, from the next request on."""
-        if body not in self.traffic.credentials:
-            self.traffic.credentials.append(body)
-            if self._phase is _READY:
-                self._pending_replies += 1
-                self.traffic.send(next(claims([body], self._on_auth_reply)))
+        if self.traffic.add_credentials(body) and self._phase is _READY:
+            self._pending_replies += 1
+            self.traffic.send(next(claims([body], self._on_auth_reply)))
+
+    def join_router(self, sibling: RouterHooks, lease_keeper: LeaseKeeper) -> None:
+        """Become one of a router's sessions, with the lease keeper that groups need."""
+        assert self.sibling is None
+        self.sibling = self.traffic.hooks = sibling
+        self.lease_keeper = self.participants.lease_keeper = lease_keeper
+        if self.layout is not None:
+            self._take_layout(self.layout)
+        else:
+            reason = self.last_failure if self._hosts.endpoints else "it has no valid address yet"
+            self.last_failure = f"group {self.group}: {reason}"
 
     def use_nodes(self, endpoints: tuple[Endpoint, ...]) -> None:
         """Choose the next connections among these."""
@@ -205,26 +191,6 @@ class SessionCore:
         self._hosts = HostSelector(endpoints, self.rng)
         if self._phase is Phase.BACKOFF:
             self._phase_due_ms = min(self._phase_due_ms, self.now_ms)
-
-    @property
-    def group(self) -> int:
-        """The group that it is for; 0 without a router."""
-        return 0 if self.sibling is None else self.sibling.group
-
-    @property
-    def password(self) -> bytes:
-        """That of its session."""
-        return self._password
-
-    @property
-    def is_own(self) -> bool:
-        """Whether the service is known to have quorate's extensions."""
-        return is_own_session(self._password)
-
-    @property
-    def is_foreign(self) -> bool:
-        """Whether the service is known to lack quorate's extensions."""
-        return self._password != self._greeting and not is_own_session(self._password)
 
     @property
     def is_quiet(self) -> bool:
@@ -241,13 +207,6 @@ class SessionCore:
         """Record a request and its reply that have taken the shortcut."""
         self._sent_ms, self._heard_ms, self.now_ms = sent_ms, heard_ms, heard_ms
 
-    def state_at(self, now_ms: int) -> State:
-        """The state, even if the process was paused and ``tick`` is overdue."""
-        if self._work_due_ms is not None:
-            return State.CLOSED
-        is_stale = now_ms - self._heard_ms >= self.session.timeout_ms
-        return State.SUSPENDED if is_stale and self.state is State.CONNECTED else self.state
-
     def give_up(self, request: Request[Any]) -> None:
         """Cancel a request. If it was already sent, it may still take effect."""
         request.is_settled = True
@@ -262,7 +221,7 @@ class SessionCore:
 
     def opened(self, now_ms: int, ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS) -> None:
         """Start the handshake on a new connection, whose socket has this local and remote end."""
-        assert self._phase is Phase.DIALLING
+        assert self._phase is Phase.DIALLING and self.traffic.oldest_sent is None
         self.now_ms = self._handshake_ms = now_ms
         self._phase, self._ends = Phase.HANDSHAKING, ends
         if self.sibling is not None:
@@ -270,12 +229,12 @@ class SessionCore:
         # Resume with the granted timeout, so that a handshake whose reply is lost keeps it.
         traffic, timeout_ms = self.traffic, self.session.timeout_ms
         if self._is_unknown_everywhere:
-            traffic.last_zxid = 0
+            traffic.forget_zxid()
         self._seen_zxid = traffic.last_zxid
         traffic.out.append(
             encode_connect(0, timeout_ms, 0, OWN_RELAY, is_read_only=True)
             if self.settings.is_relay
-            else encode_connect(self._seen_zxid, timeout_ms, self.session.id, self._password)
+            else encode_connect(self._seen_zxid, timeout_ms, self.session.id, self.password)
         )
 
     def closed(self, reason: str, now_ms: int, *, by_node: bool = True) -> None:
@@ -302,7 +261,7 @@ class SessionCore:
             for frame in (
                 self._frames.receive(chunk)
                 if self.sibling is None
-                else self.sibling.hear(self._frames, chunk)
+                else self.sibling.receive(self._frames, chunk)
             ):
                 if self._phase is _READY or self._phase is Phase.AUTHENTICATING:
                     self._take_frame(frame)
@@ -498,6 +457,8 @@ class SessionCore:
             self._phase_due_ms = min(self._phase_due_ms, due_ms)
 
     def _set_state(self, state: State) -> None:
+        assert self.state is not State.CLOSED
+        assert (state is State.CONNECTED) == (self._phase is _READY)
         self.state = state
         self._states.append(state)
 
@@ -533,7 +494,7 @@ class SessionCore:
         """When a single cluster becomes a group, each hold begins with its session's lease."""
         if self.layout is None and self.sibling is None:
             for holder in self.lease_keeper.holders:
-                holder.own_until_ms = self.lease.until_ms
+                holder.set_own_lease(self.lease.until_ms)
 
     def _take_layout(self, layout: Layout | None) -> None:
         """Note what the node knows of the groups, or leave a node that is not of this one."""
@@ -541,13 +502,20 @@ class SessionCore:
             self.layout = layout
         elif objection := self.sibling.objection_to(layout):
             if self._is_new_session:  # nothing was done in it, and it is unknown elsewhere
-                self.session, self._password = Session(0, self.settings.timeout_ms), self._greeting
-                self.traffic.last_zxid = 0
+                self.session, self.password = (
+                    Session(0, self.settings.timeout_ms),
+                    self._initial_password,
+                )
+                self.traffic.forget_zxid()
                 self.lease.end()
             raise Reconnect(objection, retry_same_node=False)
         elif layout is not None:
             self.layout = layout
-            self.sibling.learn(layout)
+            self.last_failure = (
+                f"group {self.group}, {self.endpoint}: this call or an earlier one may wait for a "
+                "transaction; see quorate groups show"
+            )
+            self.sibling.on_layout(layout)
 
     # ---- sessions ------------------------------------------------------------------------------
 
@@ -569,22 +537,22 @@ class SessionCore:
         known = self.session.id
         if known and session_id != known:  # expired; some services silently start a new one
             self.session = Session(0, self.settings.timeout_ms)
-            if is_own_session(self._password):
+            if self.is_own:
                 # The cluster may have been restored. Reads cannot go back otherwise, because
                 # quorate's handshakes pass through the log.
-                self.traffic.last_zxid = 0
-            self._password = self._greeting
+                self.traffic.forget_zxid()
+            self.password = self._initial_password
             self._set_state(State.LOST)
             self.participants.end_session()
             self.lease.end()
             self.traffic.end_session()
             if self.sibling is not None:
-                self.sibling.lose()
+                self.sibling.report_loss()
         if not session_id:
             reason = "the session has expired" if known else "it refused a new session"
             self._drop(reason, retry_same_node=known != 0)
             return
-        self.session, self._password = Session(session_id, timeout_ms), password
+        self.session, self.password = Session(session_id, timeout_ms), password
         self._is_new_session = session_id != known
         self._keep_own_leases()  # it may be a group by now, where a handshake renews no hold
         self.lease.attached(
@@ -611,10 +579,11 @@ class SessionCore:
 
     def _restore(self) -> None:
         """Send what must precede other requests: credentials, watches and in-doubt probes."""
+        assert self._phase in (Phase.HANDSHAKING, Phase.AUTHENTICATING) and self.session.id
         self._phase = _READY
         self._ready_ms = self.now_ms
         traffic = self.traffic
-        self._knows_limits = not is_own_session(self._password)
+        self._knows_limits = not self.is_own
         if self._knows_limits:
             self._take_layout(None)
             traffic.refuse_unchanged()
@@ -632,7 +601,8 @@ class SessionCore:
 
     def _negotiate(self) -> None:
         """Ask for the hang-up timeout, which may be in force even if the reply never comes."""
-        asked_ms = self.lease.hangup_timeout_ms = self._hangup_timeout_ms or 0
+        asked_ms = self._hangup_timeout_ms or 0
+        self.lease.set_hangup_timeout(asked_ms)
         request = negotiate(asked_ms, self._ends)
         request.then = partial(self._on_negotiated, asked_ms)
         self._pending_replies += 1
@@ -645,7 +615,7 @@ class SessionCore:
             granted = Granted(0, self.settings.request_bytes_max, 0)
         self._take_layout(granted.layout)
         if asked_ms:
-            self.lease.hangup_timeout_ms = granted.hangup_timeout_ms
+            self.lease.set_hangup_timeout(granted.hangup_timeout_ms)
         self.traffic.request_bytes_max = granted.request_bytes_max
         # The reply to a transaction can be three and a half times as long as the request.
         self._frames.size_bytes_max = max(
@@ -655,6 +625,7 @@ class SessionCore:
         self._connect_if_restored()
 
     def _connect_if_restored(self) -> None:
+        assert self._pending_replies >= 0
         if not self._pending_replies:
             self._knows_limits = True  # and no write goes out ahead of a refusal of credentials
             if self.state is not State.CONNECTED:
@@ -667,3 +638,10 @@ class SessionCore:
             self._on_auth_result(error)
         else:
             self._connect_if_restored()
+
+
+def session_of(participant: Participant) -> SessionCore:
+    """The session that runs a participant, for a driver or router, which may also change it."""
+    core = participant.core
+    assert isinstance(core, SessionCore)
+    return core

@@ -151,15 +151,15 @@ class Shortcut:
         """Let the core count the requests up to this position as its own."""
         if at is self.start:
             return
-        core, traffic = self.core, self.core.traffic
-        traffic.xid, traffic.last_zxid = at.xid, at.zxid
-        traffic.numbering.skip_to(at.serial)
+        core = self.core
+        core.traffic.skip_to(at.xid, at.serial, at.zxid)
         if at.proof is not None:
             core.lease.prove(*at.proof)
         core.lease.note(at.sent_ms, at.heard_ms)
         core.note_exchange(at.sent_ms, at.heard_ms)
         for contender in at.holds:
             contender.resume()
+            core.participants.add(contender)
 
 
 def _is_malformed(request: Request[Any], code: int, frame: bytes) -> bool:

@@ -22,9 +22,8 @@ import struct
 from collections import deque
 from collections.abc import Iterator
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
-from quorate.client.core.effects import SessionSettings
 from quorate.client.core.in_doubt_writes import InDoubtWrites
 from quorate.client.core.lease import Lease
 from quorate.client.core.numbering import Numbering
@@ -43,9 +42,6 @@ from quorate.client.errors import (
 from quorate.errors import OutcomeUnknown, QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode, Xid, encode_request
-
-if TYPE_CHECKING:
-    from quorate.client.core.routing.siblings import Sibling
 
 MALFORMED: Final = (RemoteProtocolError, struct.error, ValueError, LookupError)
 """Exceptions raised by decoding a malformed reply."""
@@ -85,6 +81,14 @@ class Reconnect(Exception):
         self.retry_same_node = retry_same_node
 
 
+class SendHooks(Protocol):
+    """Lets a router insert requests ahead of others. ``routing/siblings.py`` documents these."""
+
+    def before_read(self, request: Request[Any]) -> None: ...
+    def before_ephemeral(self) -> None: ...
+    def on_disconnect(self) -> None: ...
+
+
 class Traffic:
     """All pending requests of one client.
 
@@ -102,28 +106,55 @@ class Traffic:
         lease: renewed by every successful write.
         out: frames to send.
         finished: (request, value, error), until the session collects them.
-        sibling: with a router, it sends a sync ahead of a read that needs one.
+        hooks: the router's; None on a single cluster.
     """
 
-    def __init__(self, settings: SessionSettings) -> None:
+    def __init__(
+        self,
+        lease: Lease,
+        exactly_once: bool | None,
+        timeout_ms: int,
+        outstanding_max: int,
+        request_bytes_max: int,
+        credentials: tuple[tuple[str, bytes], ...],
+    ) -> None:
         self.last_zxid = 0
-        self.credentials = [wire.auth(*claim).body for claim in settings.credentials]
-        self.numbering = Numbering(settings.exactly_once)
+        self.credentials = [wire.auth(*each).body for each in credentials]
+        self.numbering = Numbering(exactly_once)
         self.is_congested = self.expects_close = False
         self.out: list[bytes] = []
         self.finished: list[tuple[Request[Any], Any, QuorateError | None]] = []
-        self.request_bytes_max = settings.request_bytes_max
-        self.lease = Lease()
+        self.request_bytes_max = request_bytes_max
+        self.lease = lease
         self.has_ephemerals = False
-        self.sibling: Sibling | None = None
-        self._timeout_ms = settings.request_timeout_ms
-        self._outstanding_max = settings.outstanding_max
+        self.hooks: SendHooks | None = None
+        self._timeout_ms = timeout_ms
+        self._outstanding_max = outstanding_max
         self.xid = 0
         self._pings = self._ping_ms = 0  # how many are unanswered; none was sent before this time
         self._queue: deque[Request[Any]] = deque()
         self._sent: deque[Request[Any]] = deque()
         self._auths: deque[Request[Any]] = deque()  # answered out of order by some services
         self._in_doubt = InDoubtWrites()
+
+    def add_credentials(self, body: bytes) -> bool:
+        """Keep the body of an auth request for later connections; return whether it is new."""
+        if is_new := body not in self.credentials:
+            self.credentials.append(body)
+        return is_new
+
+    def forget_zxid(self) -> None:
+        """Let the next handshake accept a node whose state is older than what the client saw."""
+        self.last_zxid = 0
+
+    def adopt_ephemerals(self) -> None:
+        """Record that callers' ephemeral znodes may have moved here from another group."""
+        self.has_ephemerals = True
+
+    def skip_to(self, xid: int, serial: int, zxid: int) -> None:
+        """Continue after the requests that were sent and answered through ``shortcut.py``."""
+        self.xid, self.last_zxid = xid, zxid
+        self.numbering.skip_to(serial)
 
     # ---- what callers wait for -----------------------------------------------------------------
 
@@ -253,12 +284,10 @@ class Traffic:
                         return
                     if request.is_ephemeral and request.reply_to is None:
                         self.has_ephemerals = True
-                    if self.sibling is not None and (
-                        request.is_ephemeral or request.opcode == _CALL
-                    ):
-                        self.sibling.declare()
-                elif self.sibling is not None:
-                    self.sibling.precede(request)
+                    if self.hooks is not None and (request.is_ephemeral or request.opcode == _CALL):
+                        self.hooks.before_ephemeral()
+                elif self.hooks is not None:
+                    self.hooks.before_read(request)
                 self.send(request)
                 capacity -= 1
             queue.popleft()
@@ -353,8 +382,8 @@ class Traffic:
             self.finish(request, None, OutcomeUnknown(reason))
             raise
         if request.kind is _AUTH:
-            if request.then is None and refusal is None and request.body not in self.credentials:
-                self.credentials.append(request.body)
+            if request.then is None and refusal is None:
+                self.add_credentials(request.body)
         elif request.kind is not _WRITE:
             self.lease.note(request.sent_ms, now_ms)
         elif refusal is None:
@@ -373,8 +402,8 @@ class Traffic:
         """Requeue the unanswered requests of a lost connection, ahead of the queued ones."""
         self.out.clear()
         self._pings = 0
-        if self.sibling is not None:
-            self.sibling.forget_sync()
+        if self.hooks is not None:
+            self.hooks.on_disconnect()
         self.is_congested = self.expects_close = False
         self.numbering.interrupted(self._sent, self._queue)
         # Internal requests are dropped; the next connection creates its own.

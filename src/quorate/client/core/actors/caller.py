@@ -51,8 +51,8 @@ class Call:
     def __init__(self, ask: Ask, due_ms: int, then: Then) -> None:
         self.ask, self.due_ms, self.then = ask, due_ms, then
         self.route: Route | None = None
-        self.link: Link | None = None
-        self.written_to: Link | None = None
+        self.link: Link[Call] | None = None
+        self.written_to: Channel | None = None
         self.lost: dict[int, int] = {}
         self.obstacle, self.pause_ms = "", 1
 
@@ -88,7 +88,7 @@ class Caller:
         self._calls: dict[Call, None] = {}
         self._unplaced: dict[str, dict[Call, None]] = {}  # by a class that is not known yet
         self._routes: dict[tuple[str, int], Route] = {}
-        self._links: dict[str, Link] = {}
+        self._links: dict[str, Link[Call]] = {}
         self._actors: dict[tuple[str, str, int | None], Actor] = {}  # saves hashing their keys
         self._serial, self._is_looking = 0, False
 
@@ -230,7 +230,7 @@ class Caller:
             self.fail(call, CallFailed(f"{call}: {LOSSES_MAX} workers have ended during it"))
         elif route.address:
             if (link := self._links.get(route.address)) is None:
-                link = self._links[route.address] = Link(self, route.address)
+                link = self._links[route.address] = Link(self, self.store, route.address)
             if link.is_congested:
                 self._pause(call, f"{link.address} does not read")
                 return
@@ -269,7 +269,7 @@ class Caller:
                 call, "its worker's queue is full" if is_busy else "its partition is moving"
             )
 
-    def on_closed(self, link: Link, reason: str) -> None:
+    def on_closed(self, link: Link[Call], reason: str) -> None:
         """Send the calls of a closed connection again."""
         del self._links[link.address]
         for call in list(link.calls.values()):

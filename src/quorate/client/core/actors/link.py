@@ -3,42 +3,62 @@
 from __future__ import annotations
 
 import hmac
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import Final, Generic, Protocol, TypeVar
 
 from quorate.client.core.actors import wire
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Pipe, Stop
+from quorate.client.core.actors.store import Store
 from quorate.protocol.actor_layout import SECRET
-
-if TYPE_CHECKING:
-    from quorate.client.core.actors.caller import Call, Caller
 
 CONFIRM_MS: Final = 20
 SILENCE_MS: Final = 5_000
 """After this long without an awaited reply the link probes; after twice as long it closes."""
 
 
-class Link(wire.Channel):
+class Sendable(Protocol):
+    """What a link needs of a call. ``caller.Call`` documents the members."""
+
+    ask: wire.Ask
+    due_ms: int
+    written_to: wire.Channel | None
+
+
+C = TypeVar("C", bound=Sendable)
+
+
+class Sender(Protocol[C]):
+    """What a link needs of the ``Caller`` that opened it, which documents the members."""
+
+    id: str
+    own_workers: dict[str, Callable[[], wire.Channel]]
+
+    def fail(self, call: C, error: Exception) -> None: ...
+    def on_reply(self, call: C, reply: wire.Reply) -> None: ...
+    def on_closed(self, link: Link[C], reason: str) -> None: ...
+
+
+class Link(wire.Channel, Generic[C]):
     """Proves itself, carries calls, and counts the replies.
 
     Attributes:
         calls: those that wait for a reply, or for the handshake, by xid.
     """
 
-    def __init__(self, caller: Caller, address: str) -> None:
-        super().__init__(caller.host)
+    def __init__(self, caller: Sender[C], store: Store, address: str) -> None:
+        super().__init__(store.host)
         self.address = address
-        self.calls: dict[int, Call] = {}
+        self.calls: dict[int, C] = {}
         self._caller, self._secret = caller, b""
-        self._nonce = caller.host.unique(wire.NONCE_BYTES)
+        self._nonce = store.host.unique(wire.NONCE_BYTES)
         self.id = int.from_bytes(self._nonce[:7])
         self._heard = self._told = self._silences = 0
         self._is_confirming = self._is_listening = False
         self._stop_dialling: Stop | None = None
-        Fibers(self._refuse).advance(self._dial())
+        Fibers(self._refuse).advance(self._dial(store))
 
-    def _dial(self) -> Steps[None]:
-        store = self._caller.store
+    def _dial(self, store: Store) -> Steps[None]:
         yield store.sleep(0)
         self._secret = (yield from store.read_latest(SECRET)) or b""  # it may have been replaced
         if not self._secret:
@@ -60,13 +80,13 @@ class Link(wire.Channel):
         super().on_opened(pipe)
         self.put(wire.Hello(wire.PROTOCOL, self._caller.id, self._nonce))
 
-    def carry(self, call: Call) -> None:
+    def carry(self, call: C) -> None:
         """Send a call, now or after the handshake."""
         self.calls[call.ask.xid] = call
         if self.is_trusted:
             self._write(call)
 
-    def _write(self, call: Call) -> None:
+    def _write(self, call: C) -> None:
         ask = call.ask
         ask.heard = self._told = self._heard
         ask.left_ms = call.due_ms - self._host.now_ms()

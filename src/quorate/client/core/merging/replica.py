@@ -177,7 +177,7 @@ class ReplicaCore(Participant):
 
     def _tell(self) -> None:
         self._told_revision = self.ledger.revision
-        self.core.participants.changed[self] = None
+        self.scheduler.report(self)
         troubles = (str(self.refusal or self._remarked[0]), str(self.loss() or ""))
         self.remarks.extend(each for each in troubles if each and each not in self._remarked)
         self._remarked = troubles
@@ -254,7 +254,7 @@ class ReplicaCore(Participant):
     def _send(self) -> Steps[None]:
         ledger, delta = self.ledger, self.ledger.pending[0]
         request = self.exchange(wire.ADD, ledger.encoded(delta))
-        excess_bytes = len(request.body) + HEADS_BYTES_MAX - self.core.traffic.request_bytes_max
+        excess_bytes = len(request.body) + HEADS_BYTES_MAX - self.scheduler.request_bytes_max
         if excess_bytes > 0:
             self._why_lost = "they exceed the node's request_max"
             ledger.trim(delta, excess_bytes)  # or it would hold up all later ones, and a seal
@@ -286,7 +286,7 @@ class ReplicaCore(Participant):
         step, fields = (wire.ADD, {}) if ledger.joined else (wire.JOIN, ledger.state.fields)
         yield from self._ask(self.exchange(step, Delta(ledger.replica, lines=rows.encode(fields))))
         ledger.state.require_fields(ledger.committed)
-        ledger.delta_bytes = min(DELTA_BYTES, self.core.traffic.request_bytes_max // 4)
+        ledger.delta_bytes = min(DELTA_BYTES, self.scheduler.request_bytes_max // 4)
         yield from self._catch_up()
         if self._has_znode and ledger.joined:
             self._is_in_step = True

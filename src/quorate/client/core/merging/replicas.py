@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorate.client.core.effects import Effects
 from quorate.client.core.merging.replica import ReplicaCore
-from quorate.client.core.session import SessionCore
+from quorate.client.core.session import SessionCore, session_of
 from quorate.client.values import State
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.merging import Answer, Delta, encode_deltas
@@ -89,11 +89,12 @@ class Replicas:
         return taken
 
     def _relay(self, replica: ReplicaCore, pace: _Pace, now_ms: int) -> None:
-        core, ledger = replica.core, replica.ledger
+        core, ledger = session_of(replica), replica.ledger
         if core not in self._relays:
             settings = core.settings._replace(timeout_ms=RELAY_TIMEOUT_MS, is_relay=True)
             self._relays[core] = SessionCore(settings, core.rng, now_ms)
-            self._relays[core].traffic.credentials = list(core.traffic.credentials)
+            for credentials in core.traffic.credentials:
+                self._relays[core].add_credentials(credentials)
         if self._relays[core].state is not State.CONNECTED:
             return
         repeats, given = now_ms >= pace.repeat_ms, list[Delta]()

@@ -19,7 +19,7 @@ from quorate.client.core.requests import claim
 from quorate.client.core.routing.procedure import Pause, Procedure, Role, Send
 from quorate.client.core.routing.running import Running
 from quorate.client.core.routing.sessions import Sessions
-from quorate.client.core.session import SessionCore
+from quorate.client.core.session import SessionCore, session_of
 from quorate.client.errors import ClientClosed
 from quorate.client.values import State
 from quorate.errors import QuorateError
@@ -56,7 +56,7 @@ class Claims:
         if self._has_ephemerals:
             for _top, source, target in changes_between(old, new):
                 if source in mains and mains[source].traffic.has_ephemerals:
-                    sessions.main(target).traffic.has_ephemerals = True
+                    sessions.main(target).traffic.adopt_ephemerals()
                     self._on_moved(mains[source], sessions.main(target))
                     self._want(target)
         if new.version != old.version + 1:  # a shard may have left and come back
@@ -83,7 +83,7 @@ class Claims:
 
     def _place(self, participant: Participant) -> None:
         """Move a participant to the group that owns its path, if it is in another."""
-        sessions, old = self._sessions, participant.core
+        sessions, old = self._sessions, session_of(participant)
         group = sessions.followed.owner_of(participant.wire_parent) or sessions.entry_group
         if group == old.group or sessions.is_over or participant not in old.participants:
             return
@@ -93,7 +93,8 @@ class Claims:
         old.lease_keeper.check_lease()
         if participant in old.lease_keeper.holders:
             self._on_moved(old, new)
-        old.participants.hand_over(participant, new)
+        old.participants.hand_over(participant, new.participants)
+        new.expect_participants()
         if new.state is State.CLOSED:
             new.participants.end(new.failure or ClientClosed("the client was closed"))
         else:
@@ -117,9 +118,8 @@ class Claims:
             if core.lease.is_fresh(sessions.now_ms):
                 passwords = sessions.passwords
                 for participant in core.participants:
-                    participant.is_unclaimed = False
-                assert core.sibling is not None
-                core.sibling.leases.shorten(sessions.now_ms)
+                    participant.on_claim_sent()
+                sessions.by_core[core].leases.shorten(sessions.now_ms)
             request = claim(sessions.followed.version, passwords, [])
             (answer,) = yield [Send(group, Role.MAIN, request)]
             if isinstance(answer, ClientClosed):

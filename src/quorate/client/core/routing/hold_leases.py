@@ -10,17 +10,15 @@ Invariant: a hold ends with its own lease, and with its session's unless it wait
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.participant import RETRY_MS
 from quorate.client.core.requests import claim
+from quorate.client.core.session import SessionCore
 from quorate.errors import QuorateError
 from quorate.protocol.groups import Presence
-
-if TYPE_CHECKING:
-    from quorate.client.core.contender import ContenderCore
-    from quorate.client.core.session import SessionCore
 
 _HEADS_BYTES: Final = 256
 
@@ -29,7 +27,8 @@ class HoldLeases(LeaseKeeper):
     """Takes the place of a session's keeper. One probe asks for all holds that fit a request."""
 
     def __init__(self, core: SessionCore) -> None:
-        super().__init__(core)
+        super().__init__(core, core.traffic)
+        self._participants = core.participants
         self.holders = core.lease_keeper.holders
         self._rested_ms = self._earliest_ms = 0
         self._newest: ContenderCore | None = None
@@ -45,9 +44,9 @@ class HoldLeases(LeaseKeeper):
     def shorten(self, now_ms: int) -> None:
         """Let no lease outlast this session's timeout, which another group or node may have cut."""
         core, self._newest = self._core, None
-        for each in core.participants:
+        for each in self._participants:
             if not each.is_unclaimed:
-                each.own_until_ms = min(each.own_until_ms, now_ms + core.lease.span_ms)
+                each.set_own_lease(min(each.own_until_ms, now_ms + core.lease.span_ms))
 
     def due_ms(self, *, is_connected: bool) -> int:
         """When ``check_lease`` or ``renew`` is due, if there are holders."""
@@ -64,7 +63,7 @@ class HoldLeases(LeaseKeeper):
         for holder in [each for each in self.holders if core.now_ms >= each.until_ms]:
             holder.lose("the service did not confirm the session in time")
             assert core.sibling is not None
-            core.sibling.lose()
+            core.sibling.report_loss()
 
     @property
     def _renewal_due_ms(self) -> int:
@@ -81,7 +80,7 @@ class HoldLeases(LeaseKeeper):
         if self._probe_ms is not None:
             return False
         asked: list[ContenderCore] = []
-        room_bytes = core.traffic.request_bytes_max - _HEADS_BYTES
+        room_bytes = self._traffic.request_bytes_max - _HEADS_BYTES
         for holder in sorted(self.holders, key=lambda each: each.own_until_ms):
             room_bytes -= 4 + len(holder.wire_path)
             if room_bytes > 0 or not asked:
@@ -89,7 +88,7 @@ class HoldLeases(LeaseKeeper):
         self._probe_ms = core.now_ms
         probe = claim(0, [], [holder.wire_path for holder in asked])
         probe.then = partial(self._on_found, asked)
-        core.traffic.send(probe)  # ahead of the queue, which may be long
+        self._traffic.send(probe)  # ahead of the queue, which may be long
         return True
 
     def _on_found(
@@ -109,6 +108,6 @@ class HoldLeases(LeaseKeeper):
             if presence == Presence.GONE:
                 holder.lose("its znode was deleted")
             elif presence == Presence.OWN and holder.core is core:
-                holder.own_until_ms = max(holder.own_until_ms, sent_ms + core.lease.span_ms)
+                holder.set_own_lease(max(holder.own_until_ms, sent_ms + core.lease.span_ms))
             else:
                 self._rested_ms = core.now_ms + min(RETRY_MS, core.lease.span_ms // 16)

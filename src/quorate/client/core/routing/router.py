@@ -248,9 +248,8 @@ class Router:
         """Handle timeouts and pings. Due at ``deadline_ms``; an earlier call is harmless."""
         self._sessions.now_ms = now_ms
         for core in self.cores:
-            assert core.sibling is not None
             core.tick(now_ms)
-            core.sibling.free()
+            self._sessions.by_core[core].free()
             self.touch(core)
         self._sessions.tick()
         self._states += self._sessions.report_unreached()
@@ -305,8 +304,7 @@ class Router:
         if (due_ms := core.deadline_ms) is None:
             self._deadlines.pop(core, None)
         else:
-            assert core.sibling is not None
-            self._deadlines[core] = core.sibling.look_ms(due_ms)
+            self._deadlines[core] = self._sessions.by_core[core].look_ms(due_ms)
         if core.lease_keeper.holders or core.traffic.has_ephemerals or self._dispatch.anchors:
             self._note_anchor(core)
         if core.participants.is_misplaced or core.participants.wants_claim:
@@ -340,8 +338,7 @@ class Router:
 
     def _on_lapse(self, core: SessionCore) -> None:
         """Ephemeral znodes have expired on their way to this session: like a session's end."""
-        assert core.sibling is not None
-        core.sibling.lose()
+        self._sessions.by_core[core].report_loss()
         self._states += (State.LOST, self._sessions.state)
 
     def _note_anchor(self, core: SessionCore) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.client.core.routing.procedure import Role
-from quorate.client.core.routing.siblings import Sibling, Siblings, nodes_in
+from quorate.client.core.routing.siblings import Siblings, nodes_in
 from quorate.client.core.session import SessionCore
 from quorate.client.values import State
 from quorate.protocol.directory import NOWHERE
@@ -24,7 +24,6 @@ class Sessions(Siblings):
     def __init__(self, entry: SessionCore, layout: Layout, now_ms: int) -> None:
         super().__init__(layout, now_ms)
         self.entry, self.entry_group = entry, layout.group
-        self.cores.append(entry)
         # Other addresses that the program gave may be of other groups, which would report the
         # session as expired.
         listed = nodes_in(layout.directory.get(layout.group, NOWHERE).hosts)
@@ -41,7 +40,7 @@ class Sessions(Siblings):
         self._retired_passwords: list[bytes] = []  # the latest first
         self._unreached: dict[SessionCore, int] = {}  # with ephemerals to claim, and since when
         self._cut_off_ms: int | None = None
-        Sibling(self, entry, layout.group, Role.MAIN).learn(layout)
+        self.add(entry, layout.group, Role.MAIN)
         self.touched[entry] = None
 
     def main(self, group: int) -> SessionCore:
@@ -62,14 +61,13 @@ class Sessions(Siblings):
         if group == OWN_GROUP:
             return self.session_for(self.entry_group, role)
         entry, nodes = self.entry, self.nodes_of(group)
-        settings = entry.settings._replace(endpoints=nodes)
+        settings = entry.settings._replace(
+            endpoints=nodes, request_bytes_max=entry.traffic.request_bytes_max
+        )
         core = by_group[group] = SessionCore(settings, entry.rng, self.now_ms)
-        self.cores.append(core)
-        Sibling(self, core, group, role)
-        core.traffic.credentials = list(entry.traffic.credentials)
-        core.traffic.request_bytes_max = entry.traffic.request_bytes_max
-        reason = "no node has answered yet" if nodes else "it has no valid address yet"
-        core.last_failure = f"group {group}: {reason}"
+        self.add(core, group, role)
+        for body in entry.traffic.credentials:
+            core.add_credentials(body)
         if self.is_over:
             core.end()
         core.tick(self.now_ms)

@@ -10,7 +10,7 @@ Invariants:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from quorate.client.address import parse_hosts
 from quorate.client.core.frames import Frames
@@ -18,6 +18,7 @@ from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.requests import Kind, Request, claim, sync
 from quorate.client.core.routing.hold_leases import HoldLeases
 from quorate.client.core.routing.procedure import Role
+from quorate.client.core.session import SessionCore
 from quorate.client.core.traffic import Reconnect
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.directory import NOWHERE, Directory, merged
@@ -25,9 +26,6 @@ from quorate.protocol.groups import TRANSACTION_AGE_MS_MAX
 from quorate.protocol.jute import INT
 from quorate.protocol.shards import Layout
 from quorate.protocol.zookeeper import OpCode, Xid
-
-if TYPE_CHECKING:
-    from quorate.client.core.session import SessionCore
 
 SYNC_PATH: Final = b"/zookeeper"
 """Every group has it."""
@@ -51,6 +49,7 @@ class Siblings:
         directory: the newest addresses in those.
         given: by group, an address that the program gave and that the directory did not have.
         cores: all sessions, in the order in which they were opened.
+        by_core: the ``Sibling`` of each of those sessions.
         followed: the map that requests, watches and participants have followed.
         news: how often any session has heard something.
         milestones: rises with the news by which programs order their steps: of a commit across
@@ -68,9 +67,16 @@ class Siblings:
         self.directory: Directory = {}
         self.given: dict[int, tuple[Endpoint, ...]] = {}
         self.cores: list[SessionCore] = []
+        self.by_core: dict[SessionCore, Sibling] = {}
         self.news = self.milestones = self.expiries = 0
         self.touched: dict[SessionCore, None] = {}
         self.lost: list[SessionCore] = []
+
+    def add(self, core: SessionCore, group: int, role: Role) -> None:
+        """Register a session, which reports to its new ``Sibling`` from now on."""
+        self.cores.append(core)
+        sibling = self.by_core[core] = Sibling(self, core, group, role)
+        core.join_router(sibling, sibling.leases)
 
     def hosts_of(self, group: int) -> str:
         """The addresses of a group; empty while it has none."""
@@ -89,9 +95,8 @@ class Siblings:
             if (own := layout.directory.get(layout.group)) and not directory[layout.group].version:
                 directory[layout.group] = own
         self.directory = directory
-        for core in self.cores:
-            assert core.sibling is not None
-            core.sibling.follow_directory()
+        for sibling in self.by_core.values():
+            sibling.follow_directory()
 
 
 class Sibling:
@@ -104,8 +109,7 @@ class Sibling:
         self._synced_news = 0  # of the others, when it sent its last sync
         self._hosts: str | None = None
         self._declared = self._declaring = 0  # session ids
-        core.lease_keeper = self.leases = HoldLeases(core)
-        core.sibling = core.traffic.sibling = self
+        self.leases = HoldLeases(core)
 
     def touch(self) -> None:
         """Have the router collect the session's effects."""
@@ -113,14 +117,14 @@ class Sibling:
         siblings.touched[self._core] = None
         siblings.now_ms = max(siblings.now_ms, self._core.now_ms)
 
-    def lose(self) -> None:
+    def report_loss(self) -> None:
         """Report that writes can no longer rely on this session's holds."""
         if self.role is Role.MAIN:
             self._siblings.lost.append(self._core)
             self._siblings.expiries += 1
             self.touch()
 
-    def declare(self) -> None:
+    def before_ephemeral(self) -> None:
         """Ahead of a session's first ephemeral znode, tell the group that it may move those."""
         session_id = self._core.session.id
         if session_id not in (self._declared, self._declaring):
@@ -166,15 +170,11 @@ class Sibling:
             return f"it belongs to group {layout.group}; check --groups"
         return ""
 
-    def learn(self, layout: Layout) -> None:
+    def on_layout(self, layout: Layout) -> None:
         """Keep the newer map and addresses."""
         siblings, core = self._siblings, self._core
         self._connected_ms = core.now_ms
         self.leases.shorten(core.now_ms)
-        core.last_failure = (
-            f"group {self.group}, {core.endpoint}: this call or an earlier one may wait for a "
-            "transaction; see quorate groups show"
-        )
         former = siblings.told.pop(core, None)
         siblings.told[core] = layout
         # Not the newest ever: after a restore of all groups, versions go back and are used again.
@@ -197,7 +197,7 @@ class Sibling:
 
     # ---- reads that see what the client has seen -----------------------------------------------
 
-    def hear(self, frames: Frames, chunk: bytes) -> list[bytes]:
+    def receive(self, frames: Frames, chunk: bytes) -> list[bytes]:
         """Return the frames that a chunk completes; all but the replies to pings are news."""
         self.touch()
         received = frames.receive(chunk)
@@ -213,7 +213,7 @@ class Sibling:
         """Whether another session has heard news since the last sync here."""
         return self._siblings.news - self._own_news != self._synced_news
 
-    def precede(self, request: Request[Any]) -> None:
+    def before_read(self, request: Request[Any]) -> None:
         """Send a sync, if the request that is sent next needs one."""
         if request.kind is _READ and self.needs_sync() and request.opcode != _CLAIM:
             self._synced_news = self._siblings.news - self._own_news
@@ -222,7 +222,7 @@ class Sibling:
                 barrier.then = _insist
                 self._core.traffic.send(barrier)
 
-    def forget_sync(self) -> None:
+    def on_disconnect(self) -> None:
         """The connection is gone, perhaps before the node has seen the last sync."""
         self._synced_news, self._declaring = -1, 0
 
