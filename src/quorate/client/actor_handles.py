@@ -1,4 +1,4 @@
-"""What callers hold: the handles of both clients, and those within a method."""
+"""Proxies for calling actors, from either client or from within another actor's method."""
 
 from __future__ import annotations
 
@@ -40,19 +40,22 @@ TIMEOUT_MS: Final = 30_000
 
 
 class Running(Protocol):
-    """The method that a task belongs to, in a worker whose client has this ``caller``."""
+    """The actor method that the current task runs in a worker. ``caller`` sends its calls."""
 
     caller: Caller
 
     def future(self) -> Any:
-        """Something that the task can await."""
+        """Create a future that the method's task can await."""
 
     def call(self, stub: Stub, asked: bytes, then: Callable[[Any], None]) -> Stop:
-        """Begin a call; a command's call of a command joins its transaction."""
+        """Start a call from this method; return a function that cancels it.
+
+        If both methods are commands, they commit in one transaction. ``then`` gets the outcome.
+        """
         ...
 
     def send(self, kind: str, key: str, asked: bytes) -> bool:
-        """Send a message with its save; False if it has none."""
+        """Queue a message to commit with the running command; return False if no command runs."""
         ...
 
 
@@ -60,7 +63,7 @@ RUNNING: Final[ContextVar[Running | None]] = ContextVar("quorate's running metho
 
 
 class Scope(NamedTuple):
-    """A client's engine, and its chroot."""
+    """The client through which a handle calls: its engine and its chroot."""
 
     engine: Engine | BlockingEngine
     root: str
@@ -108,7 +111,7 @@ class Handle:
 
 
 class Target(NamedTuple):
-    """Where the calls of a handle go."""
+    """The actor that a handle calls (class name and key), through which client, and the timeout."""
 
     scope: Scope | Running
     kind: str
@@ -117,7 +120,7 @@ class Target(NamedTuple):
 
 
 class Stub:
-    """One method of a handle."""
+    """A callable that invokes one method of one remote actor."""
 
     __slots__ = ("method", "target")
 
@@ -129,7 +132,7 @@ class Stub:
         return f"<{self.target.kind}({self.target.key!r}).{self.method.name}>"
 
     def encode(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
-        """The call as it is sent. Raises UsageError."""
+        """Encode a call of this method; raise ``UsageError`` for invalid or too large arguments."""
         asked = self.method.encode(args, kwargs)
         if len(asked) > ASKED_BYTES_MAX:
             raise UsageError(
@@ -143,7 +146,7 @@ class Stub:
         return self._call(self.encode(args, kwargs))
 
     def begin(self, caller: Caller, asked: bytes, then: Then) -> Stop:
-        """Begin a call that joins no transaction."""
+        """Start a call outside any transaction; return a function that cancels it."""
         (_, kind, key, timeout_ms), is_query = self.target, self.method.is_query
         call = caller.call(kind, key, asked, then, is_query=is_query, timeout_ms=timeout_ms)
         return partial(caller.cancel, call)
@@ -163,7 +166,7 @@ class Stub:
 
 
 class BlockingStub(Stub):
-    """One method of a blocking handle."""
+    """A callable that invokes one method of one remote actor, and blocks for the result."""
 
     __slots__ = ()
 
@@ -181,7 +184,7 @@ class BlockingStub(Stub):
 
 
 class ActorHandle(Handle, Generic[A]):
-    """An actor, for the blocking client. Its methods also work by name, without their types."""
+    """A blocking proxy for an actor. ``handle.deposit(5)`` works too, but is not type-checked."""
 
     def _stub(self, method: Method) -> BlockingStub:
         return BlockingStub(self, method)
@@ -214,7 +217,10 @@ class ActorHandle(Handle, Generic[A]):
 
 
 def blocking_handle(scope: Scope, key: str, cls: type[A], timeout_ms: float) -> ActorHandle[A]:
-    """A handle for the blocking client. The class may have its own ``call`` or ``send``."""
+    """Create an actor's proxy for the blocking client.
+
+    If the actor has a method ``call`` or ``send``, that is used unless a function is passed first.
+    """
     handle: ActorHandle[A] = ActorHandle(scope, key, cls, timeout_ms)
     methods = vars(handle)["_interface"].methods
     for name in ("call", "send"):
@@ -229,7 +235,7 @@ def _dispatch(own: Stub, general: Callable[..., Any], /, *args: Any, **kwargs: A
 
 
 def handle_of(scope: Scope, key: str, cls: type, timeout_ms: float) -> Any:
-    """The handle that suits a client."""
+    """Create an actor's proxy: awaitable for the asyncio client, blocking for the blocking one."""
     if isinstance(scope.engine, Driver):
         return Handle(scope, key, cls, timeout_ms)
     return blocking_handle(scope, key, cls, timeout_ms)
@@ -238,7 +244,7 @@ def handle_of(scope: Scope, key: str, cls: type, timeout_ms: float) -> Any:
 def message_of(
     stub: Stub, args: Sequence[Any], kwargs: Mapping[str, Any]
 ) -> tuple[str, str, bytes]:
-    """The class, the key and the call of a message. Raises UsageError."""
+    """Encode a message to an actor as (class name, key, call); raise ``UsageError`` for a query."""
     if stub.method.is_query:
         raise UsageError(f"{stub.method.title} is a query, and nobody would get its result")
     return stub.target.kind, stub.target.key, stub.encode(args, kwargs)
@@ -247,7 +253,7 @@ def message_of(
 def posting(
     stub: object, scope: Scope, args: Sequence[Any], kwargs: Mapping[str, Any]
 ) -> Callable[[Driver], Coroutine[Any, Any, None]]:
-    """The work of ``client.send``."""
+    """Encode a message for ``Client.send``; return a coroutine function that saves it durably."""
     if not isinstance(stub, Stub):
         raise UsageError(
             f"send takes a command of a handle, uncalled, and then its arguments; not {stub!r}"
@@ -257,7 +263,7 @@ def posting(
 
     async def post(driver: Driver) -> None:
         host = host_of(driver, scope.root)
-        # Within a command it goes with the save, or every run of that command would send it.
+        # A command's message commits with its state, or each retry of the command would send it.
         if not (running and running.caller is host.caller and running.send(*message)):
             await host.post(*message, due_ms)
 
@@ -277,6 +283,6 @@ async def _answer(future: Any, stop: Stop) -> bytes:
 
 def _resolve(future: Any, outcome: object) -> None:
     if outcome is None:
-        future.cancel()  # passes the command's ``except Exception``
+        future.cancel()  # unlike an error, the command's ``except Exception`` cannot catch this
     elif not future.done():
         future.set_result(outcome)

@@ -1,4 +1,4 @@
-"""The core's ``Host`` on a client's driver, in its event loop or in its thread."""
+"""Gives the pure code of actors its clocks, timers, requests and connections, from a driver."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ logger: Final = logging.getLogger("quorate.actors")
 
 
 class _Callback:
-    """Stands for the future of a request or an inbox."""
+    """Looks like a future to the driver, but passes each result or error straight to ``then``."""
 
     __slots__ = ("set_exception", "set_result")
 
@@ -42,12 +42,12 @@ class _Callback:
 
 
 class DriverHost:
-    """One for each client that uses actors.
+    """Performs I/O for the pure code of actors, on a client's driver. A client has at most one.
 
     Attributes:
-        ahead_ms: what the fixture has added to the date.
-        held_ms: the date at which the fixture holds the clock; 0 while it runs.
-        on_closed: to be called when the client is closed.
+        ahead_ms: how far a test has advanced the wall clock.
+        held_ms: the date at which a test has frozen the wall clock; 0 while the clock runs.
+        on_closed: callbacks that get the reason when the client closes.
     """
 
     def __init__(self, driver: Driver, root: str) -> None:
@@ -68,36 +68,36 @@ class DriverHost:
                 call(cast("Exception", self.caller.failure))
 
     def date_ms(self) -> int:
-        """The wall clock."""
+        """The wall clock, which a test may advance or freeze, in milliseconds since 1970."""
         return self.held_ms or self._driver.wall_ms() + self.ahead_ms
 
     def later(self, delay_ms: int, call: Callable[[], object]) -> Stop:
-        """Call this after a delay; with 0, after the current event, and for certain."""
+        """Schedule ``call``; return a function that cancels it, unless the delay was 0."""
         if delay_ms > 0:
             return self._loop.call_later(delay_ms / 1000, call).cancel
         self._loop.call_soon(call)
         return _nothing
 
     def submit(self, request: Request[Any], then: Callable[[Any], None]) -> None:
-        """Send a request."""
+        """Send a request to the cluster; call ``then`` with its result or error."""
         request.future = _Callback(then)
         self._driver.submit(request)
 
     def enter(self, participant: Participant) -> None:
-        """Start a participant."""
+        """Start a participant, such as a lock's contender, without waiting for it."""
         self._driver.detach(participant)
 
     def leave(self, participant: Participant) -> None:
-        """Release a participant, but not from within the driver's turn."""
+        """Make a participant release or stop waiting; deferred, to keep out of a running turn."""
         self._loop.call_soon(partial(self._driver.abandon, participant))
 
     def watch(self, inbox: WatchInbox, path: str, wake: Callable[[], None]) -> Request[None]:
-        """Register an inbox."""
+        """Have ``wake`` called when ``inbox`` gets events; return the watch's request, unsent."""
         inbox.waiter = _Callback(lambda _: wake())
         return self._driver.front.watch(inbox, path)
 
     def unwatch(self, inbox: WatchInbox) -> None:
-        """Unregister an inbox."""
+        """End the watch that fills ``inbox``."""
         self._driver.forget(inbox)
 
     def dial(self, address: str, end: End) -> Stop:
@@ -112,7 +112,7 @@ class DriverHost:
         logger.warning("%s", text, exc_info=error)
 
     async def run(self, steps: Steps[T], due_ms: int | None, what: str) -> T:
-        """Wait for steps of the core that may be abandoned."""
+        """Run a generator of I/O steps to its result; abandon it on timeout or cancellation."""
         future, driver = self._loop.create_future(), self._driver
 
         def end(outcome: object) -> None:
@@ -140,7 +140,7 @@ class DriverHost:
         return cast("T", outcome)
 
     async def post(self, kind: str, key: str, asked: bytes, due_ms: int | None) -> None:
-        """Put a message into an inbox."""
+        """Save the encoded call ``asked`` as a znode in the inbox of the actor ``kind(key)``."""
         store, what = self.caller.store, f"send to {kind}({key!r})"
         letter = records.encode(records.Letter(self.unique(12).hex(), asked, self.date_ms()))
         for is_last in (False, True):
@@ -159,7 +159,7 @@ class DriverHost:
 
 
 class _Dialling:
-    """Takes the driver's place for a connection to a worker."""
+    """Forwards the events of a connection with a worker to ``end``, which speaks the protocol."""
 
     open_socket: Callable[[], socket.socket] | None = None
 
@@ -183,7 +183,7 @@ class _Dialling:
 
 
 def host_of(driver: Driver, root: str) -> DriverHost:
-    """The host of a client, in its loop."""
+    """Return the client's ``DriverHost``, created at first use. Call it on the client's loop."""
     if driver.actors is None:
         driver.actors = DriverHost(driver, root)
     host: DriverHost = driver.actors

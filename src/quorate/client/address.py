@@ -48,7 +48,7 @@ def parse_hosts(
 
 
 def _parse_endpoint(text: str, default_port: int) -> Endpoint:
-    """``host``, ``host:port``, ``[::1]:port`` or ``::1``."""
+    """Parse ``host``, ``host:port``, ``[::1]:port`` or ``::1``."""
     host, colon, port = map(str.strip, text.rpartition(":"))
     is_bare_ipv6 = ":" in host and not text.startswith("[")
     if not colon or text.endswith("]") or is_bare_ipv6:
@@ -108,7 +108,7 @@ def milliseconds(name: str, value: object, least: int = 1) -> int:
 
 
 def positive(name: str, value: object) -> int:
-    """Validate a count."""
+    """Return ``value`` if it is a positive 32-bit integer; otherwise raise ``UsageError``."""
     if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= NUMBER_MAX:
         raise UsageError(f"{name} is a whole number from 1 to {NUMBER_MAX:,}, not {value!r}")
     return value

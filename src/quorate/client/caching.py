@@ -36,7 +36,7 @@ class Caching:
             raise ClientClosed(f"the cache of {shown_path(self._path)} is closed; make another one")
 
     async def read(self, due_ms: int | None, driver: Driver) -> Znode | None:
-        """Read through the core."""
+        """Read the znode when there is no valid copy, starting the cache's core if necessary."""
         core = self.core
         if core is None or driver is not self._driver:
             core = CacheCore(self._path, root=self._root, note=driver.own_note())
@@ -65,7 +65,7 @@ class Caching:
         return answer
 
     def close(self) -> None:
-        """Let go without waiting. Any thread may call this, and so may the garbage collector."""
+        """Close the cache without waiting. Safe in any thread, and in the garbage collector."""
         self._is_closed = True
         core, driver = self.core, self._driver
         if core is not None and driver is not None and not driver.is_forked:

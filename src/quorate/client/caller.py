@@ -1,6 +1,6 @@
-"""The task that runs the block of a lock: it is cancelled when the hold is lost.
+"""Cancels the task inside ``async with lock`` if the lock is lost; checks users' functions.
 
-This follows ``asyncio.timeout``, so that a cancellation from outside is never taken for ours.
+Cancellations are counted as in ``asyncio.timeout``, so one from outside is never mistaken for ours.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from quorate.errors import UsageError
 T = TypeVar("T")
 
 CALLS_OVERLAP: bool = True
-"""A caller can make a call before its last one has returned."""
+"""Whether one caller can have several calls in progress, as with ``asyncio.gather``."""
 
 
 def current() -> object:
-    """Identifies the caller."""
+    """The current task, which identifies the caller."""
     return asyncio.current_task()
 
 
 def checked_work(result: Awaitable[T], name: str = "work") -> Awaitable[T]:
-    """Check what a caller's function has returned."""
+    """Return the result of a user's function; raise ``UsageError`` unless it is awaitable."""
     found: object = result
     if not inspect.isawaitable(found):
         raise UsageError(f"{name} must be an `async def`; for a plain function use connect_sync")
@@ -35,7 +35,7 @@ def checked_work(result: Awaitable[T], name: str = "work") -> Awaitable[T]:
 
 
 def check_decorated(function: Callable[..., object]) -> None:
-    """Check what a lock decorates."""
+    """Raise ``UsageError`` unless the function that a lock decorates is a coroutine function."""
     if not inspect.iscoroutinefunction(function):
         raise UsageError(
             f"this lock decorates an `async def` without `yield`, not {function!r}; "
@@ -47,7 +47,7 @@ class Interruption:
     """Cancels the current task if a hold is lost before ``end``.
 
     Attributes:
-        was_sure_at_exit: the block ended with a sure hold, which was then kept for its threads.
+        was_sure_at_exit: the block has left threads running, and still had its hold when it exited.
     """
 
     def __init__(self, hold: Hold) -> None:
@@ -63,14 +63,14 @@ class Interruption:
             self._has_cancelled = self._task.cancel("the hold was lost")
 
     def end(self, error: BaseException | None) -> bool:
-        """Stop interrupting; return whether the block's error is this cancellation alone."""
+        """Stop watching the hold; return whether ``error`` is a cancellation by its loss alone."""
         task, self._task = self._task, None
         if task is None or not self._has_cancelled:
             return False
         return task.uncancel() <= self._cancelling and isinstance(error, asyncio.CancelledError)
 
     def give_up(self) -> None:
-        """Release without waiting, because the exit was cancelled. A begun release goes on."""
+        """After a cancelled exit: release in the background, once the block's threads end."""
         if self._calls.is_open:
             hold = self._hold
             if (running := self._calls.end()) is None:
@@ -79,7 +79,7 @@ class Interruption:
                 running.add_done_callback(lambda _: hold.engine.abandon(hold.contender))
 
     async def wait_for_threads(self) -> None:
-        """Keep others out while a thread runs on that the block has stopped waiting for."""
+        """Delay the release, by at most a lease, while cancelled executor calls still run."""
         running = self._calls.end()
         hold = self._hold
         if running is None or hold.engine.is_forked:

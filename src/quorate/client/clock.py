@@ -30,7 +30,7 @@ class _WithWallJumps:
 
 
 def clock_of(platform: str) -> Callable[[], int]:
-    """A clock that counts a suspend, as the session's timeout does and ``time.monotonic`` not."""
+    """Choose a monotonic clock that runs on during a system suspend; it returns nanoseconds."""
     name = {"linux": "CLOCK_BOOTTIME", "darwin": "CLOCK_MONOTONIC"}.get(platform, "")
     if hasattr(time, name):
         return partial(time.clock_gettime_ns, getattr(time, name))
@@ -41,5 +41,5 @@ _now_ns = clock_of(sys.platform)
 
 
 def now_ms() -> int:
-    """The time since an arbitrary moment."""
+    """Monotonic time that includes system suspends, from an arbitrary origin, in milliseconds."""
     return _now_ns() // 1_000_000

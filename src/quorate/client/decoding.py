@@ -15,11 +15,11 @@ from quorate.errors import UsageError
 T = TypeVar("T")
 
 REASON_MAX: Final = 500
-"""Characters of a decoder's error in the log; it may quote the whole value."""
+"""How much of a decoder's error is logged, as it may quote the whole value; in characters."""
 
 
 class Reading(NamedTuple, Generic[T]):
-    """A value, the data that it came from (None for the default), and the last write seen."""
+    """The last valid value, its bytes (None for the default), and the latest write's zxid."""
 
     value: T
     data: bytes | None = None
@@ -42,7 +42,7 @@ class Decoding(Generic[T]):
         self._decode = _json_as(kind) if decode is None else decode
 
     def after(self, last: Reading[T], znode: Znode | None) -> Reading[T]:
-        """The reading that follows ``last``. A bad value is logged, and changes nothing."""
+        """Decode a znode that was just read. Log invalid data, and keep the value of ``last``."""
         if znode is None:
             return self.missing
         zxid = znode.stat.mzxid

@@ -1,4 +1,4 @@
-"""What the connections of both clients share: addresses, messages, and what a fork leaves."""
+"""Helpers for the connections of both clients: addresses, error texts, and sockets after a fork."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CLOSED_BY_NODE: Final = "it closed the connection"
 CLOSED_IN_HANDSHAKE: Final = f"{CLOSED_BY_NODE} during the TLS handshake"
 
 READ_BYTES: Final = 1 << 16
-"""From 128 KiB on, the C library maps and unmaps memory for the buffer of every read."""
+"""The size of one socket read. From 128 KiB on, malloc would map and unmap memory for each."""
 
 
 class SrvName(Endpoint):
@@ -31,7 +31,7 @@ class SrvName(Endpoint):
 
 
 def literal_address(host: str, port: int) -> list[tuple[str, int]]:
-    """The host as a list of one address and port; empty if it is a name."""
+    """Return ``[(host, port)]`` if ``host`` is an IP address, or ``[]`` if it must be resolved."""
     try:
         return [(str(ipaddress.ip_address(host)), port)]
     except ValueError:
@@ -55,6 +55,9 @@ def error_text(error: Exception) -> str:
 
 
 def replace_descriptor(descriptor: int) -> None:
-    """Let go of a parent's socket. Closing it through its owner would change the parent's epoll."""
+    """In a forked child, drop an inherited socket by putting a dummy socket at its descriptor.
+
+    Closing it through asyncio would unregister it from the epoll set, which the parent shares.
+    """
     with suppress(OSError), socket.socket(socket.AF_UNIX) as unconnected:
         os.dup2(unconnected.fileno(), descriptor, inheritable=False)

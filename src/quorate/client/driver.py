@@ -1,11 +1,14 @@
-"""What both clients do around ``core``: its effects, its timer, and the waits of callers.
+"""The I/O around the pure session state machine (the *core*), shared by both clients.
 
-A driver passes events to the core and performs the core's effects. It runs on an event loop, of
-which it needs futures and timers only. ``engine.py`` gives it asyncio's loop and connections;
-``sync/thread_driver.py`` gives it a loop in a thread of its own.
+A driver passes events to the core. In a *turn* it then performs the core's effects: it connects,
+sends bytes, wakes callers and sets the timer. Of its event loop it needs only futures and timers.
+``engine.py`` gives it asyncio's loop; ``sync/thread_driver.py`` gives it one in a thread.
 
-If the first session finds itself in a group, a router takes the calls from then on. The driver then
-keeps a connection for each of the router's cores, on the same loop and with one timer.
+A *participant* is the state machine of one use of a recipe, such as a contender for a lock. An
+*inbox* queues the events of a watch, or state changes. ``due_ms`` is a deadline on ``now_ms``.
+
+If the cluster turns out to be one of several groups, a router takes all further calls. The driver
+then keeps a connection for each of the router's cores, on the same loop and with one timer.
 """
 
 from __future__ import annotations
@@ -59,7 +62,7 @@ STATES_MAX: Final = 1_000
 """Maximum number of unread state changes per iterator; the oldest are dropped first."""
 
 CLOCK_CHECK_MS: Final = 100
-"""How often a holder reads the clock. The event loop's timers stand still during a suspend."""
+"""How often leases are checked while a lock is held, since timers stop during a system suspend."""
 
 FORKED: Final = (
     "this client, hold or iterator was opened before a fork and belongs to the parent process; "
@@ -74,46 +77,46 @@ class Loop(Protocol):
         """Make a future that one coroutine can await."""
 
     def call_soon(self, callback: Callable[[], object], /) -> object:
-        """Call this after the current callback."""
+        """Schedule a callback to run after the current one."""
 
     def call_soon_threadsafe(self, callback: Callable[[], object], /) -> object:
-        """The same, from any thread."""
+        """Schedule a callback from any thread."""
 
     def call_later(self, seconds: float, callback: Callable[[], object], /) -> Timer:
-        """Call this after a delay."""
+        """Schedule a callback to run after a delay."""
         ...
 
     def is_closed(self) -> bool:
-        """Whether it runs no more callbacks."""
+        """Whether the loop has ended and runs no more callbacks."""
         ...
 
 
 class Timer(Protocol):
-    """A delayed call."""
+    """The handle of a callback that ``Loop.call_later`` has scheduled."""
 
     def cancel(self) -> None:
-        """Do not make the call."""
+        """Keep the scheduled callback from running."""
 
 
 class Link(Protocol):
-    """One connection, or an attempt at one. The driver ignores events from a replaced one."""
+    """A connection, possibly still connecting. The driver ignores a link that it has replaced."""
 
     def write(self, data: bytes) -> None:
-        """Send, or buffer."""
+        """Send bytes without blocking; buffer what the socket cannot take yet."""
 
     def abort(self) -> None:
-        """Close, or stop connecting."""
+        """Close the connection and discard unsent bytes, or cancel the attempt to connect."""
 
     def ends(self) -> tuple[SocketAddress, SocketAddress]:
         """The local and the remote address."""
         ...
 
     def disown(self) -> None:
-        """In a forked child, let go of the socket."""
+        """In a forked child, drop the inherited socket without affecting the parent."""
 
 
 class Owner(Protocol):
-    """What a link reports to: a driver, which documents these, or a caller of actors."""
+    """Receives the events of one or more connections. ``Driver`` documents the methods."""
 
     tls: ssl.SSLContext | None
     open_socket: Callable[[], socket.socket] | None
@@ -129,18 +132,18 @@ class Driver(Environment, ABC):
     """Runs a client's sessions on an event loop.
 
     Args:
-        settings: of the session.
+        settings: the nodes' addresses, the timeouts and the credentials.
         tls: the TLS context; None for plaintext.
 
     Attributes:
-        core: the only session, or that of the entry group.
-        router: of a client of groups, once a node has told of them.
-        front: takes the calls, and has the client's state: the router, or else the core.
-        tls: that context.
+        core: the session's state machine; with groups, that of the group contacted first.
+        router: spreads calls over the sessions of several groups; None on a single cluster.
+        front: what calls are submitted to: the router if there is one, otherwise the core.
+        tls: the TLS context for new connections.
         open_socket: makes connections in place of the network, if set.
         is_forked: this is a forked child, and the session is its parent's.
-        closer: a hold whose own work has closed the client; its end must call ``stop``.
-        actors: what the library of actors keeps for this client; opaque.
+        closer: the holder whose block has closed the client; that block's exit calls ``stop``.
+        actors: this client's ``DriverHost`` once it has used actors; the driver only stores it.
     """
 
     CANCELLED: ClassVar[type[BaseException]]
@@ -161,21 +164,20 @@ class Driver(Environment, ABC):
         self.tls = tls
         self.open_socket: Callable[[], socket.socket] | None = None
         self._loop: Loop | None = None
-        self._links: dict[SessionCore, Link] = {}  # in use
-        self._core_by_link: dict[Link, SessionCore] = {}  # the same, reversed
-        self._lingering: dict[SessionCore, Link] = {}
-        self._pending_effects: deque[tuple[SessionCore, Effects]] = deque()  # not performed yet
+        self._links: dict[SessionCore, Link] = {}
+        self._core_by_link: dict[Link, SessionCore] = {}
+        self._lingering: dict[SessionCore, Link] = {}  # unused but kept open: ``Effects.linger``
+        self._pending_effects: deque[tuple[SessionCore, Effects]] = deque()
         self._timer: Timer | None = None
         self._timer_ms = 0
         self._is_turn_due = False
-        self._has_single_caller = (
-            False  # one caller was answered last, so none will join its next request
-        )
+        # The last turn with replies had only one, so the next read need not wait for a batch.
+        self._has_single_caller = False
         self._listeners: list[Inbox[State]] = []
 
     @abstractmethod
     def connect(self, endpoint: Endpoint, owner: Owner) -> Link:
-        """Start to connect. The link reports to its owner."""
+        """Start connecting to ``endpoint``. The returned link reports its events to ``owner``."""
 
     @abstractmethod
     def _callers_loop(self) -> Loop:
@@ -183,11 +185,14 @@ class Driver(Environment, ABC):
 
     @abstractmethod
     def _cancel_later(self) -> None:
-        """Put off a cancellation that has struck, because its caller has a result."""
+        """Deliver a caught cancellation at the next await, so that the caller gets its result."""
 
     @property
     def survives_fork(self) -> bool:
-        """A program that daemonises may take its event loop along, unless it uses recipes."""
+        """Whether a forked child may go on using this client, as a program that daemonises does.
+
+        It may not with recipes or a hang-up timeout: the socket must close when the parent dies.
+        """
         return not any(core.lease.hangup_timeout_ms or core.participants for core in self.cores)
 
     @property
@@ -197,7 +202,7 @@ class Driver(Environment, ABC):
 
     @property
     def loop(self) -> Loop:
-        """The event loop that it runs on."""
+        """The client's event loop. Raises ``UsageError`` if the client was never opened."""
         if self._loop is None:
             raise UsageError("this client is not open; use `async with`, or await its open()")
         return self._loop
@@ -205,18 +210,18 @@ class Driver(Environment, ABC):
     # ---- for callers ---------------------------------------------------------------------------
 
     def connect_through(self, open_socket: Callable[[], socket.socket]) -> None:
-        """Get connections from this function. If it raises a ``QuorateError``, the client ends."""
+        """Get sockets from ``open_socket``. If that raises ``QuorateError``, the client closes."""
         self.open_socket = open_socket
 
     def future(self) -> Any:
-        """A future that the caller may await."""
+        """Create a future on the client's event loop, after checking that the caller may use it."""
         return self._callers_loop().create_future()
 
     async def open(self) -> None:
-        """Wait for the first session, or close the client.
+        """Wait for the first session. If that fails, close the client and raise.
 
         Raises:
-            Unreachable: no node granted one in time.
+            Unreachable: no node granted a session in time.
             AuthFailed: the credentials were not accepted.
         """
         try:
@@ -226,18 +231,18 @@ class Driver(Environment, ABC):
             raise
 
     def begin(self, loop: Loop) -> None:
-        """Start to connect, unless that was done. Requests wait for the session."""
+        """Start connecting on ``loop``, without waiting. Later calls do nothing."""
         if self._loop is None:
             self._loop = loop
             self._pid = os.getpid()
             _DRIVERS.add(self)
             core = SessionCore(self.settings, self.random, self.now_ms())
-            core.call_tokens = self.core.call_tokens  # a first call may have drawn one
+            core.call_tokens = self.core.call_tokens  # an object's call may have taken a token
             self.core = self.front = core
             self._tick()
 
     async def connected(self) -> None:
-        """Wait for a connection; raises as ``open`` does."""
+        """Wait until the client is connected. Raise as ``open`` does, but do not close it."""
         states = self.listen()
         timeout_ms = self.settings.request_timeout_ms
         due_ms = self.now_ms() + timeout_ms
@@ -345,7 +350,7 @@ class Driver(Environment, ABC):
         return inbox.items.popleft() if inbox.items else None
 
     async def wait_for_item(self, inbox: Inbox[Any], due_ms: int | None) -> None:
-        """Wait as ``next`` does, but leave the item in the inbox."""
+        """Wait until the inbox has an item or is closed; raise ``TimedOutBefore`` at ``due_ms``."""
         while not inbox.items and not inbox.is_over:
             if inbox.waiter is not None:
                 raise UsageError("another caller is waiting on this iterator; create a second one")
@@ -368,11 +373,13 @@ class Driver(Environment, ABC):
                 timer.cancel()
 
     async def enter(self, participant: Participant, due_ms: int | None) -> bool:
-        """Start a participant and wait for its turn; return False if it left without one.
+        """Start a participant, and wait until it is granted what it asks for, such as a lock.
+
+        Return False if it has ended without a grant, as a try for a busy lock does.
 
         Raises:
-            TimedOutBefore: its turn did not come before ``due_ms``.
-            TimedOutUnreachable: the same, and the client is not connected.
+            TimedOutBefore: no grant came before ``due_ms``.
+            TimedOutUnreachable: no grant came before ``due_ms``, and the client is not connected.
         """
         self._callers_loop()
         self.front.enter(participant, self.now_ms())
@@ -380,7 +387,7 @@ class Driver(Environment, ABC):
         return await self.wait_for_grant(participant, due_ms)
 
     async def wait_for_grant(self, participant: Participant, due_ms: int | None) -> bool:
-        """Wait as ``enter`` does, for a participant that has started."""
+        """Wait, return and raise as ``enter`` does, for a participant that has already started."""
         try:
             if not await self.until(participant, partial(_is_decided, participant), due_ms):
                 core = participant.core
@@ -396,7 +403,7 @@ class Driver(Environment, ABC):
         return participant.was_granted
 
     async def leave(self, participant: Participant) -> None:
-        """Release a participant, and wait briefly for the deletion of its znode.
+        """Make a participant release or stop waiting; wait briefly until its znode is deleted.
 
         The core goes on deleting if the caller is cancelled or the service does not answer.
         """
@@ -410,13 +417,13 @@ class Driver(Environment, ABC):
                 raise participant.error
 
     def detach(self, participant: Participant) -> None:
-        """Start a participant without waiting."""
+        """Start a participant, such as a lock's contender, and return without waiting for it."""
         if not self.loop.is_closed() and not self.is_forked:
             self.front.enter(participant, self.now_ms())
             self._turn_soon()
 
     def share(self, replica: ReplicaCore) -> None:
-        """Start a replica of a merging value, unless that was done."""
+        """Start exchanging the updates of a merging value's local replica. Idempotent."""
         from quorate.client.core.merging.replicas import Replicas  # noqa: PLC0415 - loads msgspec
 
         self._callers_loop()
@@ -425,9 +432,10 @@ class Driver(Environment, ABC):
         self._turn_soon()
 
     async def finish(self, call: ParkedCall, due_ms: int | None) -> None:
-        """Wait until a parked call has its answer; withdraw it at ``due_ms`` or when cancelled.
+        """Wait for the answer to an object's command that is parked (blocked) on the nodes.
 
-        A call that happened first keeps its result, and the cancellation strikes at the next await.
+        At ``due_ms`` or on cancellation the command is withdrawn. If it has run by then, the caller
+        gets its result, and the cancellation is delivered at the next await.
         """
         self.detach(call)
         try:
@@ -443,9 +451,9 @@ class Driver(Environment, ABC):
             raise call.error or TimedOutMeanwhile(f"call {call.parent}: {reason}")
 
     async def pass_barrier(self, party: PartyCore, due_ms: int | None) -> None:
-        """Wait until a party has passed; withdraw it at ``due_ms`` or when cancelled.
+        """Wait at a barrier until it opens; withdraw the party at ``due_ms`` or on cancellation.
 
-        A party that was counted first passes, and the cancellation strikes at the next await.
+        If the barrier opens first, the party passes, and is cancelled at its next await instead.
         """
         self._callers_loop()
         self.detach(party)
@@ -465,7 +473,7 @@ class Driver(Environment, ABC):
             self._cancel_later()
 
     async def conclude(self, party: PartyCore) -> QuorateError | None:
-        """Withdraw a party, and wait briefly to learn if it was too late; None: it has passed."""
+        """Withdraw a party from its barrier; return the error to raise, or None if it passed."""
         self.abandon(party)
         await self.until(party, party.is_decided, self.now_ms() + CLOSE_TIMEOUT_MS)
         error = party.conclude()
@@ -477,20 +485,23 @@ class Driver(Environment, ABC):
         await self.until(call, partial(_is_decided, call), self.now_ms() + CLOSE_TIMEOUT_MS)
 
     def abandon(self, participant: Participant) -> None:
-        """Release a participant without waiting."""
+        """Make a participant release or stop waiting; its znode is deleted in the background."""
         if not self.loop.is_closed() and not self.is_forked:
             self.front.leave(participant, self.now_ms())
             self._turn()
 
     def wake(self, participant: Participant) -> None:
-        """Let a participant see what its caller has changed."""
+        """Resume a participant's state machine after code outside the core changed its input."""
         self.front.wake(participant, self.now_ms())
         self._turn()
 
     async def until(
         self, participant: Participant, is_reached: Callable[[], bool], due_ms: int | None
     ) -> bool:
-        """Wait for a condition on a participant; return whether it holds."""
+        """Wait until ``is_reached()`` is true, testing it whenever the participant changes.
+
+        Return False if the deadline ``due_ms`` passes first.
+        """
 
         def observe() -> None:
             if is_reached():
@@ -507,7 +518,7 @@ class Driver(Environment, ABC):
         return True
 
     def on_lost(self, contender: ContenderCore, call: Callable[[], object]) -> None:
-        """Call this once, from the event loop, when the hold is lost or if it already is."""
+        """Schedule ``call`` once when the contender loses its lock, or now if it has lost it."""
 
         def observe() -> None:
             if contender.lost:
@@ -518,7 +529,10 @@ class Driver(Environment, ABC):
         observe()
 
     async def refute(self, contender: ContenderCore, error: QuorateError | None) -> None:
-        """End a hold whose guard was refused with this error, or whose lease has run out."""
+        """Mark a hold as lost if its lease has run out, or if ``error`` is a refusal.
+
+        ``error`` comes from a transaction's check that the holder's znode still exists.
+        """
         self._callers_loop()
         self.front.tick(self.now_ms())
         if error is not None:
@@ -526,7 +540,7 @@ class Driver(Environment, ABC):
         self._turn_for(session_of(contender))
 
     def warn_if_open(self) -> None:
-        """Report a client that its program can no longer close. Its session goes on."""
+        """Emit a ``ResourceWarning`` if a garbage-collected client is open; do not close it."""
         if not self.front.is_closing and self._pid == os.getpid():
             message = (
                 f"unclosed quorate client: session {self.core.session.id:#x} keeps its locks and "
@@ -605,13 +619,13 @@ class Driver(Environment, ABC):
         self._turn()
 
     def _turn_for(self, core: SessionCore) -> None:
-        """Perform the effects of a change to this core that no router has seen."""
+        """Perform pending effects after ``core`` was changed directly, bypassing any router."""
         if self.router is not None:
             self.router.touch(core)
         self._turn()
 
     def _turn(self) -> None:
-        """Perform the pending effects."""
+        """Perform the core's pending effects: connect, send, wake callers, and set the timer."""
         self._is_turn_due = False
         core = self.core
         if core.layout is not None:
@@ -620,7 +634,7 @@ class Driver(Environment, ABC):
         hang_up, endpoint, out, states, woken, finished, changed, _ = effects = core.take()
         if hang_up or endpoint or states or woken or changed or self._lingering:
             self._perform(core, effects)
-        else:  # the turn of a plain request or reply, without the cost of a call
+        else:  # the common case of ``_perform``, inlined for speed
             if out and core in self._links:
                 self._links[core].write(out)
             if finished:
@@ -633,7 +647,7 @@ class Driver(Environment, ABC):
 
             self.front = self.router = Router(self.core, self.now_ms())
         self._pending_effects.extend(self.router.take())
-        while self._pending_effects:  # a turn within this one performs the rest before its own
+        while self._pending_effects:  # a queue, so that a nested turn keeps the order
             self._perform(*self._pending_effects.popleft())
         self._end_turn(self.router.has_holders)
 
@@ -731,7 +745,7 @@ class Driver(Environment, ABC):
                 self._turn_for(core)
 
     def on_failed(self, link: Link, error: OSError | UnicodeError | QuorateError) -> None:
-        """Handle an attempt that has found no address to try, or got no socket."""
+        """Handle a failed name lookup or ``open_socket``; a ``QuorateError`` closes the client."""
         if isinstance(error, QuorateError):
             self.core.failure = error
             self.front.close(self.now_ms())

@@ -1,8 +1,8 @@
 """The asyncio client's engine: ``driver.py`` on the running event loop, with its connections.
 
 Effects are performed once per iteration of the event loop, so requests made together are sent
-together; only the read of a lone caller leaves at once. A request costs one future, and only a
-connection attempt needs a task.
+together; only a read is sent at once, if no other task seems to be making calls. A request costs
+one future, and only a connection attempt needs a task.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Engine(Driver):
     """Runs a client's sessions on the running event loop.
 
     Args:
-        settings: of the session.
+        settings: the nodes' addresses, the timeouts and the credentials.
         tls: the TLS context; None for plaintext.
         waits: whether ``start`` waits for the session.
     """
@@ -72,20 +72,23 @@ class Engine(Driver):
         )
 
     async def with_driver(self, work: Callable[[Driver], Coroutine[Any, Any, T]]) -> T:
-        """Run a coroutine function where the driver runs."""
+        """Run ``work(driver)`` on the client's event loop, and return its result."""
         self._callers_loop()
         return await work(self)
 
     def if_blocking(self, _call: Callable[[], Coroutine[Any, Any, T]], advice: str) -> T:
-        """Refuse what only the blocking client can do."""
+        """Raise ``UsageError(advice)``. The blocking client's engine makes the call instead."""
         raise UsageError(advice)
 
     async def sleep(self, duration_ms: int) -> None:
-        """Let the caller wait."""
+        """Suspend the calling task for ``duration_ms``."""
         await asyncio.sleep(duration_ms / 1000)
 
     async def release_after(self, contender: ContenderCore, work: asyncio.Future[Any]) -> None:
-        """End a hold, and release it when this work is done; wait for that, within the lease."""
+        """Mark a hold as over, but keep others out of the lock until ``work`` is done.
+
+        Wait for ``work`` for at most the length of a lease; after that, the caller releases anyway.
+        """
         self.front.tick(self.now_ms())
         contender.retire()
         self._turn_for(session_of(contender))
@@ -95,7 +98,7 @@ class Engine(Driver):
         await self.refute(contender, None)
 
     def _callers_loop(self) -> Loop:
-        loop = self._loop or self.loop  # which raises
+        loop = self._loop or self.loop  # the property raises if the client is not open
         if self.is_forked:
             raise UsageError(FORKED)
         if loop is not asyncio.get_running_loop():
@@ -111,12 +114,12 @@ class Engine(Driver):
         self.loop.call_soon(partial(_cancel_again, asyncio.current_task()))
 
     def connect(self, endpoint: Endpoint, owner: Owner) -> Link:
-        """Start to connect."""
+        """Start connecting to ``endpoint``. The returned link reports its events to ``owner``."""
         return _Link(owner, self.loop, endpoint)
 
 
 class _Link(asyncio.Protocol):
-    """One connection, to any of the addresses that the node's name has now."""
+    """One asyncio connection to a node. It resolves the node's name and tries each address."""
 
     def __init__(self, engine: Owner, loop: Loop, endpoint: Endpoint) -> None:
         self._engine = engine
@@ -193,4 +196,4 @@ class _Link(asyncio.Protocol):
 def _cancel_again(task: asyncio.Task[Any] | None) -> None:
     """Deliver a postponed cancellation, unless ``asyncio.timeout`` has taken it back."""
     if task is not None and task.cancelling() and task.cancel():
-        task.uncancel()  # it is counted already
+        task.uncancel()  # ``cancelling()`` already counts the original request

@@ -136,15 +136,15 @@ class Unsupported(Refused):
 
 
 class Moved(DidNotHappen):
-    """Another group owns the path. The client follows it, so callers do not see this."""
+    """Another group owns the path. The client retries there, so callers do not see this error."""
 
 
 class Conflict(DidNotHappen):
-    """A transaction met others, or changes to what it had read, until its time was over."""
+    """A transaction did not commit: what it read has changed, or other transactions blocked it."""
 
 
 class SnapshotLost(DidNotHappen):
-    """The nodes no longer keep what a snapshot reads. What it has returned is right."""
+    """The nodes no longer keep a snapshot's data. Results of its earlier reads remain valid."""
 
 
 class AuthFailed(DidNotHappen):
@@ -171,11 +171,11 @@ class SessionExpired(QuorateError):
 
 
 class ExpiredBefore(SessionExpired, DidNotHappen):
-    """The session ended before this was sent. It did not happen and never will."""
+    """The session ended before the request was sent. It did not happen and never will."""
 
 
 class ExpiredMeanwhile(SessionExpired, OutcomeUnknown):
-    """The session ended while this was in flight. It may or may not have happened."""
+    """The session ended while the request was in flight. It may or may not have happened."""
 
 
 class HoldLost(QuorateError):
@@ -183,11 +183,11 @@ class HoldLost(QuorateError):
 
 
 class HoldLostBefore(HoldLost, DidNotHappen):
-    """The hold was over before this transaction. Nothing was changed."""
+    """A transaction was refused because the hold given as ``under`` was over. Nothing changed."""
 
 
 class HoldLostMeanwhile(HoldLost, OutcomeUnknown):
-    """The hold was lost during its block, which may have done any part of its work."""
+    """The lock was lost during its ``with`` block, so part of the block may have run without it."""
 
 
 class TimedOut(TimeoutError, QuorateError):
@@ -262,7 +262,7 @@ _OVERLOAD_CODES: Final = (ErrorCode.THROTTLED_OP, ErrorCode.RESULTS_FULL)
 
 
 def as_unknown(error: QuorateError, reason: str) -> OutcomeUnknown:
-    """The error of an operation that failed after a step which may have taken effect."""
+    """Convert an error to the matching ``OutcomeUnknown``: an earlier step may have happened."""
     if isinstance(error, TimedOut):
         return TimedOutMeanwhile(f"{error}; {reason}")
     if isinstance(error, SessionExpired):
@@ -273,14 +273,14 @@ def as_unknown(error: QuorateError, reason: str) -> OutcomeUnknown:
 
 
 def shown_path(path: str) -> str:
-    """A path for a message; escaped, and a long one without its middle."""
+    """Format a path for a message: escape unprintable characters, and shorten a long path."""
     if len(path) <= _SHOWN_CHARS_MAX:
         return printable(path)
     return printable(f"{path[:100]}...{path[-50:]} ({len(path):,} characters)")
 
 
 def where_of(name: str, path: str, part: int | None = None) -> str:
-    """How a message begins: with the part of the transaction, the operation and the path."""
+    """The prefix of an error message: ``set /a``, or ``part 2, set /a`` in a transaction."""
     where = f"{name} {shown_path(path)}".rstrip()
     return where if part is None else f"part {part}, {where}"
 

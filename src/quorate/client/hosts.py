@@ -28,7 +28,7 @@ _FORM: Final = "quorate://user:password@host:port,host:port/chroot"
 
 @dataclass(frozen=True)
 class Hosts:
-    """The nodes and the chroot, and what a URL says beside them."""
+    """The parsed ``hosts`` argument: nodes and chroot, and a URL's credentials and options."""
 
     endpoints: tuple[Endpoint, ...]
     root: str

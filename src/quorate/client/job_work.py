@@ -1,4 +1,4 @@
-"""Calls a job's work when ``core/job.py`` has claimed an occurrence, and logs. Both clients use it.
+"""Calls a job's function for each occurrence that this process has claimed, in both clients.
 
 Every run has a daemon thread, which calls the work. If that returns an awaitable, the thread waits
 while an event loop runs it. So a lambda, a partial or a decorator may hide a coroutine function.
@@ -34,7 +34,7 @@ _QUIET_SECONDS: Final = 1
 
 
 def check_work(work: object) -> None:
-    """Refuse at once what would fail, or do nothing, in every run."""
+    """Raise ``UsageError`` unless a job's function takes one argument and is not a generator."""
     if not callable(work):
         raise UsageError(f"work is a function that is called with each run, not {work!r}")
     inner: Any = work
@@ -52,7 +52,7 @@ def check_work(work: object) -> None:
 
 
 class Worker(ABC):
-    """The runs of one open job. ``observe`` is called on the client's event loop."""
+    """Starts a thread for each run that an open job claims, and tells the job when the run ends."""
 
     def __init__(self, engine: Any, job: JobCore, work: Work) -> None:
         self.engine, self.job = engine, job
@@ -71,12 +71,12 @@ class Worker(ABC):
 
     @property
     def is_caller(self) -> bool:
-        """Whether the caller is the work itself, which cannot wait for its own end."""
+        """Whether the calling code is inside this job's run, and so cannot wait for its end."""
         return self._run is not None and JOB_CONTENDER.get() is self._run.hold.contender
 
     @abstractmethod
     def _complete(self, awaiting: Awaiting, loop: Any, /) -> Any:
-        """In the run's thread: have a coroutine run, and return its result."""
+        """Run a coroutine on an event loop; block the run's thread until there is a result."""
 
     def _observe(self) -> None:
         job = self.job

@@ -11,7 +11,7 @@ from quorate.client.job_work import Awaiting, Work, Worker
 
 
 class JobWorker(Worker):
-    """Runs coroutines on the client's event loop."""
+    """Runs a job for the asyncio client. Async work runs on the client's event loop."""
 
     def __init__(self, engine: Engine, job: JobCore, work: Work) -> None:
         super().__init__(engine, job, work)
@@ -35,7 +35,7 @@ class JobWorker(Worker):
 
 
 async def run_shielded(steps: Callable[[], Awaitable[None]]) -> None:
-    """Complete these steps even if the caller is cancelled, and only then let that strike."""
+    """Await ``steps()`` to its end even if the caller is cancelled; then raise the cancellation."""
     task, cancellation = asyncio.ensure_future(steps()), None
     while not task.done():
         try:

@@ -19,7 +19,7 @@ logger = logging.getLogger("quorate.client")
 logger.addHandler(logging.NullHandler())
 
 work_logger = logging.getLogger("quorate.work")
-"""For failures that no caller may see. Without a handler, so that Python prints them by default."""
+"""Logs background failures that reach no caller. It has no handler, so Python prints them."""
 
 
 class SessionLog:
@@ -31,7 +31,7 @@ class SessionLog:
         self._reported: weakref.WeakSet[Participant] = weakref.WeakSet()
 
     def report(self, core: SessionCore, states: list[State], changed: list[Participant]) -> None:
-        """Log what one turn has changed. A log handler that raises must not stop the session."""
+        """Log state changes and lost holds. An exception from a log handler is only printed."""
         try:
             self._report(core, states, changed)
         except Exception:

@@ -1,4 +1,4 @@
-"""Text as the name of a znode, and as the note of a contender."""
+"""Turns arbitrary text into znode names, and makes the note that identifies a lock's holder."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def escape(text: str) -> str:
 
 
 def keyed(path: str, key: str | None) -> str:
-    """The path of the lock that a key names below this path."""
+    """The path of a lock: ``path`` itself, or with a key its child named ``escape(key)``."""
     encode_path(path)
     return path if key is None else join(path, escape(key))
 

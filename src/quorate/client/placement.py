@@ -34,7 +34,7 @@ class Groups(NamedTuple):
 
 
 def groups_of(entry: SessionCore, router: Router | None, root: str) -> Groups:
-    """The groups, with the shards within this chroot."""
+    """Build the result of ``Client.groups``, listing only paths within the chroot ``root``."""
     if router is None:
         return Groups({ROOT_GROUP: ",".join(map(str, entry.settings.endpoints))}, {}, {}, 0, 0)
     shards = router.shards
@@ -51,7 +51,10 @@ def groups_of(entry: SessionCore, router: Router | None, root: str) -> Groups:
 
 
 def within_shard(router: Router, ancestors: list[str]) -> list[str]:
-    """Those from the deepest shard's top on. The others exist, and their groups may be down."""
+    """Trim a chain of ancestors, outermost first, to those in the same shard as the last path.
+
+    The ancestors above that shard are known to exist, and their groups may be down.
+    """
     shards = router.shards
     for at in range(len(ancestors) - 1, 0, -1):
         if ancestors[at].encode() in shards.placed or ancestors[at - 1].encode() in shards.spread:
@@ -71,5 +74,5 @@ def require_no_shard(router: Router, wire_path: bytes, path: str) -> None:
 
 
 def core_of(front: SessionCore | Router, wire_path: bytes) -> SessionCore:
-    """The session that serves a path; the entry's if the client has none in its group."""
+    """The session that serves a path; if the client has none in that group, its first session."""
     return front if isinstance(front, SessionCore) else front.core_of(wire_path)

@@ -1,4 +1,4 @@
-"""What the replicas of both clients need of their process: ids, forks, the log and the driver."""
+"""Creates and flushes replicas of merging values, and detaches them in a forked child."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from quorate.errors import UsageError
 from quorate.merging.state import FORKED, State
 
 IN_PROCESS: Final[weakref.WeakSet[Any]] = weakref.WeakSet()
-"""States and handles, which a forked child must ``disown``."""
+"""The live states and handles of merging values; a forked child calls ``disown`` on each."""
 
 
 def new_replica(
@@ -32,7 +32,7 @@ def new_replica(
     root: str,
     acl: Sequence[AclEntry],
 ) -> ReplicaCore:
-    """A replica of this process, not started yet."""
+    """Create a local replica of a merging value, with a random writer id; do not start it."""
     state = State(cls, path)
     state.store.writer = engine.random.randbytes(8).hex().encode()
     state.store.guard = partial(_require_process, os.getpid())
@@ -43,7 +43,7 @@ def new_replica(
 
 
 async def flush(replica: ReplicaCore, due_ms: int | None, driver: Driver) -> None:
-    """Wait until every update so far is committed or given up; raise if it is neither."""
+    """Wait until all updates so far are committed or dropped; raise on a timeout or refusal."""
     driver.share(replica)
     number = replica.flush()
     driver.wake(replica)

@@ -19,7 +19,7 @@ from quorate.merging.rules import Evaluator, Fact, Program, Row, State, plain
 
 
 class Peer:
-    """The peer at ``address`` among those below ``path``. It keeps nothing in memory."""
+    """One named peer of a Datalog-style rule program. All its state is in znodes below ``path``."""
 
     def __init__(
         self,

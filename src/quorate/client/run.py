@@ -45,7 +45,7 @@ class RunHold(_EitherHold):
 
     @property
     def lost(self) -> str:
-        """Why the hold was lost; "" if it stands or the run has ended."""
+        """Why the hold was lost during this run; "" if it was not."""
         return self._lost if self._over.is_set() else self.contender.lost
 
     def on_lost(self, call: Callable[[], object]) -> None:
@@ -65,12 +65,12 @@ class RunHold(_EitherHold):
         return not self.is_sure or self._over.wait(seconds) or not self.is_sure
 
     def release(self) -> Any:
-        """End this hold. The next run still waits for the end of this one."""
+        """Mark this hold as over. The next run still waits until the job's function returns."""
         self.end()
         return asyncio.sleep(0) if _is_task() else None
 
     def end(self) -> None:
-        """Note that the run or the job's hold is over. Thread-safe."""
+        """Mark this hold as over and notify its waiters; the job's lock is not released."""
         with self._mutex:
             self._lost = self.lost
             self._over.set()
@@ -104,8 +104,8 @@ class Run:
     """One occurrence of a job.
 
     Attributes:
-        due: when the schedule wanted it, in the job's time zone.
-        hold: no other run begins while it is sure; it ends with the run.
+        due: the time for which the run was scheduled, in the job's time zone.
+        hold: no other run begins while ``hold.is_sure``; the hold ends with the run.
     """
 
     due: datetime
@@ -120,7 +120,7 @@ def _is_task() -> bool:
 
 
 def post(loop: Loop, call: Callable[[], object]) -> None:
-    """Call this on an event loop, from any thread, unless the loop is closed."""
+    """Schedule ``call`` on an event loop from any thread; do nothing if the loop is closed."""
     with suppress(RuntimeError):
         loop.call_soon_threadsafe(call)
 

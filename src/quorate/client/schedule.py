@@ -42,7 +42,7 @@ class Span(NamedTuple):
 
 
 class Schedule(ABC):
-    """A set of dates that is the same on every machine. ``text`` identifies it."""
+    """The times at which a job is due, equal on every host. ``text`` identifies the schedule."""
 
     def __init__(self, text: str, zone: tzinfo) -> None:
         self.text, self.zone = text, zone
@@ -53,7 +53,7 @@ class Schedule(ABC):
 
     @abstractmethod
     def span(self, first_ms: int, until_ms: int) -> Span:
-        """The occurrences from ``first_ms``, which is one, up to and including ``until_ms``."""
+        """Count the occurrences from the one at ``first_ms`` up to and including ``until_ms``."""
 
     def local(self, date_ms: int) -> datetime:
         """A date in the schedule's time zone."""
@@ -68,11 +68,11 @@ class Every(Schedule):
         self._period_ms = period_ms
 
     def after(self, date_ms: int) -> int:
-        """The next multiple."""
+        """The first multiple of the period that is later than ``date_ms``."""
         return date_ms - date_ms % self._period_ms + self._period_ms
 
     def span(self, first_ms: int, until_ms: int) -> Span:
-        """Always exact."""
+        """Count exactly the occurrences from ``first_ms`` to ``until_ms``, both included."""
         periods = (until_ms - first_ms) // self._period_ms
         return Span(periods + 1, first_ms + periods * self._period_ms)
 
@@ -101,11 +101,11 @@ class Cron(Schedule):
             )
 
     def after(self, date_ms: int) -> int | None:
-        """The next match."""
+        """The first time after ``date_ms`` that matches the expression; None if there is none."""
         return next(self._later(date_ms), None)
 
     def span(self, first_ms: int, until_ms: int) -> Span:
-        """Exact up to ``COUNT_MAX``; beyond, the rate of the first ones is assumed for the rest."""
+        """Count the occurrences in this interval; beyond ``COUNT_MAX``, estimate their number."""
         later = takewhile(lambda due_ms: due_ms <= until_ms, self._later(first_ms))
         found = [first_ms, *islice(later, COUNT_MAX)]
         if len(found) <= COUNT_MAX:
@@ -132,7 +132,7 @@ class Cron(Schedule):
 
 
 def schedule_of(every_ms: float | None, cron: str | None, zone: str | ZoneInfo) -> Schedule:
-    """Validate a caller's arguments.
+    """Build a schedule from either a period or a cron expression.
 
     Raises:
         UsageError: one is invalid, or the extra ``cron`` is missing.

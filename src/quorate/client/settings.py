@@ -88,7 +88,7 @@ def split_user(text: str, source: str) -> tuple[str, str]:
 
 
 def _variable(name: str) -> str | None:
-    """An empty value is refused: it usually comes from a template whose value is missing."""
+    """Read an environment variable. Refuse an empty one, which suggests an unfilled template."""
     text = os.environ.get(name)
     if text is not None and not text.strip():
         raise UsageError(f"{name} is empty; give it a value, or unset it")

@@ -106,16 +106,16 @@ class Snapshot:
 
 
 class _SnapshotEngine:
-    """Stands for the engine of a client, and makes each of its reads one in a view.
+    """A proxy for an engine that makes each read see the snapshot's instant, and refuses writes.
 
     Attributes:
-        cut: None outside the snapshot's block.
+        cut: identifies that instant to the nodes; None outside the snapshot's ``with`` block.
     """
 
     def __init__(self, engine: Engine) -> None:
         self.cut: Cut | None = None
         self._engine = engine
-        self._lost: SnapshotLost | None = None  # no later read goes from node to node again
+        self._lost: SnapshotLost | None = None  # once set, reads fail without asking any node
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._engine, name)
@@ -149,7 +149,7 @@ class _SnapshotEngine:
 
 
 async def take_cut(engine: Engine, max_age_ms: int, due_ms: int | None) -> Cut:
-    """Cut all groups, or the single cluster."""
+    """Have the nodes fix one consistent instant (a cut) across all groups, for snapshot reads."""
     try:
         return await _take_cut(engine, max_age_ms, due_ms)
     except Unsupported:

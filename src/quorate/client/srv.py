@@ -17,18 +17,18 @@ from quorate.client.core.host_selector import Endpoint
 
 _LOOKUP_SECONDS: Final = 3.0
 _REFRESH_SECONDS: Final = 0.1
-"""Then the last answer is used: a reconnect must be quicker than the hang-up timeout."""
+"""How long a lookup waits if it has an older answer: a reconnect must beat the hang-up timeout."""
 
 
 class SrvLookup:
-    """Stands in for ``getaddrinfo``. It asks all name servers at once, since they are the nodes."""
+    """Resolves SRV records. It asks all name servers at once, as they are nodes and may be down."""
 
     def __init__(self, name_servers: Sequence[Endpoint]) -> None:
         self._name_servers: Sequence[Endpoint | None] = name_servers or [None]  # the system's
         self._found: list[Any] = []
 
     def __call__(self, name: str) -> list[Any]:
-        """The first answer, or else the last one known; raises OSError if there is neither."""
+        """The addresses from the fastest name server, else the last known; else raise OSError."""
         errors: SimpleQueue[str] = SimpleQueue()
 
         def ask(server: Endpoint | None) -> None:

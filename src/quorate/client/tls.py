@@ -24,7 +24,7 @@ def tls_context(
         ca: the certificates to trust.
         cert: the client's own certificate.
         key: its key.
-        names: what the user calls these three, for errors.
+        names: the options or variables that gave these three files, for error messages.
         is_required: without ``ca``, trust the system's certificate authorities.
 
     Raises:
@@ -53,7 +53,7 @@ def tls_context(
 def load_certificate(
     context: ssl.SSLContext, cert: str | os.PathLike[str], key: File, cert_name: str, key_name: str
 ) -> None:
-    """Give a context its own certificate. Raises UsageError."""
+    """Load the certificate and key that ``context`` presents; raise ``UsageError`` if unusable."""
     with _as_usage_error(f"{cert_name} {cert} with {key_name} {key}"):
         context.load_cert_chain(cert, key, password=_no_passphrase)
 

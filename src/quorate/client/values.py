@@ -44,17 +44,17 @@ class Stat(WireStat):
 
     @property
     def is_ephemeral(self) -> bool:
-        """Whether it is deleted when its session ends."""
+        """Whether the znode is deleted when its session ends."""
         return self.ephemeral_owner != 0
 
     @property
     def created_at(self) -> datetime:
-        """When it was created, in UTC."""
+        """When the znode was created, in UTC."""
         return datetime.fromtimestamp(self.ctime / 1000, UTC)
 
     @property
     def modified_at(self) -> datetime:
-        """When its data was changed last, in UTC."""
+        """When the znode's data was last changed, in UTC."""
         return datetime.fromtimestamp(self.mtime / 1000, UTC)
 
 
@@ -161,7 +161,7 @@ def inherits(acl: object) -> bool:
 
 
 def inherited(acl: Sequence[AclEntry], above: Sequence[AclEntry], parent: str) -> list[AclEntry]:
-    """The list with these entries of the parent in place of ``PARENT_ACL``."""
+    """Return ``acl`` with ``PARENT_ACL`` replaced by ``above``, the ACL of the znode ``parent``."""
     if any(entry.scheme == "digest" and entry.id.endswith(":x") for entry in above):
         raise NoAuth(  # the copy would lock those users out
             f"the access control list of {shown_path(parent)} cannot be inherited: the service "
@@ -172,9 +172,9 @@ def inherited(acl: Sequence[AclEntry], above: Sequence[AclEntry], parent: str) -
 
 
 def acl_for_contenders(entries: Sequence[AclEntry]) -> list[AclEntry]:
-    """An ACL that lets those write who may contend at a path with these entries, and no others.
+    """Derive an ACL from that of a lock's path: identities that may CREATE get all permissions.
 
-    A client that may not see the hashes of users can name only itself.
+    If the service hides such an identity's digest, the caller's own identities take its place.
     """
     found: list[AclEntry] = []
     for entry in entries:

@@ -46,7 +46,7 @@ class Watch:
         return event
 
     async def skip(self, *, timeout_ms: float | None = None) -> None:
-        """Register the watch if necessary, and discard unread events: one read covers them all."""
+        """Register the watch if necessary, and discard unread events. Use it just before a read."""
         await self._open(self._engine.due(timeout_ms))
         self._inbox.items.clear()
 

@@ -20,22 +20,25 @@ class _Block(NamedTuple):
 
     @property
     def lost(self) -> str:
-        """A loss after the block's end does not count: a leader would repeat finished work."""
+        """Why the hold was lost, or "". A loss while only leftover threads run does not count.
+
+        Reporting that loss would make an elected leader repeat work that it has finished.
+        """
         return "" if self.interruption.was_sure_at_exit else self.hold.lost
 
 
 class Blocks:
-    """The base of a lock's context managers, with their open blocks."""
+    """The base of ``Lock`` and ``IfFree``: tracks each ``with`` block, and releases its hold."""
 
     def __init__(self, path: str) -> None:
         self._path = path
         self._pairing: Pairing[_Block | None] = Pairing()
 
     async def _begin(self, attempt: Callable[[object], Awaitable[H]]) -> H:
-        """Take a hold and record its block, which has none if the lock is not free.
+        """Acquire with ``attempt`` and record the block; return the hold, or None if not free.
 
-        Python runs signal handlers whenever a C function returns, so none may stand between the
-        grant and this method. ``functools.partial`` is one.
+        ``attempt`` must not be a C callable such as ``functools.partial``. Python runs signal
+        handlers when one returns, and an exception at that point would leak the hold.
         """
         caller = current()
         if self._pairing.is_inside(caller):  # it would wait for itself
@@ -56,7 +59,7 @@ class Blocks:
         """Release the caller's hold; raise if it was lost."""
         decided: list[Exit[_Block | None]] = []
         caller = None
-        try:  # as in ``_begin``
+        try:  # covers every call, since a signal handler can raise in any
             caller = current()
             possible, ended, _ = self._pairing.exit(caller, decided)
             blocks = [block for block in ended if block]

@@ -57,7 +57,7 @@ class Cache:
         core, engine, due_ms = self._caching.core, self._engine, self._engine.due(timeout_ms)
         if core is not None and not engine.is_forked and core.core in engine.cores:
             if self._engine.now_ms() - core.core.now_ms > 2 * CLOCK_CHECK_MS:
-                await engine.sleep(0)  # a caller that polls would keep the client from a recall
+                await engine.sleep(0)  # or a busy loop of reads would block invalidations
             if (copy := core.copy) is not None and copy.is_valid(self._engine.now_ms()):
                 return copy.znode
         return await engine.with_driver(partial(self._caching.read, due_ms))
@@ -70,7 +70,7 @@ class Cache:
         if_unchanged: Znode | Stat | None = None,
         timeout_ms: float | None = None,
     ) -> Stat:
-        """As ``Client.set``, once every cache has let go of its copy or lost its lease.
+        """As ``Client.set``, once every cache has dropped its copy or lost its lease.
 
         Without a condition, a missing znode is created, with its parents.
         """
@@ -95,7 +95,7 @@ class Cache:
         missing_ok: bool = False,
         timeout_ms: float | None = None,
     ) -> None:
-        """As ``Client.delete``, once every cache has let go of its copy or lost its lease."""
+        """As ``Client.delete``, once every cache has dropped its copy or lost its lease."""
         try:
             await self._write(
                 lambda it: it.delete(self.path, version=version, if_unchanged=if_unchanged),
@@ -114,7 +114,10 @@ class Cache:
         return created.stat
 
     async def _write(self, add: Callable[[Transaction], Result[T]], due_ms: int | None) -> T:
-        """The guard orders the write before the release, or refuses it, whoever stops waiting."""
+        """Take the cache's lock exclusively, which invalidates all copies, and commit a write.
+
+        The transaction checks the hold, so even an abandoned write cannot apply after the release.
+        """
         add(self._client.transaction())  # a bad argument raises before any cache is disturbed
         while True:
             self._caching.require_open()
@@ -131,7 +134,10 @@ class Cache:
                 self._engine.abandon(writer)
 
     async def _acquire(self, writer: Writer, due_ms: int | None) -> bool:
-        """Without a deadline it outwaits any lease, but not an outage."""
+        """Wait for the exclusive lock; return False if the caller should try again.
+
+        Without a deadline, only an outage raises a timeout; waiting for other holders does not.
+        """
         where = f"{shown_path(self.path)} was not written"
         try:
             return await self._engine.enter(
@@ -150,7 +156,7 @@ class Cache:
             raise TimedOutBefore(f"{where}: still waiting for {who} after timeout_ms") from None
 
     async def close(self) -> None:
-        """Let go of the copy, so that no write waits for this cache."""
+        """Drop the copy and refuse further calls, so that no write waits for this cache."""
         self._caching.close()
         if (core := self._caching.core) is not None and core.reader and not core.reader.error:
             await self._engine.leave(core.reader)

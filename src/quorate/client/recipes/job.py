@@ -1,4 +1,4 @@
-"""A periodic job that one of several processes runs (docs/jobs.md). ``core/job.py`` decides."""
+"""A periodic job that one of several processes runs (docs/jobs.md); see also ``core/job.py``."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from quorate.client.values import AclEntry, State
 from quorate.errors import UsageError
 
 ANSWER_MS: Final = 2_000
-"""How long opening and closing wait for the service. The job goes on without its answer."""
+"""How long opening or closing a job waits for the service before it returns without an answer."""
 
 _WORKERS: Final[WeakValueDictionary[tuple[Engine, str], JobWorker]] = WeakValueDictionary()
-"""The latest of each client and path. A second job there would silently never run."""
+"""The latest worker by client and path, to refuse a second job there, which would never run."""
 
 
 class Job:
-    """This process's part in a job. Made by ``Client.job``."""
+    """Makes this process a candidate to run a periodic job. Made by ``Client.job``."""
 
     def __init__(
         self,
@@ -53,7 +53,7 @@ class Job:
         self._worker: JobWorker | None = None
 
     async def open(self) -> Self:
-        """Take part from now on. ``async with`` does this, and closes at the end.
+        """Become a candidate to run the job. ``async with`` does this, and closes at the end.
 
         During an outage it returns without waiting, and the job begins when the service is back.
 
@@ -98,7 +98,7 @@ class Job:
         await self._engine.until(job, lambda: job.stage is Stage.OUT, self._answer_due_ms(job))
 
     def _answer_due_ms(self, job: JobCore) -> int | None:
-        """Wait unless the job's group is down; a session there may be opening just now."""
+        """The deadline for opening or closing: ``ANSWER_MS`` from now, or now during an outage."""
         front, now_ms = self._engine.front, self._engine.now_ms()
         states = [each.state_at(now_ms) for each in (front, core_of(front, job.wire_parent))]
         return self._engine.due(ANSWER_MS if State.CONNECTED in states else 0)

@@ -1,4 +1,4 @@
-"""This process's replica of a merging value (docs/merging.md). ``core/merging/`` decides."""
+"""The API of a merging value's local replica (docs/merging.md); ``core/merging/`` has the logic."""
 
 from __future__ import annotations
 
@@ -39,22 +39,22 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Name: TypeAlias = tuple[int, str, type]
-"""Of a replica that belongs to its client: the pid, the path and the class."""
+"""The key of a replica that a client's unopened handles share: the pid, the path and the class."""
 
 ANSWER_MS: Final = 2_000
-"""How long opening waits for the service. The replica goes on without its answer."""
+"""How long opening a replica waits for the stored state before it returns without that state."""
 
 SEAL_POLL_MS: Final = 100
 
 ENDED_MAX: Final = 4
-"""A client keeps so many of its sealed replicas, so that it need not read them again."""
+"""How many ended (such as sealed) replicas a client keeps, so that it need not read them again."""
 
 
 class Replica(Generic[T]):
-    """Made by ``Client.merging``.
+    """A handle on a local copy of a merging value (a CRDT). Made by ``Client.merging``.
 
-    One that is used without being opened is the client's: it begins at its first use in each
-    process, serves all such handles of its path and class, and ends with the client at the latest.
+    An opened handle has its own replica. Unopened handles with the same path and class share one,
+    which starts at its first use in each process and ends with the client at the latest.
     """
 
     def __init__(
@@ -78,7 +78,7 @@ class Replica(Generic[T]):
 
     @property
     def state(self) -> T:
-        """What this replica knows. Update it and ask it from any thread; neither costs I/O."""
+        """The local copy of the value. Any thread may read and update it, without I/O."""
         if self._state is not None:
             return self._state
         if (core := self._existing_core()) is not None and core.has_waited and not core.wants_out:
@@ -87,7 +87,7 @@ class Replica(Generic[T]):
         return self._engine.if_blocking(self.ready, advice)
 
     async def ready(self) -> T:
-        """Return ``state``. Unless this handle is open, begin the client's replica if need be."""
+        """Return ``state``; for an unopened handle, first start the shared replica if necessary."""
         return cast("T", (await self._core()).ledger.state.value)
 
     @property
@@ -110,7 +110,7 @@ class Replica(Generic[T]):
         return core
 
     def _forget_if_ended(self, name: Name, core: ReplicaCore) -> None:
-        """Forget a replica of the client, once a flush has nothing more to say of it."""
+        """Drop a shared replica that has ended, unless ``flush`` must still report lost updates."""
         if core.is_over and core.loss() is None and name[0] == os.getpid():
             self._forget(name, core)
 
@@ -120,7 +120,7 @@ class Replica(Generic[T]):
                 del self._shared[name]
 
     async def _begin(self, core: ReplicaCore, due_ms: int | None = None) -> None:
-        """Wait for the committed state: it may be sealed, or beyond a limit."""
+        """Start a replica and wait briefly for the stored state, which may be sealed or full."""
         self._engine.share(core)
         limit_ms = self._engine.now_ms() + ANSWER_MS
         await self._engine.until(core, partial(_has_begun, core), min(limit_ms, due_ms or limit_ms))
@@ -131,11 +131,11 @@ class Replica(Generic[T]):
         core.has_waited |= core.was_granted or self._engine.now_ms() >= limit_ms or due_ms is None
 
     def disown(self) -> None:
-        """Let go of the parent's replica; a fork calls this in the child."""
+        """In a forked child, drop the replica inherited from the parent. Called automatically."""
         self._opened = self._state = None
 
     async def open(self) -> Self:
-        """Begin a replica of its own. ``async with`` does this, and closes at the end.
+        """Start a replica for this handle. ``async with`` does this, and closes at the end.
 
         During an outage it returns after 2 s, with a state that knows only its own updates.
 
@@ -177,10 +177,10 @@ class Replica(Generic[T]):
     async def when(
         self, threshold: Callable[[T], bool], *, timeout_ms: float | None = None
     ) -> None:
-        """Wait until the threshold is true of ``state``. It needs no quorum.
+        """Wait until ``threshold(state)`` is true of the local copy. This needs no quorum.
 
         Raises:
-            Sealed: it is false of the final state.
+            Sealed: the value is final, and the threshold is false.
             ClientClosed: the replica was closed first.
         """
         due_ms = self._engine.due(timeout_ms)
@@ -199,8 +199,8 @@ class Replica(Generic[T]):
         """Wait until all updates of this replica are durable; by default for a request's timeout.
 
         Raises:
-            TimedOut, NoAuth, QuotaExceeded: some are not yet; an open replica goes on sending them.
-            Sealed, Full, Refused, OutcomeUnknown: some never will be; see ``take_unsaved``.
+            TimedOut, NoAuth, QuotaExceeded: some updates are not durable yet; the replica retries.
+            Sealed, Full, Refused, OutcomeUnknown: some updates may be lost; see ``take_unsaved``.
         """
         if (core := self._existing_core()) is not None:
             await self._flush(core, timeout_ms)
@@ -218,11 +218,11 @@ class Replica(Generic[T]):
                 await self._engine.with_driver(partial(replica_host.flush, core, due_ms))
 
     def take_unsaved(self) -> T:
-        """Take the updates that the value will never have; ``flush`` succeeds again."""
+        """Remove and return the updates that could not be saved, so ``flush`` stops raising."""
         ledger = (self._existing_core() or self._new_core()).ledger
         with ledger.state.store.lock:
             unsaved, ledger.unsaved, ledger.is_in_doubt = ledger.unsaved, {}, False
-        name = self._engine.random.randbytes(8).hex()  # no merge mistakes it for the path
+        name = self._engine.random.randbytes(8).hex()  # so it merges as another value
         return copy_of(self._cls, name, unsaved)
 
     async def settled(self, *, timeout_ms: float | None = None) -> T:
@@ -236,7 +236,7 @@ class Replica(Generic[T]):
         return await self._copy_of(await self._read(due_ms))
 
     async def seal(self, *, timeout_ms: float | None = None) -> T:
-        """End the value for good, and return its final state, which is the same for every caller.
+        """Make the value read-only for ever; return its final state, the same for every caller.
 
         It waits until each open replica has flushed, or its session has ended.
 

@@ -25,11 +25,14 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 REFRESH_TIMEOUT_MS: Final = 1_000
-"""How long a caller waits for a newer value if there is an older one."""
+"""How long ``Setting.get`` by default tries to read a changed value before it returns the old."""
 
 
 class _Copy(NamedTuple, Generic[T]):
-    """What was read after this event of this watch, in the process that has this core."""
+    """A cached value, current while ``event`` is still the newest event of ``watch``.
+
+    Another ``core`` (after a fork) or a rise of ``Router.milestones`` also outdates it.
+    """
 
     reading: Reading[T]
     core: SessionCore
@@ -39,7 +42,7 @@ class _Copy(NamedTuple, Generic[T]):
 
 
 class _Reader(Generic[T]):
-    """Reads for the iterator. It does not refer to it, so a dropped one ends its watch at once."""
+    """Reads and decodes for a ``Setting``. A method would form a cycle and keep its watch alive."""
 
     def __init__(self, client: Client, decoding: Decoding[T]) -> None:
         self._client, self._decoding, self._last = client, decoding, decoding.missing
@@ -54,7 +57,10 @@ class _Reader(Generic[T]):
 
 
 class Setting(Changes[T]):
-    """Made by ``Client.follow`` with a type or ``decode``. It yields each good value."""
+    """A znode's decoded value, to get or iterate over. Invalid data is logged and skipped.
+
+    Made by ``Client.follow`` with a type or ``decode``.
+    """
 
     def __init__(self, client: Client, engine: Engine, decoding: Decoding[T], root: str) -> None:
         reader = _Reader(client, decoding)
@@ -71,7 +77,7 @@ class Setting(Changes[T]):
 
         Raises:
             Unreachable: no value is known yet, and no node answers.
-            TimedOut: the same, within ``timeout_ms``.
+            TimedOut: no value is known yet, and no node answers within ``timeout_ms``.
             ClientClosed: the setting or its client is closed.
         """
         copy, state = self._copy, self._client.state
@@ -101,7 +107,7 @@ class Setting(Changes[T]):
         return reading.value
 
     def _is_reachable(self) -> bool:
-        """An outage of another group is no reason to return an old value."""
+        """Whether the session that serves this path is connected or new, ignoring other groups."""
         core, now_ms = core_of(self._engine.front, self._wire_path), self._engine.now_ms()
         if core.sibling is not None and now_ms - core.sibling.opened_ms < REFRESH_TIMEOUT_MS:
             return True  # the path has moved there, and the session is still connecting

@@ -120,8 +120,8 @@ class Client:
     def close(self) -> None:
         """End the session; the service deletes its ephemeral znodes at once.
 
-        If the client is disconnected, they remain until the session times out. Blocks of locks
-        and the work of leaders lose their holds, and this waits for them, at most for a lease.
+        If the client is disconnected, they remain until the session times out. Code that runs
+        under a lock or as a leader loses its hold; this waits for it to end, at most for a lease.
         """
         self._engine.stop()
 
@@ -135,7 +135,7 @@ class Client:
 
     @property
     def state(self) -> State:
-        """Whether the client is connected."""
+        """The state of the connection and session: connected, suspended, lost or closed."""
         engine = self._engine
         return State.CLOSED if engine.is_forked else engine.front.state_at(engine.now_ms())
 
@@ -146,7 +146,7 @@ class Client:
 
     @property
     def session(self) -> Session:
-        """The current session, with groups that of the entry group; its id is 0 without one."""
+        """The current session (with groups, in the group contacted first); id 0 without one."""
         return self._entry.session
 
     @property
@@ -161,7 +161,7 @@ class Client:
 
     @property
     def hangup_timeout_ms(self) -> int:
-        """How long the session would outlive this process; 0: for its whole timeout."""
+        """How long the session survives if this process dies; 0: for the whole session timeout."""
         return self._entry.lease.hangup_timeout_ms
 
     @property
@@ -284,7 +284,7 @@ class Client:
         It has every write that was acknowledged to any client before the block began.
 
         Args:
-            max_age_ms: it may lack the writes of this last while, also this client's own.
+            max_age_ms: accept a snapshot up to this old, which may lack even this client's writes.
             timeout_ms: for entering the block; each read has its own.
 
         Raises:
@@ -462,7 +462,7 @@ class Client:
         Args:
             path: of the znode.
             version: delete only this version.
-            if_unchanged: delete only while it is this znode, as for ``set``; also its descendants.
+            if_unchanged: as for ``set``; also checked before each descendant is deleted.
             recursive: delete its descendants first; not atomic.
             missing_ok: do not raise ``NoNode``.
             timeout_ms: raise ``TimedOut`` after this long.
@@ -517,7 +517,7 @@ class Client:
             return []
         asked: list[requests.Request[Any]]
         asked = [requests.delete(encode_path(p, self._root), p, None) for p in reversed(below)]
-        if condition is not None:  # the listing may be that of a later znode
+        if condition is not None:  # the znode may have been recreated before the listing
             asked = [conditional(each, condition) for each in asked]
         return self._call_all(asked, due_ms)
 
@@ -542,12 +542,12 @@ class Client:
         """Run a function that reads and writes in a ``Transaction``; return what it returns.
 
         If what it has read changes before the commit, it runs again, so it should have no other
-        effect. An exception of its own is raised only if its reads are still true.
+        effect. If it raises, the exception is passed on only if its reads are still valid.
 
         Args:
             function: called with a new transaction for each run.
             under: refuse the transaction, with ``HoldLostBefore``, once this hold is over.
-            timeout_ms: for all runs; by default none begins after ``request_timeout_ms``.
+            timeout_ms: for all runs; by default no run begins after ``request_timeout_ms``.
 
         Raises:
             Conflict: no run could commit in time; nothing happened.
@@ -558,7 +558,7 @@ class Client:
     # ---- groups (docs/groups.md) ---------------------------------------------------------------
 
     def spread(self, path: str, *, even: bool = False, timeout_ms: float | None = None) -> None:
-        """Let all groups share the children of a path, by a hash of their names; idempotent.
+        """Distribute a path's children over all groups, by a hash of their names; idempotent.
 
         A missing path is created, with its parents. On a single cluster nothing else happens. A
         spread that was interrupted is completed. Otherwise a path that is spread already stays as
@@ -760,7 +760,7 @@ class Client:
         decode: Callable[[bytes], Any] | None = None,
         default: Any = None,
     ) -> Changes[Any]:
-        """A znode now and after every change; None while it does not exist.
+        """Iterate over a znode's value, now and after every change; None while it is missing.
 
         A slow reader skips values, but never gets an old value after a newer one. With ``kind``
         or ``decode`` it yields decoded values; a bad one is logged, and the last good one stays.
@@ -883,7 +883,7 @@ class Client:
     # ---- actors (docs/actors.md) ---------------------------------------------------------------
 
     def actor(self, key: str, cls: type[A], *, timeout_ms: float = 30_000) -> ActorHandle[A]:
-        """A handle with the methods of an actor, which lives in a worker, once for this key.
+        """A handle for calling the actor with this class and key, which runs in one worker.
 
         Args:
             key: any text of up to 256 bytes.
@@ -900,8 +900,8 @@ class Client:
     def send(self, method: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Send an actor a durable message: ``client.send(handle.deposit, 5)``.
 
-        It returns once the message is saved; no worker need run. The command runs later, to
-        completion once, after the messages that were saved before it.
+        It returns once the message is saved; no worker need run. The command runs later, after
+        the messages that were saved before it, and completes exactly once.
         """
         from quorate.client import actor_handles as handles  # noqa: PLC0415 - loads msgspec
 
@@ -966,7 +966,7 @@ class Client:
 
 
 def _unless_gone(names: list[str] | QuorateError) -> list[str]:
-    """Names of children; none when the znode was deleted meanwhile."""
+    """Unwrap the result of a listing: ``NoNode`` gives no names, and other errors are raised."""
     if isinstance(names, NoNode):
         return []
     if isinstance(names, QuorateError):

@@ -1,6 +1,7 @@
 # Written by tools/sync_twin.py from client/transaction.py: change that one.
 """Transactions: several writes applied atomically (ZooKeeper's ``multi``), and their reads.
 
+Each write or check is a *part*. Reads take no lock, and are validated at the commit.
 ``core/draft.py`` decides what a transaction sees, what it sends, and when it runs again.
 """
 
@@ -61,10 +62,10 @@ class Transaction:
     An exception in the block sends nothing. If the service refuses a part, that part's error is
     raised, ``error.part`` tells which, and nothing happened.
 
-    It commits only if all that it has read is still true, and otherwise raises ``Conflict``. A read
-    gives the same answer each time, but for the transaction's own writes. After those, a Stat has
-    the versions, size and number of children that they give it, and the zxids and dates as they
-    were read. In a znode that it creates they are 0, and an ephemeral one's owner is -1.
+    It commits only if all that it has read is still true, and otherwise raises ``Conflict``. Reads
+    are repeatable, and show the transaction's own writes. These update a Stat's versions, size and
+    number of children, but not its zxids and dates. For a znode that the transaction creates, zxids
+    and dates are 0, and the owner is -1 if the znode is ephemeral.
     """
 
     def __init__(
@@ -110,7 +111,7 @@ class Transaction:
         return None if znode is None else znode.stat
 
     def children(self, path: str) -> list[str]:
-        """The names of a znode's children, sorted. The commit fails if one has come or gone.
+        """The names of a znode's children, sorted. The commit fails if any is added or removed.
 
         Raises:
             NoNode: there is no such znode; the commit fails if there is one by then.
@@ -187,12 +188,12 @@ class Transaction:
     def check(
         self, path: str, *, version: int | None = None, if_unchanged: Znode | Stat | None = None
     ) -> Result[None]:
-        """Require that this znode exists.
+        """Make the commit fail unless this znode exists and meets the given conditions.
 
         Args:
             path: of the znode.
-            version: that it has after the earlier parts.
-            if_unchanged: before the transaction it is still this znode, with this data.
+            version: the version that the znode must have after the transaction's earlier parts.
+            if_unchanged: an earlier read; no committed write has set or recreated the znode since.
         """
         wire_path = encode_path(path, self._root)
         return self._add(requests.check(wire_path, path, version), wire_path, b"", if_unchanged)
@@ -259,7 +260,7 @@ class Transaction:
                 return self._send(draft, multi)
             except ExpiredBefore as error:
                 if self._engine.router is not None and hold.is_sure:
-                    raise  # the session of another group
+                    raise  # another group's session has expired, not that of the hold
                 refusal = error
             except Refused as error:
                 if not draft.is_of_guard(error):
@@ -280,7 +281,7 @@ class Transaction:
 
 
 class _Run(Transaction):
-    """The transaction of one call of a function. All runs share one deadline."""
+    """One attempt of ``Client.transact``. All attempts share the deadline ``due_ms``."""
 
     def __init__(self, engine: Engine, root: str, under: Hold | None, due_ms: int | None) -> None:
         super().__init__(engine, root, under)
@@ -298,6 +299,7 @@ class _Run(Transaction):
         raise UsageError("transact commits when its function returns; do not commit in it")
 
     def run(self, function: Callable[[Transaction], T]) -> T:
+        """Call the function and commit. If it raises after a stale read, raise ``Conflict``."""
         try:
             try:
                 value = checked_work(function(self), "the function of transact")
@@ -318,7 +320,7 @@ def transact(
     under: Hold | None,
     timeout_ms: float | None,
 ) -> T:
-    """Implement ``Client.transact``."""
+    """Run ``function`` in a transaction; on a conflict, back off and retry until the deadline."""
     given: object = function
     if not callable(given) or inspect.isgeneratorfunction(given):
         raise UsageError(f"transact takes a function without `yield`, not {function!r}")
@@ -346,18 +348,18 @@ def transact(
 
 
 def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat | None]:
-    """Send a multi, but no ``unchanged`` part to ZooKeeper, which would close the connection."""
+    """Send a transaction. Refuse ``if_unchanged`` on ZooKeeper, which would disconnect."""
     while not (engine.core.is_own or engine.router) and multi.has_unchanged:
         if engine.core.is_foreign:
             raise requests.lacks_unchanged(multi)
-        if CALLS_OVERLAP:  # it must keep its place; the session refuses it when it connects
+        if CALLS_OVERLAP:  # waiting would reorder calls; the core checks when it connects
             break
         discover_service(engine, multi.due_ms)
     return engine.call(multi)
 
 
 def discover_service(engine: Engine, due_ms: int | None) -> None:
-    """Wait until the client knows what kind of service it has, and the current map of groups."""
+    """Send a ``sync``, to learn whether the service is quorate, and its current map of groups."""
     request = requests.sync(b"/zookeeper", "/")
     request.due_ms = due_ms
     engine.call(request)

@@ -47,7 +47,7 @@ class Watch:
         return event
 
     def skip(self, *, timeout_ms: float | None = None) -> None:
-        """Register the watch if necessary, and discard unread events: one read covers them all."""
+        """Register the watch if necessary, and discard unread events. Use it just before a read."""
         self._open(self._engine.due(timeout_ms))
         self._inbox.items.clear()
 

@@ -21,10 +21,10 @@ class Barrier:
         self._timeout_ms = timeout_ms
 
     def wait(self, *, timeout_ms: float | None = None) -> None:
-        """Wait until all parties do. Those that are counted all pass, even one that is giving up.
+        """Wait for all parties. Once the barrier opens they all pass, even one that is timing out.
 
         Args:
-            timeout_ms: withdraw after this long; with 0, unless the others are waiting already.
+            timeout_ms: withdraw after this long; with 0, pass only if the others already wait.
 
         Raises:
             TimedOutBefore: too few came, and this party has withdrawn.

@@ -61,7 +61,7 @@ class Election:
                     raise
 
     def leader(self, *, timeout_ms: float | None = None) -> Contender | None:
-        """The first candidate, or None. During a ``delay_ms`` it does not lead yet."""
+        """The leader, or None. While a ``delay_ms`` runs, the candidate that will lead next."""
         return next(iter(self._lock.contenders(timeout_ms=timeout_ms)), None)
 
     def leaders(self) -> Changes[Contender | None]:
@@ -70,7 +70,7 @@ class Election:
 
 
 def _is_outage_error(error: Exception) -> bool:
-    """Whether the outage that ended a term explains this error of its work."""
+    """Whether an outage or a lost hold explains this error, or all errors of a group."""
     if isinstance(error, ExceptionGroup):
         return all(_is_outage_error(each) for each in error.exceptions)
     return isinstance(error, (HoldLost, SessionExpired, Unreachable, ConnectionLost, TimedOut))

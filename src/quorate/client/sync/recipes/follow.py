@@ -94,18 +94,18 @@ def get_or_none(client: Client, path: str, timeout_ms: float | None) -> Znode | 
 
 
 def last_change(znode: Znode | None) -> object:
-    """Differs after every write to the znode itself, but not to its children."""
+    """A comparison key that changes only when the znode itself is set, created or deleted."""
     return None if znode is None else (znode.stat.mzxid, znode.data)
 
 
 def read_queue(
     client: Client, path: str, labels: tuple[str, ...], timeout_ms: float | None
 ) -> list[Contender]:
-    """The live participants of a recipe, oldest first."""
+    """Read the ephemeral children of a lock or group that have one of ``labels``, oldest first."""
     try:
         children = client.children_data(path, timeout_ms=timeout_ms)
     except NoNode:
         return []
     znodes = (children[place.name] for place in layout.queue(children, *labels))
     found = [Contender(data, stat.fence) for data, stat in znodes if stat.is_ephemeral]
-    return sorted(found, key=lambda each: each.fence)  # a spent counter gives no order
+    return sorted(found, key=lambda each: each.fence)  # sequence numbers can run out

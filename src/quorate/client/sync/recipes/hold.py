@@ -1,5 +1,5 @@
 # Written by tools/sync_twin.py from client/recipes/hold.py: change that one.
-"""``Hold``: what the holder of a lock or a permit, or a leader, has in hand."""
+"""``Hold``: the handle of an acquired lock, semaphore permit or leadership."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.errors import UsageError
 
 
 class Hold:
-    """One grant. It ends when it is released, or is lost as soon as it can be doubted.
+    """One grant of a lock. It lasts until released, or until the client cannot be sure of it.
 
     Attributes:
         fence: higher than that of every earlier exclusive holder; a fencing token.
@@ -31,7 +31,7 @@ class Hold:
 
     @property
     def is_sure(self) -> bool:
-        """Whether the hold still stands. It reads the clock, so it is right after a pause too."""
+        """Whether the lock is certainly still held; correct even just after a process pause."""
         return self.sure_for_ms > 0
 
     @property
@@ -42,7 +42,7 @@ class Hold:
 
     @property
     def lost(self) -> str:
-        """Why the hold was lost; "" if it stands or was released."""
+        """Why the hold was lost; "" if it is still valid or was released."""
         return self.contender.lost
 
     def on_lost(self, call: Callable[[], object]) -> None:
@@ -59,7 +59,7 @@ class Hold:
         )
 
     def release(self) -> None:
-        """Let the next contender hold; harmless if the hold is over.
+        """Release the lock; harmless if the hold was already released or lost.
 
         If the service does not answer, this returns and the client keeps trying.
         """

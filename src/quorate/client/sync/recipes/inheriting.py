@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 def resolved(
     engine: Engine, acl: Sequence[AclEntry], wire_path: bytes, path: str, due_ms: int | None
 ) -> Sequence[AclEntry]:
-    """The list for a znode at this path, with its parent's entries in place of ``PARENT_ACL``."""
+    """Return ``acl`` with any ``PARENT_ACL`` replaced by the current ACL of the path's parent."""
     if not inherits(acl):
         return acl
     parent = parent_of(wire_path), path.rpartition("/")[0] or "/"
-    # A lagging node would hand on a permission that was taken away.
+    # Sync first, or a lagging node could return a permission that has been revoked.
     sync, read = requests.sync(*parent), requests.get_acl(*parent)
     sync.due_ms = read.due_ms = due_ms
     engine.call(sync)
@@ -35,7 +35,10 @@ def resolved(
 def ensure_inheriting(
     client: Client, engine: Engine, paths: list[str], acl: Sequence[AclEntry], due_ms: int | None
 ) -> None:
-    """Create those that are missing one by one: another client may make one with its own list."""
+    """Create the missing znodes of a chain of ancestors, each inheriting its parent's ACL.
+
+    They are created one at a time, since another client may create one with a different ACL.
+    """
     client.sync(paths[-1], timeout_ms=engine.left(due_ms))
     missing = []
     with suppress(NoAuth):  # only a znode that exists can deny READ

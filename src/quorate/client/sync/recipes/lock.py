@@ -38,7 +38,7 @@ MaybeHold = Hold | None
 
 HOLDERS_MAX: Final = 16
 INQUIRY_TIMEOUT_MS: Final = 500
-"""How long a caller that did not get the lock asks who holds it."""
+"""The time limit for looking up a lock's holders, which ``LockBusy`` reports."""
 
 
 class Lock(Blocks):
@@ -86,7 +86,7 @@ class Lock(Blocks):
         return IfFree(self.path, lambda worker: self._try_acquire(None, worker))
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
-        """Decorate a function, so that each call is a block of this lock."""
+        """Decorate a function, so that each call acquires this lock and releases it at the end."""
         check_decorated(function)
 
         @wraps(function)
@@ -113,7 +113,7 @@ class Lock(Blocks):
     def _contend(
         self, timeout_ms: float | None, worker: object, *, wait: bool
     ) -> tuple[Hold | None, ContenderCore]:
-        """Return the hold, if any, and the last contender."""
+        """Try to acquire; return the hold (None if busy) and the last attempt's state machine."""
         job_contender = JOB_CONTENDER.get()
         if (
             job_contender
@@ -125,7 +125,7 @@ class Lock(Blocks):
                 f"the job {shown_path(self.path)} holds its path; give the lock another one"
             )
         due_ms = self._engine.due(timeout_ms)
-        if due_ms is None and not wait:  # the search after an unanswered create has no limit
+        if due_ms is None and not wait:  # or recovering from a lost reply could take for ever
             due_ms = self._engine.now_ms() + 2 * self._engine.core.settings.request_timeout_ms
         while True:
             contender = self._contender(wait=wait)
@@ -152,7 +152,7 @@ class Lock(Blocks):
             self._engine.abandon(contender)  # lost before the caller ran
 
     def _timeout_error(self, contender: ContenderCore) -> TimedOutBefore:
-        """Ask who holds. That also shows whether a node that seems connected still answers."""
+        """The error for a failed acquire: ``LockBusy`` with the holders, unless no node answers."""
         holders: list[Contender] = []
         try:
             holders = self._holders(contender)
@@ -160,7 +160,7 @@ class Lock(Blocks):
             if contender.wait:
                 return self._unreachable_error()
         except QuorateError:
-            pass  # what the contender saw must do
+            pass  # rely on what the contender saw while it waited
         if not (holders or contender.was_blocked):
             return self._unreachable_error()
         notes = ", ".join(repr(each.note[:100].decode(errors="replace")) for each in holders)
@@ -169,7 +169,7 @@ class Lock(Blocks):
         )
 
     def _holders(self, contender: ContenderCore) -> list[Contender]:
-        """Those that hold and exclude this contender; a long queue is not read."""
+        """Read the current holders that keep this contender out, at most ``HOLDERS_MAX``."""
         due_ms = self._engine.due(INQUIRY_TIMEOUT_MS)
         names = self._client.children(self.path, timeout_ms=self._engine.left(due_ms))
         places = [

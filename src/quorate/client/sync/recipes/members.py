@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Members:
-    """A group. Made by ``Client.members``."""
+    """A set of live processes, which a client can join, list or follow. See ``Client.members``."""
 
     def __init__(
         self, client: Client, engine: Engine, path: str, root: str, acl: Sequence[AclEntry]

@@ -66,7 +66,7 @@ class ObjectLink:
         self._answer_bytes = 0  # a decaying maximum, for flow control
 
     def command(self, name: bytes, asked: bytes) -> bytes:
-        """Run a command, waiting while it is parked."""
+        """Send the encoded command ``asked`` to the class ``name``; wait for its final answer."""
         engine, due_ms, pause_ms = self._engine, self._begin(), _PAUSE_MIN_MS
         while True:
             token = next(engine.core.call_tokens)
@@ -83,7 +83,7 @@ class ObjectLink:
                 continue
             except (DidNotHappen, UsageError):
                 raise
-            except BaseException:  # it may be parked, and would happen without a caller
+            except BaseException:  # withdraw it: if it is parked, it could still run later
                 if request.sendings or not request.is_settled:
                     engine.detach(calls.ParkedCall(self.path, token, b"", root=self._root))
                 raise
@@ -106,7 +106,7 @@ class ObjectLink:
                 return answer
 
     def _wait_while_parked(self, token: int, answer: bytes, due_ms: int | None) -> bytes:
-        """The final answer; WITHDRAWN if the call has to be sent again."""
+        """Wait for the answer to a command that blocks on the nodes; WITHDRAWN: send it again."""
         parked = calls.ParkedCall(self.path, token, answer, root=self._root)
         self._engine.finish(parked, due_ms)
         if parked.refusal is not None and parked.answer[:1] in (WITHDRAWN, FAILED):
@@ -116,7 +116,7 @@ class ObjectLink:
         return parked.answer
 
     def query(self, name: bytes, asked: bytes) -> bytes:
-        """Run a query."""
+        """Send the encoded query ``asked`` to the class ``name``; return the encoded answer."""
         due_ms, pause_ms = self._begin(), _PAUSE_MIN_MS
         while (answer := self._ask(name, asked, due_ms))[:1] == INACTIVE:
             pause_ms = self._wait_to_retry(name, answer, pause_ms, due_ms)
@@ -136,7 +136,7 @@ class ObjectLink:
         return cast("bytes", answers[1])
 
     def _wait_to_retry(self, name: bytes, answer: bytes, pause_ms: int, due_ms: int | None) -> int:
-        """Wait until a call that was not run may be sent again; return the next pause."""
+        """Back off after a throttled call, or wait for an inactive class; return the next pause."""
         if not answer.startswith(LATER):
             self._wait_for_class(name, due_ms)
             return pause_ms
@@ -162,7 +162,7 @@ class ObjectLink:
             self._engine.sleep(_POLL_MS)
 
     def _begin(self) -> int | None:
-        """The deadline of a call that begins now."""
+        """Check that the service supports objects; return the deadline for a new call."""
         if self._engine.core.is_foreign:  # ZooKeeper would close the connection
             raise Unsupported(
                 f"call {shown_path(self.path)}: this service has no replicated objects", self.path

@@ -19,11 +19,11 @@ if TYPE_CHECKING:
     from quorate.client.sync.client import Client
 
 FALLBACK_MS: Final = 60_000
-"""How long a client uses versions once ``if_unchanged`` was refused. The nodes may be upgraded."""
+"""How long ``update`` uses version checks before it tries an unsupported ``if_unchanged`` again."""
 
 
 class Updater:
-    """Implements ``Client.update``, and remembers a service that knows only versions."""
+    """Implements ``Client.update``; uses version checks if the service lacks ``if_unchanged``."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -37,7 +37,7 @@ class Updater:
         acl: Sequence[AclEntry],
         due_ms: int | None,
     ) -> Znode:
-        """Read, change and write until no other client was faster."""
+        """Read, apply ``change`` and write conditionally; retry if another client wrote first."""
         backoff_ms = 1
         while True:
             old = get_or_none(client, path, self._engine.left(due_ms))
@@ -65,7 +65,7 @@ class Updater:
                 return client.set(path, data, if_unchanged=old, timeout_ms=left(due_ms))
             except Unsupported:
                 self._fallback_until_ms = self._engine.now_ms() + FALLBACK_MS
-            except UsageError as error:  # the data may just fit without the condition
+            except UsageError as error:  # too large; it may fit without the condition
                 if isinstance(error, Refused):
                     raise
         return client.set(path, data, version=old.version, timeout_ms=left(due_ms))
