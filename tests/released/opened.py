@@ -67,7 +67,7 @@ class OpenedNode:
         if newest is None:
             return True
         read = b"".join(self.store.open_snapshot(newest[0]))
-        return read.endswith(b"".join(self.server.service.machine.snapshot()))
+        return read.endswith(b"".join(self.server.service.state_machine.snapshot()))
 
     def state(self) -> dict[str, Any]:
         """The same as ``stored.py`` records with a client."""

@@ -15,12 +15,15 @@ TURNS_PER_SEGMENT = 150
 
 def checkpoint_of(source):
     replica, chunks = source.server.replica, []
-    observed = replica.engine, replica.machine
-    replica.engine, replica.machine = replica.engine.inner, source.server.service.machine
+    observed = replica.engine, replica.state_machine
+    replica.engine, replica.state_machine = (
+        replica.engine.inner,
+        source.server.service.state_machine,
+    )
     take = vars(source.server).pop("take")
     source.write_checkpoint(chunks.append)
     source.server.take = take
-    replica.engine, replica.machine = observed
+    replica.engine, replica.state_machine = observed
     return b"".join(chunks)
 
 

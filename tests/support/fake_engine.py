@@ -58,12 +58,12 @@ class Bench:
 
     def __init__(self, node_id=1, **settings):
         self.engine = FakeEngine()
-        self.machine = Ledger()
+        self.state_machine = Ledger()
         self.replica = Replica(
             node_id=node_id,
             incarnation=1,
             engine=self.engine,
-            machine=self.machine,
+            state_machine=self.state_machine,
             settings=ReplicaSettings(**settings),
         )
         self.index = 0

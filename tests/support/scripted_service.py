@@ -1,4 +1,4 @@
-"""A service that answers a client's session machine as a test tells it to, in virtual time."""
+"""A service that answers a client's session core as a test tells it to, in virtual time."""
 
 from __future__ import annotations
 

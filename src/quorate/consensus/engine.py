@@ -1,6 +1,6 @@
 """The Engine interface: events in, effects out, and the order of effects.
 
-An engine makes replicas agree on one order of entries. It is a pure machine: no clock, no I/O, no
+An engine makes replicas agree on one order of entries. It is pure: no clock, no I/O, no
 randomness of its own (draws are handed in), the same events give the same effects. Its driver
 (``replication/``, for the node and for the simulator alike) does
 

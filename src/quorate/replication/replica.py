@@ -89,10 +89,10 @@ class Replica(Replicated):
         node_id: this node.
         incarnation: which start of this node, larger at every start (storage counts).
         engine: the consensus engine, already recovered.
-        machine: the state machine, already restored if there was a snapshot.
+        state_machine: the state machine, already restored if there was a snapshot.
         settings: bounds and intervals.
         new_turn: factory for an empty Turn or a subclass of it.
-        may_compare: whether the machine's digest is cheap now; else a comparison is left out.
+        may_compare: whether the state machine's digest is cheap now; else a comparison is left out.
         may_snapshot: whether a snapshot that is due may be taken now.
         raise_zxid: applies a floor, and returns the zxid before and after; None: there is no zxid.
     """
@@ -103,7 +103,7 @@ class Replica(Replicated):
         node_id: int,
         incarnation: int,
         engine: Engine,
-        machine: StateMachine,
+        state_machine: StateMachine,
         settings: ReplicaSettings,
         new_turn: Callable[[], Turn] = Turn,
         may_compare: Callable[[], bool] = lambda: True,
@@ -111,7 +111,7 @@ class Replica(Replicated):
         raise_zxid: Callable[[int], tuple[int, int]] | None = None,
     ) -> None:
         assert incarnation > 0
-        super().__init__(machine, settings.level_max)
+        super().__init__(state_machine, settings.level_max)
         self.node_id = node_id
         self.incarnation = incarnation
         self.engine = engine
@@ -607,7 +607,7 @@ class Replica(Replicated):
             local = node == self.node_id and incarnation == self.incarnation
             self._is_awaited |= not local
             context.local = local
-            result = self.machine.apply(payload, context) if payload else None
+            result = self.state_machine.apply(payload, context) if payload else None
             if local:
                 self._outbox.applied(number)
                 self._out.results.append((number, result))
@@ -665,7 +665,7 @@ class Replica(Replicated):
         if self._is_witness:
             chunks = self._snapshots.begin(WITHHELD_BODY, iter(()))
         else:
-            chunks = self._snapshots.begin(self._encode_header(), self.machine.snapshot())
+            chunks = self._snapshots.begin(self._encode_header(), self.state_machine.snapshot())
         turn.save_snapshot = SnapshotJob(meta, chunks)
 
     def _begin_install(self, meta: SnapshotMeta, turn: Turn) -> None:

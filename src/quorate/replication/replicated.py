@@ -19,12 +19,12 @@ class Replicated:
     """State machine, applied batches, time, date and feature level.
 
     Args:
-        machine: the state machine.
+        state_machine: the state machine.
         level_max: the highest feature level that this release can apply.
     """
 
-    def __init__(self, machine: StateMachine, level_max: int) -> None:
-        self.machine = machine
+    def __init__(self, state_machine: StateMachine, level_max: int) -> None:
+        self.state_machine = state_machine
         self.log_state = LogState()
         self._applied = AppliedBatches()
         self._context = ApplyContext()
@@ -38,7 +38,7 @@ class Replicated:
         """64-bit digest of everything replicated."""
         own = crc32(self._applied.encode(), self.log_state.time_ms & 0xFFFFFFFF)
         own = crc32(self.log_state.encode(), own)
-        return self.machine.digest() ^ (own * 0x9E3779B97F4A7C15 & 0xFFFFFFFFFFFFFFFF)
+        return self.state_machine.digest() ^ (own * 0x9E3779B97F4A7C15 & 0xFFFFFFFFFFFFFFFF)
 
     def _encode_header(self) -> bytes:
         """The snapshot header, which precedes the state machine's chunks."""
@@ -55,7 +55,7 @@ class Replicated:
         assert state.time_ms >= self.log_state.time_ms
         self.log_state, self._applied = state, applied
         self._adopt_level()
-        self.machine.restore(rest)
+        self.state_machine.restore(rest)
 
     def _take_note(self, note: bytes) -> None:
         """Apply a note of a leader."""

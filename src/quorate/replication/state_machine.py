@@ -37,7 +37,7 @@ class StateMachine(Protocol):
         """Replace the whole state by a snapshot's. Chunk boundaries may differ from those yielded.
 
         Raises:
-            CorruptData: the bytes are not a snapshot of this machine; the state is undefined.
+            CorruptData: the bytes are not a snapshot of this state machine; the state is undefined.
         """
 
     def digest(self) -> int:

@@ -1,6 +1,7 @@
 """The start of a connection: a handshake that opens or resumes a session, or a four-letter word.
 
-A session is opened or attached through the log; ``machine.py`` then calls ``finish`` or ``refuse``.
+A session is opened or attached through the log; ``state_machine.py`` then calls ``finish`` or
+``refuse``.
 """
 
 from __future__ import annotations

@@ -197,7 +197,7 @@ class CoordinationServer:
             node_id=node_id,
             incarnation=incarnation,
             engine=engine,
-            machine=self.service.machine,
+            state_machine=self.service.state_machine,
             settings=settings.replica,
             new_turn=ServerTurn,
             may_compare=self._may_compare_digests,

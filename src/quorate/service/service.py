@@ -4,7 +4,7 @@ Reads are answered from the tree. Writes leave for the log as one payload per tu
 the driver's loop). When a payload is committed it is applied, and each client gets its replies in
 one write. Everything off this path is in the parts that ``ClientService`` builds.
 
-    client_received -> Client (order) -> submit -> Submissions -> (log) -> TreeMachine.apply
+    client_received -> Client (order) -> submit -> Submissions -> (log) -> TreeStateMachine.apply
                        Client (output) -> Connections.take_writes
 
 A chunk of 16 writes costs one slice, one 21-byte header and one queue entry on the way in: no
@@ -32,13 +32,13 @@ from quorate.service.four_letter_words import FourLetterWords
 from quorate.service.group_client import LockWaits
 from quorate.service.group_member import GroupMember
 from quorate.service.handshake import Handshakes
-from quorate.service.machine import TreeMachine
 from quorate.service.parking_room import ParkingRoom
 from quorate.service.rare_requests import RareRequests
 from quorate.service.read_only_mode import ReadOnlyMode
 from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.session_expiry import SessionExpiry
 from quorate.service.settings import ServiceSettings
+from quorate.service.state_machine import TreeStateMachine
 from quorate.service.submissions import Submissions
 from quorate.tree.cuts import sweep_views
 from quorate.tree.tree import Tree
@@ -109,7 +109,7 @@ class ClientService(RequestHandler):
         self.requests = RareRequests(
             self, settings, tree, connections, available, authenticator, watches, reconfigs, group
         )
-        self.machine = TreeMachine(
+        self.state_machine = TreeStateMachine(
             self,
             tree,
             connections,
@@ -241,8 +241,8 @@ class ClientService(RequestHandler):
     def tick(self, now_ms: int) -> None:
         """Close overdue handshakes and requests; propose to expire silent sessions."""
         self.now_ms = now_ms
-        if self.machine.is_catching_up:
-            self.machine.is_catching_up = self.tree.catch_up()
+        if self.state_machine.is_catching_up:
+            self.state_machine.is_catching_up = self.tree.catch_up()
         if self._state.is_observed:
             sweep_views(self._state, now_ms)
         if self.watches.unswept:

@@ -105,7 +105,7 @@ def test_kb_04_an_apply_that_raises_is_not_tried_again() -> None:
         effects.append(payload)
         raise RuntimeError("user code")
 
-    bench.machine.apply = apply
+    bench.state_machine.apply = apply
     bench.commit_sub(b"once")
     with pytest.raises(RuntimeError):
         bench.replica.take()

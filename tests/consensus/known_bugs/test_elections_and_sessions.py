@@ -150,7 +150,7 @@ def test_kb_65_a_forwarded_write_takes_effect_once() -> None:
     bench.commit_sub(b"once", node=2, number=1, time_ms=6)
     bench.commit_sub(b"next", node=2, number=2, time_ms=7)
     bench.replica.take()
-    assert bench.machine.lines == [b"once", b"next"]
+    assert bench.state_machine.lines == [b"once", b"next"]
 
 
 def test_kb_65_fail_over_under_faults_loses_and_repeats_nothing() -> None:

@@ -56,7 +56,7 @@ def replica_on(recovered: Recovered) -> Replica:
         now_ms=0,
     )
     return Replica(
-        node_id=2, incarnation=1, engine=engine, machine=Ledger(), settings=ReplicaSettings()
+        node_id=2, incarnation=1, engine=engine, state_machine=Ledger(), settings=ReplicaSettings()
     )
 
 

@@ -136,7 +136,7 @@ def test_kb_59_a_read_is_not_served_by_a_state_machine_that_stopped() -> None:
     def apply(payload: bytes, context: Any) -> None:
         raise RuntimeError("user code")
 
-    bench.machine.apply = apply
+    bench.state_machine.apply = apply
     bench.commit_sub(b"bad", number=2)
     bench.engine.effects.barriers.append(("read", 2))
     with pytest.raises(RuntimeError):

@@ -29,7 +29,7 @@ def processes():
     return ProcessPoolExecutor(1, get_context("fork"))
 """
 # A lambda of the main program is not run in further interpreters, which makes seeds cheap.
-MACHINES = """
+CLASSES = """
 import os, signal, threading
 from quorate.lab.user_classes.specification import MachineTest
 
@@ -55,7 +55,7 @@ KILLER = MachineTest(made(Quiet), commands=lambda rng: os._exit(9))
 DEAF = MachineTest(made(Quiet), commands=lambda rng: (signal.alarm(0), threading.Event().wait()))
 ENDLESS = MachineTest(made(Quiet), commands=hang)
 """
-BAD = ("--machine", "machines.py:BAD", "--duration", "1s")
+BAD = ("--machine", "classes.py:BAD", "--duration", "1s")
 MANY = ("--seeds", 100_000)
 
 
@@ -63,7 +63,7 @@ MANY = ("--seeds", 100_000)
 def programs(tmp_path):
     """In a directory with the files above."""
     (tmp_path / "pools.py").write_text(POOLS)
-    (tmp_path / "machines.py").write_text(MACHINES)
+    (tmp_path / "classes.py").write_text(CLASSES)
     with Programs(tmp_path, TMPDIR=str(tmp_path)) as started:
         yield started
 
@@ -113,7 +113,7 @@ def test_violations_are_printed_when_found_and_outlast_a_dead_worker_and_sigterm
 
 def test_a_seed_that_kills_its_workers_is_no_violation(programs):
     """It is named, with an exit code of its own."""
-    options = ("--machine", "machines.py:KILLER", "--duration", "1s", "--seeds", 5, "--jobs", 1)
+    options = ("--machine", "classes.py:KILLER", "--duration", "1s", "--seeds", 5, "--jobs", 1)
     (lost,) = programs.report(*options, code=3)["no_verdict"]
     assert lost["seed"] == 0
     assert "its worker died 3 times" in lost["cause"]
@@ -121,7 +121,7 @@ def test_a_seed_that_kills_its_workers_is_no_violation(programs):
 
 def test_sighup_ends_a_thread_pool_in_an_endless_seed(programs, tmp_path):
     """The command does not wait for the seed, and leaves neither process nor file."""
-    options = ("--machine", "machines.py:ENDLESS", "--on", "pools.py:threads")
+    options = ("--machine", "classes.py:ENDLESS", "--on", "pools.py:threads")
     campaign = programs.campaign(*options, *MANY, "--json")
     wait_until((tmp_path / "hanging").exists, PATIENCE, "the seed hangs")
     below = campaign.descendants()
@@ -158,7 +158,7 @@ def test_a_process_pool_that_loses_its_worker_is_made_again(programs):
 def test_the_time_limit_of_a_seed_holds_in_a_thread(programs, monkeypatch):
     """The endless seed is a violation, and the executor stays usable."""
     monkeypatch.syspath_prepend(programs.directory)
-    options = ScenarioOptions(workload=f"{programs.directory}/machines.py:ENDLESS")
+    options = ScenarioOptions(workload=f"{programs.directory}/classes.py:ENDLESS")
     with ThreadPoolExecutor(1) as pool:
         (failure,) = run_seeds([7], options, executor=pool, seconds_max=0.2)
         assert pool.submit(int).result() == 0
@@ -169,43 +169,43 @@ def test_the_time_limit_of_a_seed_holds_in_a_thread(programs, monkeypatch):
 def test_a_seed_that_ignores_its_time_limit_loses_its_process(programs, monkeypatch, capfd):
     """The worker prints where it was."""
     monkeypatch.setattr(seed_runs, "STUCK_SECONDS", 0.2)
-    options = ScenarioOptions(workload=f"{programs.directory}/machines.py:DEAF")
+    options = ScenarioOptions(workload=f"{programs.directory}/classes.py:DEAF")
     monkeypatch.setattr("quorate.lab.campaigns.pool.TRIES", 1)
     (lost,) = run_seeds([7], options, seconds_max=0.2)
     assert "its worker died" in lost.cause
     assert "most recent call first" in capfd.readouterr().err
 
 
-def test_an_installed_machine_of_another_version_is_refused(tmp_path, monkeypatch):
+def test_an_installed_state_machine_of_another_version_is_refused(tmp_path, monkeypatch):
     """It is not sent, so here the worker finds a file that has changed meanwhile."""
-    file = tmp_path / "site-packages" / "installed_machines.py"
+    file = tmp_path / "site-packages" / "installed_classes.py"
     file.parent.mkdir()
-    file.write_text(MACHINES)
+    file.write_text(CLASSES)
     monkeypatch.syspath_prepend(file.parent)
     submit = batch.submit
 
     def upgrade_and_submit(*arguments):
-        file.write_text(MACHINES + "# newer\n")
+        file.write_text(CLASSES + "# newer\n")
         return submit(*arguments)
 
     monkeypatch.setattr(batch, "submit", upgrade_and_submit)
-    options = ScenarioOptions(workload="installed_machines:BAD", duration_us=1_000_000)
-    wrong = pytest.raises(CampaignFailed, match="another version of installed_machines:BAD")
+    options = ScenarioOptions(workload="installed_classes:BAD", duration_us=1_000_000)
+    wrong = pytest.raises(CampaignFailed, match="another version of installed_classes:BAD")
     with ThreadPoolExecutor(1) as pool, wrong:
         list(run_seeds([0], options, executor=pool))
 
 
-def test_an_executor_on_this_machine_finds_the_data_files_of_a_machine(programs, tmp_path):
-    """Without its file this machine is correct, and the campaign would hide the violation."""
+def test_an_executor_on_this_machine_finds_the_data_files_of_a_state_machine(programs, tmp_path):
+    """Without its file this state machine is correct, and the campaign would hide the violation."""
     chosen = 'from pathlib import Path\nKIND = Raising if Path("bad").exists() else Quiet\n'
     made = 'DEPENDS = MachineTest(made(KIND), commands=lambda rng: b"x")\n'
-    (tmp_path / "depends.py").write_text(MACHINES + chosen + made)
+    (tmp_path / "depends.py").write_text(CLASSES + chosen + made)
     (tmp_path / "bad").touch()
     options = ("--machine", "depends.py:DEPENDS", "--duration", "1s", "--on", "pools.py:threads")
     programs.campaign(*options).ends_with(1)
 
 
-def test_a_machine_that_exits_when_it_is_imported_is_refused(programs, tmp_path):
+def test_a_state_machine_that_exits_when_it_is_imported_is_refused(programs, tmp_path):
     """Its exit code of 0 would say that all seeds have passed."""
     (tmp_path / "script.py").write_text("raise SystemExit(0)")
     programs.campaign("--machine", "script.py:X", "--seeds", 2).ends_with(2)

@@ -1,4 +1,4 @@
-"""Every planted bug is found and explained, and correct machines pass.
+"""Every planted bug is found and explained, and correct state machines pass.
 
 ``-s`` prints the reports; ``-k correct --quorate-seeds 1000`` is the long run.
 """
@@ -11,14 +11,14 @@ from pathlib import Path
 import pytest
 
 from quorate.lab.user_classes.loading import load_machine_test
-from support import ROOT, planted_classes, planted_machines
+from support import ROOT, planted_classes, planted_state_machines
 
 pytestmark = pytest.mark.process
 
 BANK = ROOT / "examples" / "bank" / "test_bank.py"
-PLANTED = planted_machines.PLANTED | planted_classes.PLANTED
+PLANTED = planted_state_machines.PLANTED | planted_classes.PLANTED
 PLANTED["ForgetfulBank"] = load_machine_test(f"{BANK}:FORGETFUL"), ("frozen was ['", "both leave")
-CORRECT = planted_machines.CORRECT | planted_classes.CORRECT
+CORRECT = planted_state_machines.CORRECT | planted_classes.CORRECT
 CORRECT["Bank"] = load_machine_test(f"{BANK}:BANK")
 KINDS = [planted_classes.Paid, planted_classes.Cancelled]
 
@@ -73,7 +73,7 @@ def test_a_call_that_cannot_be_counted_is_interrupted(quorate_cluster):
 
 
 @pytest.mark.parametrize("name", CORRECT)
-def test_a_correct_machine_passes(quorate_cluster, name):
+def test_a_correct_state_machine_passes(quorate_cluster, name):
     """No false alarm, although other processes have applied every command."""
     given = planted_classes.GIVEN.get(name, {})
     for outcome in quorate_cluster.check(CORRECT[name], seeds=3, duration="2s", **given):

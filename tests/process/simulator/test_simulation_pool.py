@@ -133,15 +133,15 @@ def test_pl_9_th_10_the_same_line_gives_the_same_digest_in_another_process(tmp_p
     assert [run["digest"] for run in found[0]["runs"]] == [outcome.digest for outcome in here]
 
 
-def test_a_users_machine_runs_in_workers(tmp_path):
+def test_a_users_state_machine_runs_in_workers(tmp_path):
     """Workers import it from a file; what fails there is written, and replays here."""
-    machine = ("--machine", f"{BANK}:FORGETFUL")
-    process = quorate("run", *machine, "--seeds", 200, "--duration", "10s", cwd=tmp_path)
+    state_machine = ("--machine", f"{BANK}:FORGETFUL")
+    process = quorate("run", *state_machine, "--seeds", 200, "--duration", "10s", cwd=tmp_path)
     out, err = process.communicate(timeout=3 * PATIENCE)
     assert process.returncode == 1, err
     file, *_ = sorted(tmp_path.glob("quorate-*.scenario"))
     assert f"VIOLATION in seed {file.stem.removeprefix('quorate-')}: " in out
-    again = quorate("replay", file.name, *machine, cwd=tmp_path)
+    again = quorate("replay", file.name, *state_machine, cwd=tmp_path)
     out, err = again.communicate(timeout=2 * PATIENCE)
     assert again.returncode == 1, err
     assert "VIOLATION in seed" in out

@@ -11,7 +11,7 @@ import pytest
 from quorate.lab.campaigns.trial import Failure, attempt
 from quorate.lab.simulation.scenario import parse_scenario
 from quorate.lab.user_classes.loading import load_machine_test
-from quorate.lab.user_classes.workload import workload_of_machine
+from quorate.lab.user_classes.workload import workload_of_test
 from support import ROOT
 
 PAGE = ROOT / "docs" / "simulation.md"
@@ -44,7 +44,7 @@ def test_the_scenario_on_the_page_fails_as_it_says() -> None:
     (text,) = blocks("scenario")
     scenario = parse_scenario(text, "page")
     verdicts = [
-        attempt(scenario, workload_of=workload_of_machine(load_machine_test(f"{BANK}:{name}")))
+        attempt(scenario, workload_of=workload_of_test(load_machine_test(f"{BANK}:{name}")))
         for name in ("FORGETFUL", "BANK")
     ]
     assert isinstance(verdicts[0], Failure)

@@ -1,4 +1,4 @@
-"""The client's session machine on simulated nodes whose power is cut while it writes and watches.
+"""The client's session core on simulated nodes whose power is cut while it writes and watches.
 
 The very same ``SessionCore`` runs below ``quorate.connect``; here time, network and nodes are
 virtual, and the nodes are checked as in every simulation.

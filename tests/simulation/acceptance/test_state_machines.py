@@ -29,7 +29,7 @@ from support.virtual_client import RoamingClient
 # ---- TH-10 -------------------------------------------------------------------------------------
 
 CLOCKED = '''
-"""A machine that stamps what it is told with the time.
+"""A state machine that stamps what it is told with the time.
 
 It forgets that replicas apply the same batch at different times.
 """
@@ -65,9 +65,9 @@ class ClockedCells(Cells):
 
 
 class ClockedWorkload(CellsWorkload):
-    """Clients of such a machine."""
+    """Clients of such a state machine."""
 
-    def machine(self) -> Cells:
+    def state_machine(self) -> Cells:
         return ClockedCells()
 
 
@@ -214,13 +214,13 @@ class RememberingCells(Cells):
 
 
 class RememberingWorkload(CellsWorkload):
-    """Clients of such a machine."""
+    """Clients of such a state machine."""
 
     def __init__(self) -> None:
         super().__init__()
         self.log: dict[int, bytes] = {}
 
-    def machine(self) -> Cells:
+    def state_machine(self) -> Cells:
         return RememberingCells(self.log)
 
 
@@ -239,7 +239,7 @@ def test_th_11_replay_of_the_whole_log_is_snapshot_and_tail() -> None:
         for position in sorted(workload.log):
             fresh.apply(workload.log[position], ApplyContext())
         for host in run.cluster.members():
-            assert host.core.machine.digest() == fresh.digest()
-            assert host.core.machine.inner.values == fresh.values
-            restored += host.core.machine.inner.is_restored
+            assert host.core.state_machine.digest() == fresh.digest()
+            assert host.core.state_machine.inner.values == fresh.values
+            restored += host.core.state_machine.inner.is_restored
     assert restored >= 2

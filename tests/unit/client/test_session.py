@@ -1,4 +1,4 @@
-"""The client's session machine: connections, heartbeats, answers, and what becomes of requests."""
+"""The client's session core: connections, heartbeats, answers, and what becomes of requests."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The client's session machine against services that answer, refuse, lie, hang up and fall silent.
+"""The client's session core against services that answer, refuse, lie, hang up and fall silent.
 
-Whatever happens, nothing raises out of the machine, no request has two results, and when the client
+Whatever happens, nothing raises out of the core, no request has two results, and when the client
 is closed everybody who waits has one.
 """
 

@@ -58,7 +58,7 @@ class Replicas:
             log_keep_entries=self.rng.randrange(4),
             announce_at_once=self.rng.random() < 0.5,
         )
-        self.machines = {node: Ledger() for node in NODES}
+        self.state_machines = {node: Ledger() for node in NODES}
         self.replicas = {
             node: Replica(
                 node_id=node,
@@ -72,10 +72,10 @@ class Replicas:
                     draw=self.rng.randrange,
                     now_ms=self.now_ms,
                 ),
-                machine=machine,
+                state_machine=state_machine,
                 settings=ReplicaSettings(resend_ms=200, snapshot_bytes_min=1 << 30),
             )
-            for node, machine in self.machines.items()
+            for node, state_machine in self.state_machines.items()
         }
         self.links: dict[tuple[int, int], deque[tuple[int, bytes]]] = {
             (a, b): deque() for a in NODES for b in NODES if a != b
@@ -155,7 +155,7 @@ def test_replicas_agree_whatever_comes_between_two_turns(block: int) -> None:
         for _ in range(STEPS):
             cluster.step()
         cluster.settle()
-        first, *others = (machine.lines for machine in cluster.machines.values())
+        first, *others = (state_machine.lines for state_machine in cluster.state_machines.values())
         assert len(first) == cluster.submitted, f"seed {seed}"
         assert all(lines == first for lines in others), f"seed {seed}"
         taken += cluster.snapshots

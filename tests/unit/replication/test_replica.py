@@ -50,7 +50,7 @@ def test_batch_of_another_node_gives_no_local_result():
     bench = Bench(node_id=1)
     bench.commit_sub(b"theirs", node=2)
     assert bench.replica.take().results == []
-    assert bench.machine.lines == [b"theirs"]
+    assert bench.state_machine.lines == [b"theirs"]
 
 
 def test_ra_7_resent_batch_is_applied_once():
@@ -59,7 +59,7 @@ def test_ra_7_resent_batch_is_applied_once():
     bench.commit_sub(b"once", node=2, number=1)
     bench.commit_sub(b"once", node=2, number=1)
     bench.replica.take()
-    assert bench.machine.lines == [b"once"]
+    assert bench.state_machine.lines == [b"once"]
     assert bench.replica.statistics().duplicates_refused == 1
 
 
@@ -71,7 +71,7 @@ def test_gap_and_older_incarnation_are_refused():
     bench.commit_sub(b"new life", node=2, incarnation=5, number=1)
     bench.commit_sub(b"old life", node=2, incarnation=4, number=1)
     bench.replica.take()
-    assert bench.machine.lines == [b"new life"]
+    assert bench.state_machine.lines == [b"new life"]
 
 
 def test_leader_change_resends_everything_unapplied_in_order():
@@ -211,13 +211,13 @@ def test_what_others_wait_for_goes_before_apply():
     turn = bench.replica.take()
     assert turn.persists
     assert turn.again
-    assert bench.machine.lines == []
+    assert bench.state_machine.lines == []
     bench.replica.persisted(1)
     bench.engine.effects.messages.append((1, "ack"))
     assert bench.replica.take().again
     bench.persist()
     assert not bench.replica.take().again
-    assert bench.machine.lines == [b"a"]
+    assert bench.state_machine.lines == [b"a"]
 
 
 def test_news_of_leadership_comes_after_everything_committed_before():
@@ -226,7 +226,7 @@ def test_news_of_leadership_comes_after_everything_committed_before():
     bench.commit_sub(b"a", node=3)
     bench.persist()
     bench.lead(3, epoch=2)
-    assert bench.machine.lines == [b"a"]
+    assert bench.state_machine.lines == [b"a"]
 
 
 def test_messages_after_persist_go_at_once_when_everything_is_durable():
@@ -292,7 +292,7 @@ def test_snapshot_restores_state_time_and_applied_batches():
     other.commit_sub(b"a", node=2, number=1)
     other.commit_sub(b"b", node=2, number=2)
     other.replica.take()
-    assert other.machine.lines == [b"a", b"b"]
+    assert other.state_machine.lines == [b"a", b"b"]
     bench.commit_sub(b"a", node=2, number=1)
     bench.commit_sub(b"b", node=2, number=2)
     bench.replica.take()
@@ -347,9 +347,9 @@ def test_install_holds_later_entries_and_abandons_the_own_snapshot():
     source.commit_sub(b"b", node=2, number=2)
     source.replica.take()
     header = encode_header(LogState(5), source.replica._applied)
-    bench.replica.install(meta, [header, *source.machine.snapshot()])
+    bench.replica.install(meta, [header, *source.state_machine.snapshot()])
     bench.replica.take()
-    assert bench.machine.lines == [b"a", b"b", b"c"]
+    assert bench.state_machine.lines == [b"a", b"b", b"c"]
     assert bench.replica.applied_index == 11
 
 
@@ -364,7 +364,7 @@ def test_install_settles_local_batches_that_the_snapshot_covers():
     source.commit_sub(b"mine", node=2, number=1)
     source.replica.take()
     header = encode_header(LogState(5), source.replica._applied)
-    bench.replica.install(meta, [header, *source.machine.snapshot()])
+    bench.replica.install(meta, [header, *source.state_machine.snapshot()])
     assert bench.replica.number_settled == 1
     assert forwards(bench.lead(1)) == []
 
@@ -494,7 +494,7 @@ def test_a_witness_applies_nothing_answers_nothing_and_compares_nothing():
     bench.engine.effects.barriers.append(("read", 1))
     turn = bench.replica.take()
     assert bench.replica.applied_index == 1
-    assert bench.machine.lines == []
+    assert bench.state_machine.lines == []
     assert turn.released == []
     assert not [send for send in turn.sends if send[1] == Channel.DIGEST]
 
@@ -571,7 +571,7 @@ def follower_with_backlog() -> Bench:
     for number in range(1, 41):
         bench.commit_sub(bytes(SLICE_BYTES // 4), node=3, number=number)
     assert bench.lead(1).again
-    assert 0 < len(bench.machine.lines) <= 8
+    assert 0 < len(bench.state_machine.lines) <= 8
     return bench
 
 
@@ -579,18 +579,18 @@ def test_a_backlog_is_applied_in_slices_and_ends_at_any_write_rate():
     """Twice a slice arrives in every turn, and the follower still catches up."""
     bench, number = follower_with_backlog(), 40
     for _ in range(10):
-        before = len(bench.machine.lines)
+        before = len(bench.state_machine.lines)
         for _ in range(8):
             number += 1
             bench.commit_sub(bytes(SLICE_BYTES // 4), node=3, number=number)
         if not bench.replica.take().again:
             break
-        assert len(bench.machine.lines) == before + 12
-    assert len(bench.machine.lines) == number
+        assert len(bench.state_machine.lines) == before + 12
+    assert len(bench.state_machine.lines) == number
 
 
 def test_a_new_leader_has_no_backlog():
     """It tells resent batches from new ones by what it has applied."""
     bench = follower_with_backlog()
     bench.lead(2, epoch=2)
-    assert len(bench.machine.lines) == 40
+    assert len(bench.state_machine.lines) == 40

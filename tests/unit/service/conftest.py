@@ -196,7 +196,7 @@ class Cluster:
             self.index += 1
             for node, service in self.services.items():
                 local = node == origin
-                service.machine.apply(
+                service.state_machine.apply(
                     payload,
                     ApplyContext(
                         self.index, self.wall_ms, origin, 1, self.index, local, 0, self.wall_ms

@@ -58,7 +58,7 @@ def test_hash_waits_for_no_large_snapshot(open_cluster, frames, monkeypatch):
     client, service = open_cluster.connected(), open_cluster.service()
     for number in range(10):
         client.ask(frames.create(number, b"/%d" % number))
-    service.machine.restore(list(service.machine.snapshot()))
+    service.state_machine.restore(list(service.state_machine.snapshot()))
     assert "ask again" in ask(open_cluster, b"hash")
     assert service.tree.is_digest_behind
     while service.tree.is_digest_behind:

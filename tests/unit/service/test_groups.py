@@ -92,7 +92,9 @@ class Group(Cluster):
 
     def reload(self, node):
         """The node loads a snapshot of the other."""
-        self.service(node).machine.restore(list(self.service(3 - node).machine.snapshot()))
+        self.service(node).state_machine.restore(
+            list(self.service(3 - node).state_machine.snapshot())
+        )
 
     def check(self):
         assert self.service(1).tree.digest() == self.service(2).tree.digest()
@@ -327,13 +329,13 @@ def test_a_snapshot_makes_no_copy_of_what_is_parked_or_prepared(group):
     tracemalloc.start()
     try:
         digest = group.service().tree.digest()
-        assert sum(map(len, group.service().machine.snapshot())) > 2_700_000
+        assert sum(map(len, group.service().state_machine.snapshot())) > 2_700_000
         assert tracemalloc.get_traced_memory()[1] < 600_000
     finally:
         tracemalloc.stop()
-    snapshot = group.service().machine.snapshot()
+    snapshot = group.service().state_machine.snapshot()
     client.ask(large.frame(3))
-    group.service(2).machine.restore(snapshot)
+    group.service(2).state_machine.restore(snapshot)
     assert group.service(2).tree.digest() == digest
     group.reload(2)
 
@@ -490,7 +492,7 @@ def test_a_cluster_with_data_can_only_become_the_root_group():
     """Its leader proposes nothing else, and says why."""
     cluster, old = Cluster(group=2, group_servers=SERVERS, groups_secret=SECRET), Cluster()
     old.connected().ask(zk.create(b"/a").frame(1))
-    cluster.service().machine.restore(list(old.service().machine.snapshot()))
+    cluster.service().state_machine.restore(list(old.service().state_machine.snapshot()))
     assert cluster.service().group.founding(2, 0) is None
     assert "has data" in cluster.service().group.why_not_serving()
 

@@ -253,8 +253,8 @@ def test_a_restored_service_lets_its_clients_go(make_cluster, frames):
     cluster = make_cluster(nodes=2)
     client = cluster.connected(node=1)
     client.ask(frames.create(1, b"/a", b"1"))
-    chunks = list(cluster.service(1).machine.snapshot())
-    cluster.service(1).machine.restore(chunks)
+    chunks = list(cluster.service(1).state_machine.snapshot())
+    cluster.service(1).state_machine.restore(chunks)
     cluster.flush()
     assert client.closed
     assert cluster.service(1).tree.digest() == cluster.service(2).tree.digest()

@@ -222,9 +222,9 @@ class Alarm:
 
 def test_a_parked_call_that_is_due_runs_before_the_next_command():
     """It needs no change of the object."""
-    machine = machine_test_of(Alarm).machine()
-    machine.apply(b"ring()", ApplyContext())
-    assert machine.apply(b"count()", ApplyContext(time_ms=100)) == 1
+    state_machine = machine_test_of(Alarm).machine()
+    state_machine.apply(b"ring()", ApplyContext())
+    assert state_machine.apply(b"count()", ApplyContext(time_ms=100)) == 1
 
 
 @pytest.mark.sampled
@@ -244,12 +244,12 @@ def test_a_call_that_goes_wrong_is_explained(name, calls):
     """With its cause, and with a line of the user's and not of the meter."""
     cls, words = planted_classes.PLANTED[name]
     test = machine_test_of(cls)
-    machine = test.machine()
+    state_machine = test.machine()
 
     def run():
         for call in calls:
-            machine.apply(call.encode(), ApplyContext())
-            test.check_state(machine, call)
+            state_machine.apply(call.encode(), ApplyContext())
+            test.check_state(state_machine, call)
 
     with pytest.raises(Violation) as caught:
         run()
@@ -259,7 +259,7 @@ def test_a_call_that_goes_wrong_is_explained(name, calls):
 
 def test_raises_makes_an_error_an_answer():
     """Without it, an error that the class did not raise itself is a bug."""
-    machine = machine_test_of(TakesUnknownItem, raises=KeyError).machine()
-    assert isinstance(machine.apply(b"take('a')", ApplyContext()), KeyError)
-    machine = machine_test_of(planted_classes.StoresFloat, raises=CallFailed).machine()
-    assert isinstance(machine.apply(b"take('a')", ApplyContext()), CallFailed)
+    state_machine = machine_test_of(TakesUnknownItem, raises=KeyError).machine()
+    assert isinstance(state_machine.apply(b"take('a')", ApplyContext()), KeyError)
+    state_machine = machine_test_of(planted_classes.StoresFloat, raises=CallFailed).machine()
+    assert isinstance(state_machine.apply(b"take('a')", ApplyContext()), CallFailed)

@@ -15,7 +15,7 @@ from quorate.lab.campaigns.trial import Failure, attempt
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.scenario import Scenario
 from quorate.lab.user_classes.loading import load_machine_test
-from quorate.lab.user_classes.workload import workload_of_machine
+from quorate.lab.user_classes.workload import workload_of_test
 from support import ROOT
 
 pytest_plugins = ["pytester"]
@@ -87,7 +87,7 @@ def test_the_entry_point_is_declared():
 def unlucky_seed():
     """The first seed in which the forgetful bank is found out; another one when plans change."""
     test = load_machine_test(f"{BANK}:FORGETFUL")
-    workload_of = workload_of_machine(test)
+    workload_of = workload_of_test(test)
     options = ScenarioOptions(test.name, duration_us=10_000_000)
     for seed in range(200):
         scenario = draw_scenario(seed, options, workload_of)

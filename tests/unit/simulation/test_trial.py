@@ -14,7 +14,7 @@ from quorate.lab.simulation.faults.plan import ScenarioOptions
 from quorate.lab.simulation.workloads.cells import Cells
 from quorate.lab.simulation.world import World
 from quorate.lab.user_classes.specification import MachineTest
-from quorate.lab.user_classes.workload import workload_of_machine
+from quorate.lab.user_classes.workload import workload_of_test
 
 SHORT = ScenarioOptions(duration_us=1_000_000, nodes=3)
 
@@ -48,7 +48,7 @@ def test_a_run_that_takes_too_long_is_a_failure(monkeypatch):
 def test_commands_that_never_end_are_a_failure_of_their_seed():
     """The report names the line that hangs."""
     test = MachineTest(Cells, commands=lambda _: threading.Event().wait())
-    failure = attempt_seed(3, ScenarioOptions("mine"), workload_of_machine(test), 0.3)
+    failure = attempt_seed(3, ScenarioOptions("mine"), workload_of_test(test), 0.3)
     assert (failure.seed, failure.broken.name) == (3, "runs come to an end")
     assert "before it began, in " in failure.detail
     assert "test_trial.py:" in failure.detail

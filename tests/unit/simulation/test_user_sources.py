@@ -1,4 +1,4 @@
-"""Which of a user's files belong to a machine: it can import them, and workers get them."""
+"""Which of a user's files belong to a state machine: it can import them, and workers get them."""
 
 from __future__ import annotations
 
@@ -55,28 +55,30 @@ def app(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
         del sys.modules[name]
 
 
-def test_a_machine_file_imports_its_neighbours(app: Path) -> None:
+def test_a_state_machine_file_imports_its_neighbours(app: Path) -> None:
     """As it does in a node."""
     assert load_machine_test("app/shop_main.py:Stock").machine
     assert sys.modules["shop_main"].CAPACITY == 9
 
 
-@pytest.mark.parametrize("machine", ["app/shop_main.py:Stock", "shop_main:Stock"])
-def test_the_code_is_what_the_machine_can_import_without_libraries(app: Path, machine: str) -> None:
+@pytest.mark.parametrize("state_machine", ["app/shop_main.py:Stock", "shop_main:Stock"])
+def test_the_code_is_what_the_state_machine_can_import_without_libraries(
+    app: Path, state_machine: str
+) -> None:
     """Also inside functions, relatively, by name and through a namespace package."""
-    if "/" not in machine:
+    if "/" not in state_machine:
         sys.path.append(str(app))
-    load_machine_test(machine)
-    code = user_code(machine)
+    load_machine_test(state_machine)
+    code = user_code(state_machine)
     assert {name: text.encode("latin-1").decode() for name, text in code.files.items()} == FILES
     assert not code.is_installed
     (app / "shop_unused.py").write_text("x = 2\n")
-    assert user_code(machine).hash == code.hash
+    assert user_code(state_machine).hash == code.hash
     (app / "shop_parts/common.py").write_text("x = 2\n")
-    assert user_code(machine).hash != code.hash
+    assert user_code(state_machine).hash != code.hash
 
 
-def test_an_installed_machine_is_hashed_and_marked(app: Path) -> None:
+def test_an_installed_state_machine_is_hashed_and_marked(app: Path) -> None:
     """Workers must have it themselves."""
     sys.path.append(str(app.rename(app.with_name("site-packages"))))
     load_machine_test("shop_main:Stock")

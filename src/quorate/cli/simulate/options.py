@@ -148,7 +148,7 @@ def scenario_options(options: dict[str, Any]) -> ScenarioOptions:
         faults=faults,
         engine=engine if options["engine"] or workload or needs_raft else "",
         groups=options["groups"] or 0,
-        is_aimed=not where,  # a seed of a user's machine is the same run as in pytest
+        is_aimed=not where,  # a seed of a user's state machine is the same run as in pytest
     )
 
 
@@ -174,18 +174,18 @@ def arguments_of(options: dict[str, Any]) -> list[str]:
     return arguments
 
 
-def read_scenario(path: Path, machine: str | None) -> Scenario:
+def read_scenario(path: Path, state_machine: str | None) -> Scenario:
     """Read a scenario file.
 
     Raises:
-        UsageError: it is unreadable or invalid, or needs a machine that was not given.
+        UsageError: it is unreadable or invalid, or needs a state machine that was not given.
     """
     try:
         text = read_small(path, SCENARIO_BYTES_MAX, str(path)).decode("utf-8-sig")
     except (OSError, UnicodeDecodeError) as error:
         raise UsageError(f"{path}: {error}") from error
     scenario = parse_scenario(text, str(path))
-    if machine is None and scenario.workload not in workload_names():
+    if state_machine is None and scenario.workload not in workload_names():
         raise UsageError(
             f"{path}: its workload {scenario.workload!r} is not built in "
             f"({', '.join(workload_names())}); if it is a state machine of yours, "

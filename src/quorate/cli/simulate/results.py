@@ -48,7 +48,7 @@ class Runs:
 
     def __init__(self, options: dict[str, Any], first_seed: int, seeds: int) -> None:
         self.scenario_options = given.scenario_options(options)
-        self.machine: str | None = options["machine"]
+        self.state_machine: str | None = options["machine"]
         self.first_seed = first_seed
         self.seeds = seeds
         self.tally = Tally()
@@ -85,14 +85,14 @@ class Runs:
 
     def alone(self, outputs: pages.Outputs) -> Generator[Verdict, None, None]:
         """Run the single seed in this process."""
-        workload_of = seed_runs.workload_of(self.machine)
+        workload_of = seed_runs.workload_of(self.state_machine)
         scenario = draw_scenario(self.first_seed, self.scenario_options, workload_of)
         self.facts = [f"seed {scenario.seed}", scenario.summary()]
         if any(outputs):
             verdict, run = record(
                 scenario,
                 workload_of=workload_of,
-                with_situations=not self.machine,
+                with_situations=not self.state_machine,
                 again=self.identity.command,
             )
             outputs.write(run)
@@ -185,7 +185,10 @@ class Recorder:
 
     def _violation(self, failure: Failure) -> Path | None:
         """Save the scenario and print the violation; return the file, if it could be written."""
-        path, machine = self._out / f"quorate-{failure.seed}.scenario", self._runs.machine
+        path, state_machine = (
+            self._out / f"quorate-{failure.seed}.scenario",
+            self._runs.state_machine,
+        )
         again = self._runs.identity_of(failure.seed, 1)
         if self._runs.seeds == 1:
             self._say(self._runs.line(failure.digest))
@@ -195,7 +198,7 @@ class Recorder:
             self._say(f"\n{format_violation(failure, again.command)}")
             self._say(f"  replay   none: cannot write {path}: {error.strerror}; use --out")
             return None
-        file += f" --machine {shlex.quote(machine)}" if machine else ""
+        file += f" --machine {shlex.quote(state_machine)}" if state_machine else ""
         self._say(f"\n{format_violation(failure, again.command, file)}")
         return path
 
@@ -203,7 +206,9 @@ class Recorder:
         runs = self._runs
         if file and self._with_pages and len(runs.tally.failures) <= PAGES_MAX:
             again = runs.identity_of(failure.seed, 1).command
-            self._say(pages.page_beside(file, failure, seed_runs.workload_of(runs.machine), again))
+            self._say(
+                pages.page_beside(file, failure, seed_runs.workload_of(runs.state_machine), again)
+            )
 
 
 def show_report(runs: Runs, *, as_json: bool) -> None:

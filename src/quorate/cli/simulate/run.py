@@ -95,8 +95,10 @@ def command(
         try:
             with recorder.progress, ExitStack() as stack:
                 if not is_alone:
-                    seed_runs.workload_of(runs.machine)  # a mistake in it is found before all else
-                code = user_code(runs.machine).hash if journal else ""
+                    seed_runs.workload_of(
+                        runs.state_machine
+                    )  # a mistake in it is found before all else
+                code = user_code(runs.state_machine).hash if journal else ""
                 opened = journal and stack.enter_context(
                     open_journal(journal, _head(options), code)
                 )

@@ -34,8 +34,8 @@ from quorate.lab.user_classes.loading import load_machine_test
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
-def _machine_arguments(machine: str | None) -> list[str]:
-    return ["--machine", machine] if machine else []
+def _state_machine_arguments(state_machine: str | None) -> list[str]:
+    return ["--machine", state_machine] if state_machine else []
 
 
 @click.command("replay", short_help="Run a scenario file again.")
@@ -59,7 +59,7 @@ def replay(
     After a violation, a web page beside FILE shows the run.
     """
     scenario = given.read_scenario(file, machine)
-    identity = Identity(["replay", str(file), *_machine_arguments(machine)])
+    identity = Identity(["replay", str(file), *_state_machine_arguments(machine)])
     facts = (f"seed {scenario.seed}", scenario.summary())
     happenings: list[TraceLine] = []
 
@@ -143,9 +143,9 @@ def shrink(
 
     Takes FILE, or the scenario that `quorate simulate run` generates from --seed and these options.
     """
-    machine = options["machine"]
+    state_machine = options["machine"]
     scenario = _scenario(file, seed, options)
-    isolated = IsolatedRuns(load_machine_test(machine) if machine else None)
+    isolated = IsolatedRuns(load_machine_test(state_machine) if state_machine else None)
     small_file = out or (
         Path(f"quorate-{seed}-small.scenario")
         if file is None
@@ -162,7 +162,7 @@ def shrink(
         small, doubt = isolated.minimise(verdict, time_us and time_us / 1e6, runs, show)
     if doubt:
         click.echo(doubt, err=True)
-    identity = Identity(["replay", str(small_file), *_machine_arguments(machine)])
+    identity = Identity(["replay", str(small_file), *_state_machine_arguments(state_machine)])
     path = write_scenario(small_file, small.failure, identity)
     page = pages.page_beside(small_file, small.failure, isolated.workload_of, identity.command)
     if as_json:

@@ -50,12 +50,12 @@ answer = json.dumps({"host": socket.gethostname(), **answer})
 
 def request_of(job: Job, directory: str) -> dict[str, Any]:
     """What the batches of a campaign have in common; the campaign owns ``directory``."""
-    code = user_code(job.machine)
+    code = user_code(job.state_machine)
     return {
         "quorate": quorate_hash(),
         "function": f"{job.run_seed.__module__}:{job.run_seed.__name__}",
         "options": job.options,
-        "machine": job.machine,
+        "state_machine": job.state_machine,
         "files": {} if code.is_installed else code.files,
         "roots": code.roots,
         "cwd": str(Path.cwd()),
@@ -75,7 +75,7 @@ def run_batch(text: str) -> dict[str, Any]:
     """On a worker: the ``verdicts``, seed and cause of those that ``failed``, and the ``seconds``.
 
     Raises:
-        UsageError: this worker has other code than the caller, or cannot load the machine.
+        UsageError: this worker has other code than the caller, or cannot load the state machine.
     """
     request = json.loads(text)
     _check_quorate(request["quorate"])
@@ -144,9 +144,9 @@ def _exit_with(caller: int) -> None:
 def _run_seed(setup: str, seed: int) -> Any:
     request = _prepare(setup)
     run_seed = pkgutil.resolve_name(request["function"])
-    verdict = run_seed(request["options"], request["machine"], seed)
+    verdict = run_seed(request["options"], request["state_machine"], seed)
     if request["installed"]:
-        _check_installed(request["machine"], request["installed"])  # the seed has loaded it
+        _check_installed(request["state_machine"], request["installed"])  # the seed has loaded it
     return verdict
 
 
@@ -156,12 +156,12 @@ def _prepare(setup: str) -> Any:
     _check_quorate(request["quorate"])  # it may have been replaced since the worker started
     if request["folder"]:
         sys.path[:] = [request["folder"], *sys.path, ""]  # before a stale module of this worker
-        where, _, name = request["machine"].rpartition(":")
+        where, _, name = request["state_machine"].rpartition(":")
         if where.endswith(".py"):
             file = Path(request["folder"], where.replace("\\", "/").rpartition("/")[2])
-            request["machine"] = f"{file}:{name}"
-    elif request["machine"]:
-        with suppress(OSError):  # an installed machine, on another host
+            request["state_machine"] = f"{file}:{name}"
+    elif request["state_machine"]:
+        with suppress(OSError):  # an installed state machine, on another host
             os.chdir(request["cwd"])
         if not request["installed"]:
             sys.path[:0] = request["roots"]
@@ -169,6 +169,6 @@ def _prepare(setup: str) -> Any:
 
 
 @cache
-def _check_installed(machine: str, wanted: str) -> None:
-    if user_code(machine).hash != wanted:
-        raise UsageError(f"it has another version of {machine}; install the same one")
+def _check_installed(state_machine: str, wanted: str) -> None:
+    if user_code(state_machine).hash != wanted:
+        raise UsageError(f"it has another version of {state_machine}; install the same one")

@@ -18,14 +18,14 @@ class Job(NamedTuple):
     """How any process runs a seed.
 
     Attributes:
-        run_seed: a module's function from options, machine and seed to a verdict's ``as_dict``.
+        run_seed: a module's function from the next two and a seed to a verdict's ``as_dict``.
         options: they fit into JSON.
-        machine: ``MODULE:NAME`` or ``FILE.py:NAME`` of the user's machine, which is loaded; or "".
+        state_machine: the user's, as ``MODULE:NAME`` or ``FILE.py:NAME``, already loaded; or "".
     """
 
     run_seed: Callable[[Any, str, int], dict[str, Any]]
     options: Any
-    machine: str
+    state_machine: str
 
 
 class NoVerdict(NamedTuple):
@@ -45,7 +45,7 @@ Answers: TypeAlias = Generator[Verdict | NoVerdict, None, None]
 
 def on_cores(job: Job, seeds: Iterable[int], jobs: int) -> Answers:
     """Run seeds in ``jobs`` processes."""
-    calls = ((job.options, job.machine, seed) for seed in seeds)
+    calls = ((job.options, job.state_machine, seed) for seed in seeds)
     with closing(as_they_end(job.run_seed, calls, jobs)) as ended:
         for (*_, seed), result in filter(None, ended):
             is_failed = isinstance(result, ProcessFailed)

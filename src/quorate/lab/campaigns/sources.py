@@ -37,11 +37,11 @@ def quorate_hash() -> str:
 
 
 class UserCode(NamedTuple):
-    """The module of a user's machine, and the user's other modules that it imports.
+    """The module of a user's state machine, and the user's other modules that it imports.
 
     Attributes:
         files: the text of each, by its path below a directory on the module path.
-        is_installed: whether the machine's module is part of an installed package.
+        is_installed: whether the state machine's module is part of an installed package.
         roots: those directories.
     """
 
@@ -62,7 +62,7 @@ class UserCode(NamedTuple):
         )
 
 
-def user_code(machine: str | None) -> UserCode:
+def user_code(state_machine: str | None) -> UserCode:
     """Follow the imports of ``MODULE:NAME`` or ``FILE.py:NAME``, which has been loaded.
 
     The sources are read, because ``sys.modules`` lacks what a function imports when it is called.
@@ -70,9 +70,9 @@ def user_code(machine: str | None) -> UserCode:
     Raises:
         UsageError: the files are too large.
     """
-    if not machine:
+    if not state_machine:
         return UserCode({})
-    where = machine.rpartition(":")[0]
+    where = state_machine.rpartition(":")[0]
     module = Path(where).stem if where.endswith(".py") else where
     names, seen, files, size = [module], {module}, dict[str, str](), 0
     roots: dict[str, None] = {}

@@ -21,12 +21,12 @@ from quorate.service.batch import Expire, Run
 from quorate.service.client import Client
 from quorate.service.connections import Connections
 from quorate.service.handshake import Handshakes
-from quorate.service.machine import TreeMachine
 from quorate.service.server import CoordinationServer
 from quorate.service.service import ClientService
 from quorate.service.session_clock import SessionClock
 from quorate.service.session_expiry import SessionExpiry
 from quorate.service.session_tracker import SessionTracker
+from quorate.service.state_machine import TreeStateMachine
 from quorate.tree import requests, tree, writes
 from quorate.tree.sessions import Owner, Session
 from quorate.tree.snapshot import Capture
@@ -258,9 +258,9 @@ def lets_later_writes_into_a_tree_snapshot(*_: Any) -> None:
     """A snapshot shows the tree at one transaction, however long it takes to write."""
 
 
-@GROUP.mutant(TreeMachine, "apply", "Schneider 1990")
+@GROUP.mutant(TreeStateMachine, "apply", "Schneider 1990")
 def stamps_znodes_with_its_own_clock(
-    original: Any, self: TreeMachine, payload: bytes, context: ApplyContext
+    original: Any, self: TreeStateMachine, payload: bytes, context: ApplyContext
 ) -> None:
     """Times in the tree are the log's, so that they are the same on every replica."""
     known, context.date_ms = context.date_ms, self._handler.now_ms

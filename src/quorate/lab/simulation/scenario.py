@@ -145,7 +145,7 @@ class Scenario:
 
 
 def _as_word(name: str) -> str:
-    """The path of a user's machine may have a blank, or the sign that begins a comment."""
+    """The path of a user's class may have a blank, or the sign that begins a comment."""
     return "".join(quote(each) if each.isspace() or each in "#%" else each for each in name)
 
 

@@ -56,7 +56,7 @@ class Tracer:
     """Records the lines of user code.
 
     Args:
-        module: of the machine, which is the user's even if it is installed.
+        module: of the state machine, which is the user's even if it is installed.
         take_reads: returns ``Event.reads``.
     """
 

@@ -31,8 +31,8 @@ def report(runs: IsolatedRuns, failure: Failure, file: Path, again: str, shrink_
     trace, problem = in_fork(partial(_write, runs, small.failure, file, again, with_scenario=True))
     lines = [*_violation(small.failure), f"  again    {again}"]
     if not problem:
-        machine = failure.scenario.workload
-        lines.append(f"  replay   quorate_cluster.replay({str(file)!r}, {machine}, ...)")
+        state_machine = failure.scenario.workload
+        lines.append(f"  replay   quorate_cluster.replay({str(file)!r}, {state_machine}, ...)")
     lines += [f"  page     {problem or file.with_suffix('.html')}", ""]
     before = f"{len(failure.scenario.actions)} faults, {len(failure.scenario.steps)} requests"
     title = "The smallest scenario found" if small.is_finished else "The scenario, not fully shrunk"

@@ -1,7 +1,7 @@
 """Runs and shrinks scenarios so that no run sees what another left in the process.
 
-A machine that keeps state in a global would otherwise fail in a scenario only because an earlier
-one ran. Each run gets a fork, and a new interpreter confirms the result of shrinking.
+A state machine that keeps state in a global would otherwise fail in a scenario only because an
+earlier one ran. Each run gets a fork, and a new interpreter confirms the result of shrinking.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ from quorate.lab.campaigns.trial import (
 from quorate.lab.simulation.run import Outcome
 from quorate.lab.simulation.scenario import Scenario, format_scenario, parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
-from quorate.lab.user_classes.machine_checker import MachineChecker
+from quorate.lab.user_classes.instance_checker import InstanceChecker
 from quorate.lab.user_classes.specification import MachineTest
 from quorate.lab.user_classes.user_code import Stuck
-from quorate.lab.user_classes.workload import workload_of_machine
+from quorate.lab.user_classes.workload import workload_of_test
 from quorate.platforms import IS_POSIX
 
 STUCK_CPU_S = 3.0
@@ -54,7 +54,7 @@ class Smallest(NamedTuple):
 
 
 class IsolatedRuns:
-    """Runs scenarios of a user's machine, or without one those of the built-in workloads."""
+    """Runs scenarios of a user's state machine, or without one those of the built-in workloads."""
 
     def __init__(self, test: MachineTest | None) -> None:
         # An empty run imports the engine, which every fork would otherwise do again.
@@ -62,7 +62,7 @@ class IsolatedRuns:
         self._test = test
         self._processes = None if test is None else test.processes()
         self.workload_of: WorkloadOf = (
-            workload_named if test is None else workload_of_machine(test, self._processes)
+            workload_named if test is None else workload_of_test(test, self._processes)
         )
 
     def verdicts(self, scenarios: Iterable[Scenario], jobs: int) -> Generator[Verdict, None, None]:
@@ -89,8 +89,9 @@ class IsolatedRuns:
         if not IS_POSIX:
             return "other hash seeds and clocks were not tested: that needs Linux or macOS"
         return (
-            "other hash seeds and clocks were not tested, because the machine does not run in a "
-            f"new process, without fixtures: {self._processes.problem or 'apply raises there'}"
+            "other hash seeds and clocks were not tested, because the state machine does not "
+            "run in a new process, without fixtures: "
+            f"{self._processes.problem or 'apply raises there'}"
         )
 
     def minimise(
@@ -141,7 +142,7 @@ class IsolatedRuns:
 
 
 def _attempt_text(text: str, test: MachineTest) -> dict[str, Any]:
-    return _attempt(parse_scenario(text, "scenario"), workload_of_machine(test))
+    return _attempt(parse_scenario(text, "scenario"), workload_of_test(test))
 
 
 def _attempt(scenario: Scenario, workload_of: WorkloadOf) -> dict[str, Any]:
@@ -160,7 +161,7 @@ def guarded_fork(scenario: Scenario) -> Iterator[None]:
 
     def on_cpu_time(_: int, frame: FrameType | None) -> None:
         stack = traceback.walk_stack(frame)
-        now = [each for each, _ in stack if each.f_code is MachineChecker.guarded.__code__]
+        now = [each for each, _ in stack if each.f_code is InstanceChecker.guarded.__code__]
         if now and now == calls:
             raise Stuck(f"{STUCK_CPU_S:g} s of CPU time")
         calls[:] = now

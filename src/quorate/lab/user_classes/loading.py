@@ -13,39 +13,41 @@ from quorate.lab.user_classes.specification import METHODS, MachineTest
 from quorate.objects.declare import IS_QUERY
 
 
-def machine_test_of(machine: Any, **test: Any) -> MachineTest:
+def machine_test_of(state_machine: Any, **test: Any) -> MachineTest:
     """The test of a state machine or a replicated class, from the arguments of ``check``.
 
     Raises:
         UsageError: the arguments do not fit.
     """
-    if isinstance(machine, MachineTest):
+    if isinstance(state_machine, MachineTest):
         if test:
             raise UsageError(f"a MachineTest is complete: leave {', '.join(sorted(test))} out")
-        return machine
-    if not callable(machine):
-        raise UsageError(f"pass the class {type(machine).__name__}, not an instance of it")
+        return state_machine
+    if not callable(state_machine):
+        raise UsageError(f"pass the class {type(state_machine).__name__}, not an instance of it")
     try:
-        if _is_replicated_class(machine):
+        if _is_replicated_class(state_machine):
             # Imported late because it loads msgspec.
-            from quorate.lab.user_classes.class_machine import class_test  # noqa: PLC0415
+            from quorate.lab.user_classes.class_adapter import class_test  # noqa: PLC0415
 
-            return class_test(machine, **test)
+            return class_test(state_machine, **test)
         if "commands" not in test:
             raise UsageError(
                 "commands=... is missing: give a function from an Rng to command bytes"
             )
-        return MachineTest(machine, **test)
+        return MachineTest(state_machine, **test)
     except TypeError as error:
         raise UsageError(str(error)) from error
 
 
-def _is_replicated_class(machine: Any) -> bool:
+def _is_replicated_class(state_machine: Any) -> bool:
     """A class with several methods of a state machine is meant as one, unless it has commands."""
-    if not isinstance(machine, type) or machine.__module__ == "builtins":
+    if not isinstance(state_machine, type) or state_machine.__module__ == "builtins":
         return False
-    is_declared = any(hasattr(getattr(machine, name, None), IS_QUERY) for name in dir(machine))
-    return is_declared or sum(hasattr(machine, name) for name in METHODS) < 2
+    is_declared = any(
+        hasattr(getattr(state_machine, name, None), IS_QUERY) for name in dir(state_machine)
+    )
+    return is_declared or sum(hasattr(state_machine, name) for name in METHODS) < 2
 
 
 def load_machine_test(where: str) -> MachineTest:

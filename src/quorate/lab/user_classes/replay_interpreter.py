@@ -141,33 +141,33 @@ def _is_within(package: str) -> bool:
 def replay(
     make: Callable[[], Any], log: list[Any], tracer: Tracer, *, explain: bool, start: str = ""
 ) -> tuple[Any, dict[str, Any]]:
-    """Apply a log to a new machine, or after a snapshot in hexadecimal.
+    """Apply a log to a new state machine, or after a snapshot in hexadecimal.
 
     Returns:
-        The machine, and an answer with result and digest at the start and after each command.
+        The state machine, and an answer with result and digest at the start and after each command.
     """
     with tracer.step(is_on=explain):
-        machine = make()
-        steps: list[Any] = [["", int(machine.digest())]]
+        state_machine = make()
+        steps: list[Any] = [["", int(state_machine.digest())]]
     if start:
-        machine.restore([bytes.fromhex(start)])
-    kind = type(subject_of(machine))
+        state_machine.restore([bytes.fromhex(start)])
+    kind = type(subject_of(state_machine))
     before, shared = (shared_state(kind), shared_values(kind)) if explain else ({}, {})
     sums = {place: [name, checksum(value)] for place, (name, value) in shared.items()}
     for position, (command, context) in enumerate(log):
         try:
             with tracer.step(is_on=explain and position >= len(log) - COMMANDS_TRACED):
-                result = machine.apply(bytes.fromhex(command), ApplyContext(*context))
-                digest = int(machine.digest())
+                result = state_machine.apply(bytes.fromhex(command), ApplyContext(*context))
+                digest = int(state_machine.digest())
         except Exception as error:
             steps.append([_failure(error), None])
             break
         steps.append([text_of(result), digest])
     answer: dict[str, Any] = {"steps": steps, "trace": tracer.steps, "shared": sums}
     if explain:
-        subject = subject_of(machine)
+        subject = subject_of(state_machine)
         answer |= {"fields": fields_of(subject), "outside": kept_outside(subject, before)}
-    return machine, answer
+    return state_machine, answer
 
 
 def _failure(error: Exception) -> str:
@@ -181,8 +181,8 @@ def _with_restarts(run: Callable[..., Any], log: list[Any], stride: int) -> dict
     """Every ``stride`` commands, go on from a snapshot in a process that has applied none."""
 
     def part(first: int, start: str) -> tuple[str, dict[str, Any]]:
-        machine, answer = run(log[first : first + stride], start=start)
-        return b"".join(machine.snapshot()).hex(), answer
+        state_machine, answer = run(log[first : first + stride], start=start)
+        return b"".join(state_machine.snapshot()).hex(), answer
 
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     run([])  # registers the class once for all forks
@@ -209,10 +209,10 @@ def _load(reference: str) -> Any:
 def _analyse_class(target: partial[Any]) -> None:
     """Else each fork would analyse a replicated class, which takes longer than most logs do."""
     # Like the target, these are imported after the surroundings have been replaced.
-    from quorate.lab.user_classes.class_machine import ClassMachine  # noqa: PLC0415
+    from quorate.lab.user_classes.class_adapter import ClassAdapter  # noqa: PLC0415
     from quorate.objects.classes import analyse  # noqa: PLC0415
 
-    if target.func is ClassMachine:
+    if target.func is ClassAdapter:
         with suppress(Exception):  # the fork meets it again, and answers with it
             analyse(target.args[0])
 

@@ -32,7 +32,7 @@ INTERPRETERS = 5
 """Five hash seeds give a set of two strings the same order once in 16 times."""
 SEEDS_PER_PAIR = 10
 DRAWS = 10
-"""How often a log is applied if the machine uses random numbers, which can agree by chance."""
+"""How often a log is applied if the user's code uses random numbers, which can agree by chance."""
 RESTARTS_MAX = 12
 SECONDS_MAX = 120
 
@@ -129,10 +129,10 @@ class Comparison(NamedTuple):
 
 
 class Processes:
-    """Runs one machine in other processes.
+    """Runs one state machine in other processes.
 
     Args:
-        machine: makes an empty machine.
+        state_machine: makes an empty state machine.
         module: name of the module that defines it.
         restarts: also compare with a process that is restarted from snapshots.
 
@@ -140,9 +140,9 @@ class Processes:
         problem: why other processes cannot run it; "" if they can. Known after ``prepare``.
     """
 
-    def __init__(self, machine: Callable[[], Any], module: str, *, restarts: bool) -> None:
+    def __init__(self, state_machine: Callable[[], Any], module: str, *, restarts: bool) -> None:
         self.problem = ""
-        self._machine, self._module, self._restarts = machine, module, restarts
+        self._state_machine, self._module, self._restarts = state_machine, module, restarts
         self._owner = sys.modules.get(module), Path.cwd()
         self._target = ""
 
@@ -153,7 +153,7 @@ class Processes:
         _interpreters.use_for(self._owner)
         try:
             is_new = not self._target
-            self._target = self._target or json.dumps(refer(self._machine))
+            self._target = self._target or json.dumps(refer(self._state_machine))
             for number in _pair(seed):
                 _interpreters.start(number)
             if is_new:

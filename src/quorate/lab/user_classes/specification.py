@@ -37,7 +37,8 @@ class MachineTest:
         invariant: called on every node after every command and restored snapshot. False, a message
             or a failing ``assert`` is a violation; True and None are not.
         questions: draws a query for ``read``; about a third of all requests are queries.
-        read: answers a question from a machine. Reads are linearizable: they wait for a quorum.
+        read: answers a question from a state machine. Reads are linearizable: they wait for a
+            quorum.
         operation: ``operation(request, result)`` gives the line of the history for a command or
             question: ``(function, key, argument, result)``, or None to leave it out. The result
             is None while the outcome is unknown.
@@ -69,7 +70,7 @@ class MachineTest:
 
     @property
     def name(self) -> str:
-        """Name of the machine, for scenarios and reports."""
+        """Name of the state machine, for scenarios and reports."""
         return getattr(self.machine, "__name__", type(self.machine).__name__)
 
     def show(self, request: bytes) -> str:
@@ -99,7 +100,7 @@ class MachineTest:
         return replace(self, commands=_no_request, questions=self.questions and _no_request)
 
     def processes(self) -> Processes:
-        """Runs the machine with other hash seeds, clocks and ids."""
+        """Runs the state machine with other hash seeds, clocks and ids."""
         return Processes(self.machine, type(subject_of(self.machine())).__module__, restarts=False)
 
 

@@ -1,7 +1,7 @@
 """Describes any Python value as text that is the same in every process, and compares such texts.
 
 The order of sets and the addresses of objects are left out. Fields only explain a failure and
-never cause one: a correct machine may keep caches and statistics that differ between nodes.
+never cause one: a correct state machine may keep caches and statistics that differ between nodes.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import Any, TypeAlias
 from zlib import crc32
 
 FIELDS_MAX = 2_000
-"""Maximum number of values described in each attribute of a machine."""
+"""Maximum number of values described in each attribute of a state machine."""
 DEPTH_MAX = 12
 TEXT_MAX = 60
 DIFFERENCES_SHOWN = 3
@@ -98,11 +98,11 @@ def contrast(one: str, other: str) -> tuple[str, str]:
     return clip(one), clip(other)
 
 
-def fields_of(machine: Any) -> Fields:
-    """Everything that a machine holds."""
+def fields_of(state_machine: Any) -> Fields:
+    """Everything that a state machine holds."""
     found: Fields = {}
-    for name, value in attributes_of(machine).items():
-        found |= leaves_of(name, value, (id(machine),))
+    for name, value in attributes_of(state_machine).items():
+        found |= leaves_of(name, value, (id(state_machine),))
     return found
 
 

@@ -24,14 +24,18 @@ class Stuck(BaseException):
     """Raised by a signal inside a call of user code that does not return."""
 
 
-def subject_of(machine: Any) -> Any:
-    """The user's own object: the machine itself, unless that is an adapter of ours."""
-    return machine.quorate_subject() if hasattr(type(machine), "quorate_subject") else machine
+def subject_of(state_machine: Any) -> Any:
+    """The user's own object: the state machine itself, unless that is an adapter of ours."""
+    return (
+        state_machine.quorate_subject()
+        if hasattr(type(state_machine), "quorate_subject")
+        else state_machine
+    )
 
 
 @cache
 def is_users(file: str, module: str) -> bool:
-    """Whether a file is the user's: not a library's, unless it is the machine's ``module``."""
+    """Whether a file is the user's: not a library's, unless it is the tested ``module``."""
     own = getattr(sys.modules.get(module), "__file__", None)
     return file == own or not file.startswith(LIBRARIES)
 

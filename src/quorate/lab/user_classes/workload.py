@@ -1,7 +1,7 @@
 """Workload that runs a user's state machine, commands and invariant under faults.
 
-``MachineWorkload`` runs the user's production class (``replication/state_machine.py``) unchanged on
-simulated replicas. ``machine_checker.py`` makes every call of it, and checks it.
+``UserWorkload`` runs the user's production class (``replication/state_machine.py``) unchanged on
+simulated replicas. ``instance_checker.py`` makes every call of it, and checks it.
 
 Invariant: the user's ``apply`` sees exactly the bytes that ``commands`` drew; the number that
 goes in front of them on the wire is taken off before.
@@ -27,7 +27,7 @@ from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.workloads.replicas import ReplicaWorkload, bursts
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.lab.simulation.world import Rng
-from quorate.lab.user_classes.machine_checker import MachineChecker
+from quorate.lab.user_classes.instance_checker import InstanceChecker
 from quorate.lab.user_classes.replay_processes import Processes
 from quorate.lab.user_classes.specification import MachineTest, request_of, words_of
 from quorate.replication.replica import Replica
@@ -40,18 +40,18 @@ _NUMBER = struct.Struct(">Q")
 _COUNT = struct.Struct(">I")
 
 
-# ---- the machine as it runs ----------------------------------------------------------------------
+# ---- the state machine as it runs ----------------------------------------------------------------
 
 
-class NumberedMachine:
-    """Wraps the user's machine on one node, to track commands by number.
+class NumberedStateMachine:
+    """Wraps the user's state machine on one node, to track commands by number.
 
     Attributes:
-        instance: the user's machine.
+        instance: the user's state machine.
         identities: numbers of all commands that took effect, in order.
     """
 
-    def __init__(self, checker: MachineChecker, node: int) -> None:
+    def __init__(self, checker: InstanceChecker, node: int) -> None:
         self.instance = checker.start(node)
         self.identities: list[int] = []
         self._checker = checker
@@ -69,7 +69,7 @@ class NumberedMachine:
         )
 
     def restore(self, chunks: Iterable[bytes]) -> None:
-        """Take the numbers off and restore the user's machine."""
+        """Take the numbers off and restore the user's state machine."""
         data = b"".join(chunks)
         (count,) = _COUNT.unpack_from(data)
         start = _COUNT.size + count * _NUMBER.size
@@ -81,7 +81,7 @@ class NumberedMachine:
         return self._checker.digest(self.instance)
 
 
-class MachineWorkload(ReplicaWorkload):
+class UserWorkload(ReplicaWorkload):
     """Clients of a user's state machine; with ``processes``, those apply each run's log too."""
 
     def __init__(self, test: MachineTest, processes: Processes | None = None) -> None:
@@ -93,7 +93,7 @@ class MachineWorkload(ReplicaWorkload):
     def enter(self, stage: Stage) -> None:
         """Set up clients and the checker."""
         super().enter(stage)
-        self._checker = MachineChecker(self._test, stage.scenario.seed, self._processes)
+        self._checker = InstanceChecker(self._test, stage.scenario.seed, self._processes)
 
     def build(
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
@@ -157,9 +157,9 @@ class MachineWorkload(ReplicaWorkload):
 
     # ---- the state machine ---------------------------------------------------------------------
 
-    def machine(self) -> NumberedMachine:
-        """Make an empty machine."""
-        return NumberedMachine(self._checker, self._starting)
+    def state_machine(self) -> NumberedStateMachine:
+        """Make an empty state machine."""
+        return NumberedStateMachine(self._checker, self._starting)
 
     def encode(self, identity: int, words: tuple[str, ...]) -> bytes | None:
         """Prefix the user's command with its number; None for a query."""
@@ -171,17 +171,17 @@ class MachineWorkload(ReplicaWorkload):
         """All reads go through a quorum."""
         return False
 
-    def read(self, machine: NumberedMachine, words: tuple[str, ...]) -> Any:
+    def read(self, state_machine: NumberedStateMachine, words: tuple[str, ...]) -> Any:
         """Answer a question."""
-        return self._checker.read(machine.instance, request_of(words))
+        return self._checker.read(state_machine.instance, request_of(words))
 
-    def position(self, machine: NumberedMachine) -> int:
+    def position(self, state_machine: NumberedStateMachine) -> int:
         """How many commands took effect."""
-        return len(machine.identities)
+        return len(state_machine.identities)
 
-    def identities(self, machine: NumberedMachine) -> list[int]:
+    def identities(self, state_machine: NumberedStateMachine) -> list[int]:
         """All commands that took effect."""
-        return machine.identities
+        return state_machine.identities
 
     # ---- the history ---------------------------------------------------------------------------
 
@@ -212,6 +212,6 @@ class MachineWorkload(ReplicaWorkload):
         return self._find_no_order(history, model)
 
 
-def workload_of_machine(test: MachineTest, processes: Processes | None = None) -> WorkloadOf:
-    """Make workloads of a user's machine, whatever the scenario calls it."""
-    return lambda _: MachineWorkload(test, processes)
+def workload_of_test(test: MachineTest, processes: Processes | None = None) -> WorkloadOf:
+    """Make workloads of a user's state machine, whatever the scenario calls it."""
+    return lambda _: UserWorkload(test, processes)

@@ -1,8 +1,8 @@
 """Writes that wait for a prepared transaction, as replicated state (docs/groups-protocol.md).
 
 A write that meets a lock is *parked* with all later writes of its session, and so is the end of a
-session. ``service/group_machine.py`` applies them once the lock is gone, session by session, in the
-order of parking. An attachment drops them: they were not answered, so they may be lost.
+session. ``service/group_state_machine.py`` applies them once the lock is gone, session by session,
+in the order of parking. An attachment drops them: they were not answered, so they may be lost.
 
 Invariants:
     * a session's parked frames are from its present owner, in the order in which they were sent

@@ -112,11 +112,11 @@ class _Always42(Cells):
 class Workload42(CellsWorkload):
     """The usual clients and checkers, on a state machine that does nothing and answers 42."""
 
-    def machine(self) -> Cells:
-        """Make such a machine."""
+    def state_machine(self) -> Cells:
+        """Make such a state machine."""
         return _Always42()
 
-    def read(self, _machine: Cells, _words: tuple[str, ...]) -> str:
+    def read(self, _state_machine: Cells, _words: tuple[str, ...]) -> str:
         """Answer 42."""
         return "42"
 
@@ -134,7 +134,7 @@ def _check_each(workload: CellsWorkload) -> list[Cell]:
     steps = (Step(500_000, 1, ("write", "a", "1")), Step(700_000, 2, ("read", "a")))
     run = Run(Scenario(1, "cells", duration_us=1_000_000, steps=steps), workload=workload)
     _verdict(run.run)
-    applied = workload.identities(run.cluster.hosts[1].core.machine.inner)
+    applied = workload.identities(run.cluster.hosts[1].core.state_machine.inner)
     return [
         _verdict(workload.replicas_come_to_agree),
         _verdict(partial(workload.nothing_acknowledged_is_lost, applied)),

@@ -72,16 +72,16 @@ class _StampedWorkload(CellsWorkload):
     def __init__(self, *, reads_clock: bool) -> None:
         super().__init__()
         self._reads_clock = reads_clock
-        self.machines: list[_StampedCells] = []
+        self.state_machines: list[_StampedCells] = []
 
     def build(
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
     ) -> Replica:
-        self.machines.append(_StampedCells(host.clock.wall_ms if self._reads_clock else None))
+        self.state_machines.append(_StampedCells(host.clock.wall_ms if self._reads_clock else None))
         return super().build(host, store, recovered, make_engine)
 
-    def machine(self) -> Cells:
-        return self.machines[-1]
+    def state_machine(self) -> Cells:
+        return self.state_machines[-1]
 
 
 def _registration(cls: type) -> Cell:
@@ -109,7 +109,7 @@ def _run_stamped(*, reads_clock: bool) -> list[Cell]:
         if violation.property.name != "replicas agree with themselves":
             raise
         end = Cell(f"differ: node {violation.nodes[0]} stops", "bad")
-    hours = [machine.hour for machine in workload.machines]
+    hours = [state_machine.hour for state_machine in workload.state_machines]
     return [*(Cell(f"{h}:00", "good" if h == hours[0] else "bad") for h in hours), end]
 
 

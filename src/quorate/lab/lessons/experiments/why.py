@@ -45,7 +45,7 @@ class _Quorate:
             _Seen(
                 "leader" if it.role == "leader" else "follower",
                 it.role == "leader",
-                run.host(it.id).core.machine.inner.values,
+                run.host(it.id).core.state_machine.inner.values,
             )
             if it.role != "down"
             else None

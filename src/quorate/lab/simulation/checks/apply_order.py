@@ -29,9 +29,9 @@ class ApplicationChecker:
         self._places: dict[tuple[int, int, int], tuple[int, int]] = {}
         self._last: dict[Origin, int] = {}  # number of the newest batch applied anywhere
 
-    def observe(self, node_id: int, machine: StateMachine) -> ObservedMachine:
+    def observe(self, node_id: int, state_machine: StateMachine) -> ObservedStateMachine:
         """Wrap a node's state machine (again after each restart)."""
-        return ObservedMachine(node_id, machine, self)
+        return ObservedStateMachine(node_id, state_machine, self)
 
     def on_apply(self, node_id: int, payload: bytes, context: ApplyContext) -> None:
         """A replica applies a batch."""
@@ -70,15 +70,17 @@ class ApplicationChecker:
         return f"node {node_id} applies batch {number} of {origin} after batch {last}"
 
 
-class ObservedMachine:
+class ObservedStateMachine:
     """A state machine wrapper that reports each batch to the checker."""
 
-    def __init__(self, node_id: int, machine: StateMachine, checker: ApplicationChecker) -> None:
-        self.inner = machine
+    def __init__(
+        self, node_id: int, state_machine: StateMachine, checker: ApplicationChecker
+    ) -> None:
+        self.inner = state_machine
         self._node_id = node_id
         self._checker = checker
-        self._apply = machine.apply
-        self.digest: Callable[[], int] = machine.digest
+        self._apply = state_machine.apply
+        self.digest: Callable[[], int] = state_machine.digest
 
     def apply(self, payload: bytes, context: ApplyContext) -> Any:
         """Check the batch, then apply it."""

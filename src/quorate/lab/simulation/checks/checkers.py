@@ -82,11 +82,11 @@ class _UncheckedEngines(EngineChecker):
         return engine
 
 
-class _UncheckedMachines(ApplicationChecker):
+class _UncheckedApplication(ApplicationChecker):
     """Leaves state machines as they are."""
 
-    def observe(self, node_id: int, machine: StateMachine) -> Any:  # noqa: ARG002
-        return machine
+    def observe(self, node_id: int, state_machine: StateMachine) -> Any:  # noqa: ARG002
+        return state_machine
 
 
 class OutsideCheckers(Checkers):
@@ -102,5 +102,5 @@ class OutsideCheckers(Checkers):
     def __init__(self, identity: IdentityChecker) -> None:
         super().__init__()
         self.engine = _UncheckedEngines()
-        self.application = _UncheckedMachines()
+        self.application = _UncheckedApplication()
         self.identity = identity

@@ -82,13 +82,13 @@ class CopyChecker:
         self._kinds = kinds
         host = Host(find_kept=lambda _name, fingerprint: self._kind(fingerprint))
         self.reference = Tree(host=host)
-        self._machine = ClientService(
+        self._state_machine = ClientService(
             node_id=NODES_MAX * 10,
             incarnation=1,
             settings=ServiceSettings(),
             random_bytes=bytes,
             tree=self.reference,
-        ).machine
+        ).state_machine
         self.objects = ObjectChecker(self.reference.state)
         host.observer = self.objects.on_tried
         self.spoiled: dict[bytes, set[int]] = defaultdict(set)
@@ -137,14 +137,14 @@ class CopyChecker:
             elif run.step == SETTLE and run.paths[0] in state.frozen:
                 self._settle(run, context)
                 return
-        self._machine.apply(encode_run(run), context)
+        self._state_machine.apply(encode_run(run), context)
         if isinstance(run, Switch):
             self.objects.follow()
 
     def _settle(self, run: Audit, context: ApplyContext) -> None:
         state, (path,) = self.reference.state, run.paths
         since_ms, before = state.frozen[path].since_ms, _contents(state, path)
-        self._machine.apply(encode_run(run), context)
+        self._state_machine.apply(encode_run(run), context)
         if (after := _contents(state, path)) != before:
             self.repairs_keep_what_a_majority_has(run, since_ms, before[0], after[0])
             self.adopt(path)

@@ -1,8 +1,9 @@
 """The ``cells`` workload: replicated registers, checked for linearizability.
 
-The machine makes every mistake visible: it remembers the identity of each command that ever took
-effect, so that a lost, doubled or reordered one shows (FoundationDB's advice: choose an invariant
-that any error breaks). Clients write, compare and set, read with a quorum and read locally.
+The state machine makes every mistake visible: it remembers the identity of each command that ever
+took effect, so that a lost, doubled or reordered one shows (FoundationDB's advice: choose an
+invariant that any error breaks). Clients write, compare and set, read with a quorum and read
+locally.
 
 What clients can do, as scenario files write it:
 
@@ -120,7 +121,7 @@ class CellsWorkload(ReplicaWorkload):
 
     # ---- the state machine ---------------------------------------------------------------------
 
-    def machine(self) -> Cells:
+    def state_machine(self) -> Cells:
         return Cells()
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
@@ -144,14 +145,14 @@ class CellsWorkload(ReplicaWorkload):
     def is_local(self, words: tuple[str, ...]) -> bool:
         return words[0] == "local"
 
-    def read(self, machine: Cells, words: tuple[str, ...]) -> str | None:
-        return machine.values.get(words[1])
+    def read(self, state_machine: Cells, words: tuple[str, ...]) -> str | None:
+        return state_machine.values.get(words[1])
 
-    def position(self, machine: Cells) -> int:
-        return len(machine.identities)
+    def position(self, state_machine: Cells) -> int:
+        return len(state_machine.identities)
 
-    def identities(self, machine: Cells) -> list[int]:
-        return machine.identities
+    def identities(self, state_machine: Cells) -> list[int]:
+        return state_machine.identities
 
     # ---- the history ---------------------------------------------------------------------------
 
@@ -171,10 +172,10 @@ class CellsWorkload(ReplicaWorkload):
         """Check linearizability, with a last read of every key on every node."""
         operations, position = list(history.operations), self._positions
         for host in self._cluster.members():
-            machine = host.core.machine.inner
+            state_machine = host.core.state_machine.inner
             for key in KEYS:
                 process = f"last read on node {host.node_id}"
-                value = machine.values.get(key)
+                value = state_machine.values.get(key)
                 position += 2
                 operations.append(
                     Operation(process, "read", key, None, value, position - 1, position)

@@ -72,8 +72,8 @@ class ObjectNodes:
     def watch(self, node: int, server: CoordinationServer) -> None:
         """Show the checker what a new server does."""
         self.checker.offered[self._kinds[self.texts[node]].cls].add(node)
-        machine: Any = server.replica.machine
-        tree, apply = server.service.tree, machine.apply
+        state_machine: Any = server.replica.state_machine
+        tree, apply = server.service.tree, state_machine.apply
 
         def checked_apply(payload: bytes, context: ApplyContext) -> Any:
             EFFECTS.update(self._effects[node])
@@ -91,7 +91,7 @@ class ObjectNodes:
             self._counts["repaired"] += sum(event == "object_repaired" for event, _ in reports)
             reports.clear()
 
-        machine.apply, tree.host.tick_observer = checked_apply, ticked
+        state_machine.apply, tree.host.tick_observer = checked_apply, ticked
         tree.host.observer = partial(self._on_tried, node)
         self._restored(node, server, is_own=True)
 

@@ -92,7 +92,7 @@ class ReplicaWorkload(Workload):
     # ---- what a state machine adds -------------------------------------------------------------
 
     @abstractmethod
-    def machine(self) -> StateMachine:
+    def state_machine(self) -> StateMachine:
         """Make a state machine, empty."""
 
     @abstractmethod
@@ -100,7 +100,7 @@ class ReplicaWorkload(Workload):
         """The command for these words; None when they only read."""
 
     @abstractmethod
-    def read(self, machine: Any, words: tuple[str, ...]) -> Any:
+    def read(self, state_machine: Any, words: tuple[str, ...]) -> Any:
         """Answer a read from the state."""
 
     @abstractmethod
@@ -108,7 +108,7 @@ class ReplicaWorkload(Workload):
         """Whether the read is served locally and may be stale."""
 
     @abstractmethod
-    def position(self, machine: Any) -> int:
+    def position(self, state_machine: Any) -> int:
         """How many commands the state holds."""
 
     @abstractmethod
@@ -144,7 +144,7 @@ class ReplicaWorkload(Workload):
                 draw=host.rng.draw,
                 now_ms=host.clock.now_ms(),
             ),
-            machine=self._checkers.application.observe(host.node_id, self.machine()),
+            state_machine=self._checkers.application.observe(host.node_id, self.state_machine()),
             settings=self._replica_settings,
         )
         if recovered.snapshot is not None:
@@ -193,8 +193,8 @@ class ReplicaWorkload(Workload):
             core.read_barrier(call.identity)
 
     def _answer_read(self, call: Call, core: Any) -> None:
-        machine = core.machine.inner
-        position = self.position(machine)
+        state_machine = core.state_machine.inner
+        position = self.position(state_machine)
         local = (call.node, call.life, position)
         self.sessions_never_go_back(call.client, local)
         call.client.seen = local
@@ -202,7 +202,7 @@ class ReplicaWorkload(Workload):
             self.reads_are_never_stale(call, position)
             self._newest = max(self._newest, position)
         self._reads += 1
-        self._finish(call, self.read(machine, call.words))
+        self._finish(call, self.read(state_machine, call.words))
 
     def _give_up(self, call: Call) -> None:
         if call.is_over:
@@ -254,7 +254,7 @@ class ReplicaWorkload(Workload):
                 self.results_go_to_who_asked(host.node_id, number, call is not None)
                 assert call is not None
                 self.acknowledged.append(call.identity)
-                position = self.position(core.machine.inner)
+                position = self.position(core.state_machine.inner)
                 self._newest = max(self._newest, position)
                 if not call.is_over:
                     call.client.seen = (call.node, call.life, position)
@@ -293,7 +293,7 @@ class ReplicaWorkload(Workload):
             len(leading) == 1
             and {core.applied_index for core in cores}
             == {leading[0].statistics().engine.last_index}
-            and len({core.machine.digest() for core in cores}) == 1
+            and len({core.state_machine.digest() for core in cores}) == 1
             and not leading[0].engine.configuration().is_changing
             and not any(ticket[0] in ids for ticket in self._waiting)
             and not any(call.node in ids for call in self._barriers.values())
@@ -302,13 +302,13 @@ class ReplicaWorkload(Workload):
     def check(self) -> None:
         self.replicas_come_to_agree()
         for core in self._cores():
-            ids = self.identities(core.machine.inner)
+            ids = self.identities(core.state_machine.inner)
             self.nothing_acknowledged_is_lost(ids)
             self.nothing_happens_twice(ids)
         self.check_history(History(sorted(self.operations, key=lambda done: done.invoked)))
 
     @abstractmethod
-    def identities(self, machine: Any) -> list[int]:
+    def identities(self, state_machine: Any) -> list[int]:
         """Identities of all commands that took effect, in order."""
 
     @abstractmethod
@@ -338,7 +338,7 @@ class ReplicaWorkload(Workload):
         }
 
     def digest(self) -> int:
-        digest: int = self._cores()[0].machine.digest()
+        digest: int = self._cores()[0].state_machine.digest()
         return digest
 
     # ---- properties ----------------------------------------------------------------------------

@@ -46,7 +46,9 @@ def build_server(
         wall_ms=host.clock.wall_ms(),
         make_engine=make_engine,
     )
-    server.replica.machine = checkers.application.observe(host.node_id, server.replica.machine)
+    server.replica.state_machine = checkers.application.observe(
+        host.node_id, server.replica.state_machine
+    )
     return server
 
 

@@ -26,8 +26,8 @@ from quorate.tree.tree import Tree
 _CLOSE: Final = FrameKind.CLOSE  # enum member lookup is slow in Python 3.11
 
 
-class GroupMachine:
-    """The part of ``TreeMachine`` for groups."""
+class GroupStateMachine:
+    """The part of ``TreeStateMachine`` for groups."""
 
     def __init__(
         self,

@@ -34,8 +34,8 @@ from quorate.service.client import RequestHandler
 from quorate.service.config_znode import WRITER_CONNECTION, ConfigZnodeWriter
 from quorate.service.connections import Connections
 from quorate.service.data_cap import DataCap
-from quorate.service.group_machine import GroupMachine
 from quorate.service.group_member import GroupMember
+from quorate.service.group_state_machine import GroupStateMachine
 from quorate.service.handshake import Handshakes
 from quorate.service.rare_requests import RareRequests
 from quorate.service.session_expiry import SessionExpiry
@@ -50,7 +50,7 @@ _frames_head_at: Final = FRAMES_HEAD.unpack_from
 _CLOSE: Final = FrameKind.CLOSE  # enum member lookup is slow in Python 3.11
 
 
-class TreeMachine:
+class TreeStateMachine:
     """The ``StateMachine`` of a server's replica.
 
     Attributes:
@@ -81,7 +81,7 @@ class TreeMachine:
         self._members = members
         self._member = member
         self._data_cap = data_cap
-        self._in_group = GroupMachine(
+        self._in_group = GroupStateMachine(
             handler, tree, connections, submissions, expiry.tracker, member, data_cap
         )
         self._state = tree.state

@@ -1,7 +1,8 @@
 """Checks a user's state machine against its contract, and explains what differs.
 
-The first node that applies a command sets what the others must match. A copy of the machine is
-restored from its own snapshot after every command, so that a snapshot bug needs no crash to show.
+The first node that applies a command sets what the others must match. A copy of the state machine
+is restored from its own snapshot after every command, so that a snapshot bug needs no crash to
+show.
 
 Invariant: the checker draws and schedules nothing, so it does not change a run.
 """
@@ -30,10 +31,10 @@ _T = TypeVar("_T")
 
 
 class Instance:
-    """One instance of the user's machine.
+    """One instance of the user's state machine.
 
     Attributes:
-        inner: the user's machine.
+        inner: the user's state machine.
         node: whose; 0 for the checker's copy.
         position: how many commands it holds.
         restored_at: the position of the last snapshot that it restored, if any.
@@ -77,8 +78,8 @@ class Seen(NamedTuple):
     is_local: bool = False
 
 
-class MachineChecker:
-    """Checks all instances of a machine in one cluster.
+class InstanceChecker:
+    """Checks all instances of a state machine in one cluster.
 
     Attributes:
         compared: commands that other processes have applied alike.
@@ -125,7 +126,7 @@ class MachineChecker:
     # ---- what nodes do ---------------------------------------------------------------------------
 
     def start(self, node: int) -> Instance:
-        """Make an empty machine for a node."""
+        """Make an empty state machine for a node."""
         with self._finding_causes():
             return self._start(node)
 
@@ -313,7 +314,7 @@ class MachineChecker:
     def your_machine_raises_nothing(
         self, what: str, error: BaseException, instance: Instance | None
     ) -> str | None:
-        """The machine returns errors as results; an exception would stop the node."""
+        """The state machine returns errors as results; an exception would stop the node."""
         lines = [f"{what} raised {type(error).__name__}: {error}{where(error)}"]
         if what == "restore":
             lines.append("restore() gets the bytes of snapshot(), but cut into other chunks")
@@ -328,7 +329,7 @@ class MachineChecker:
 
     @safety(_CONTRACT)
     def your_machine_returns(self, what: str, error: Stuck, on: Instance | None) -> str | None:
-        """Every call of the machine returns; an endless one would stop all nodes."""
+        """Every call of the state machine returns; an endless one would stop all nodes."""
         lines = [f"{what} has not returned after {error}{where(error)}"]
         if what == "apply" and on is not None and on.position < len(self._log):
             lines.append(f"the command was {self._command(on.position + 1)}")
@@ -374,7 +375,7 @@ class MachineChecker:
     def states_are_the_same_everywhere(
         self, first: Seen, now: Seen, instance: Instance
     ) -> str | None:
-        """Machines that have applied the same commands have the same digest."""
+        """State machines that have applied the same commands have the same digest."""
         if first.digest == now.digest:
             return None
         headline = f"{first.name} and {now.name} have different digests after {now.request}"
@@ -391,7 +392,7 @@ class MachineChecker:
 
     @safety(_CONTRACT)
     def instances_share_no_state(self, symptom: str) -> str | None:
-        """A machine keeps its state in its instance, where snapshots can reach it."""
+        """A state machine keeps its state in its instance, where snapshots can reach it."""
         now = shared_state(self._kind)
         changed = [place for place, was in self._shared.items() if now.get(place) != was]
         if not changed:

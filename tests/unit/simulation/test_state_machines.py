@@ -14,7 +14,7 @@ from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.scenario import format_scenario, parse_scenario
 from quorate.lab.user_classes.loading import load_machine_test
 from quorate.lab.user_classes.specification import MachineTest, request_of, words_of
-from quorate.lab.user_classes.workload import workload_of_machine
+from quorate.lab.user_classes.workload import workload_of_test
 
 SEEDS = range(12)
 
@@ -46,7 +46,7 @@ def a_word(rng):
 
 def tried(test, seeds=SEEDS, duration_us=3_000_000, **options):
     """The first failure, or all outcomes."""
-    workload_of = workload_of_machine(test)
+    workload_of = workload_of_test(test)
     outcomes = []
     for seed in seeds:
         scenario = draw_scenario(
@@ -67,9 +67,9 @@ def broken(test, **options):
 
 
 @pytest.mark.long
-def test_a_good_machine_passes():
+def test_a_good_state_machine_passes():
     """No property is violated, and commands were carried out."""
-    outcomes = tried(MachineTest(Counters, a_word, invariant=lambda machine: True))
+    outcomes = tried(MachineTest(Counters, a_word, invariant=lambda state_machine: True))
     assert isinstance(outcomes, list)
     assert sum(outcome.figures["acknowledged"] for outcome in outcomes) > 100
     assert sum(outcome.crashes for outcome in outcomes) > 0
@@ -89,7 +89,7 @@ def test_fields_that_cannot_be_shown_fail_no_run():
     assert isinstance(tried(MachineTest(Odd, a_word), seeds=[1], duration_us=500_000), list)
 
 
-def test_th_10_a_run_of_ones_own_machine_repeats_bit_for_bit():
+def test_th_10_a_run_of_ones_own_state_machine_repeats_bit_for_bit():
     """The same seed, the same digest."""
     test = MachineTest(Counters, a_word)
     assert tried(test, seeds=[5]) == tried(test, seeds=[5])
@@ -106,8 +106,8 @@ def test_th_10_a_run_of_ones_own_machine_repeats_bit_for_bit():
 def test_an_invariant_may_answer_tell_or_assert(result, seen):
     """False, a text and a failing assert are violations; the command is named."""
 
-    def small(machine):
-        if sum(machine.counts.values()) < 5:
+    def small(state_machine):
+        if sum(state_machine.counts.values()) < 5:
             return None
         if isinstance(result, Exception):
             raise result
@@ -129,11 +129,11 @@ def test_an_exception_is_a_violation_with_its_place():
 
     name, detail = broken(MachineTest(Raises, a_word))
     assert name == "your machine raises nothing"
-    assert detail.startswith("apply raised KeyError: 'gone' (test_machines.py:")
-    assert "machines.py:2" not in detail.replace("test_machines", "")
+    assert detail.startswith("apply raised KeyError: 'gone' (test_state_machines.py:")
+    assert "machines.py:2" not in detail.replace("test_state_machines", "")
 
-    def impossible(machine):
-        return machine.nothing
+    def impossible(state_machine):
+        return state_machine.nothing
 
     name, detail = broken(MachineTest(Counters, a_word, invariant=impossible))
     assert name == "your machine raises nothing"
@@ -141,7 +141,7 @@ def test_an_exception_is_a_violation_with_its_place():
 
 
 def test_a_snapshot_that_forgets_is_found():
-    """A snapshot is restored into an empty machine as soon as it is complete."""
+    """A snapshot is restored into an empty state machine as soon as it is complete."""
 
     class Forgets(Counters):
         def snapshot(self):
@@ -170,7 +170,7 @@ def test_a_snapshot_that_goes_on_changing_is_found():
 
 
 def test_results_that_differ_between_nodes_are_found():
-    """What a machine answers must not depend on the node."""
+    """What a state machine answers must not depend on the node."""
 
     class Local(Counters):
         def apply(self, payload, context):
@@ -262,10 +262,10 @@ def test_commands_stand_in_files_as_they_are(request_bytes):
     assert words[0] == ("do" if request_bytes in (b"transfer ann bob 5", b'{"a": 1}') else "do-hex")
 
 
-def test_scenarios_of_machines_round_trip():
+def test_scenarios_of_state_machines_round_trip():
     """Binary and large commands are written, read back and carried out."""
     test = MachineTest(Counters, lambda rng: rng.pick((b"x" * 3_000, b"a b", b"a#b")))
-    workload_of = workload_of_machine(test)
+    workload_of = workload_of_test(test)
     scenario = draw_scenario(2, ScenarioOptions("x:Y", 3, 2, 2_000_000, ()), workload_of)
     assert parse_scenario(format_scenario(scenario), "file") == scenario
     outcome = attempt(scenario, workload_of=workload_of)
@@ -282,13 +282,13 @@ def test_wrong_steps_are_refused(words, wrong):
     text = f"quorate scenario 1\nseed 1\nworkload x:Y\nclient 1 at 1s {words}\n"
     scenario = parse_scenario(text, "file")
     with pytest.raises(UsageError, match=wrong):
-        attempt(scenario, workload_of=workload_of_machine(MachineTest(Counters, a_word)))
+        attempt(scenario, workload_of=workload_of_test(MachineTest(Counters, a_word)))
 
 
 def test_what_a_test_gets_wrong_is_said():
     """Halves of pairs, unknown models, no state machine, commands that are no bytes."""
     with pytest.raises(UsageError, match="questions and read"):
-        MachineTest(Counters, a_word, read=lambda machine, question: 1)
+        MachineTest(Counters, a_word, read=lambda state_machine, question: 1)
     with pytest.raises(UsageError, match="operation and model"):
         MachineTest(Counters, a_word, model="register")
     with pytest.raises(UsageError, match="no model 'regster'"):
@@ -297,11 +297,13 @@ def test_what_a_test_gets_wrong_is_said():
         MachineTest(dict, a_word)
     with pytest.raises(UsageError, match="commands must return bytes, not str"):
         tried(MachineTest(Counters, lambda rng: "text"))
-    with pytest.raises(UsageError, match=r"commands raised ZeroDivisionError.*test_machines\.py:"):
+    with pytest.raises(
+        UsageError, match=r"commands raised ZeroDivisionError.*test_state_machines\.py:"
+    ):
         tried(MachineTest(Counters, lambda rng: 1 // 0))
 
 
-def test_machines_are_found_by_name(tmp_path):
+def test_state_machines_are_found_by_name(tmp_path):
     """By file or module; what is missing is reported, and what is there."""
     file = tmp_path / "mine.py"
     file.write_text(

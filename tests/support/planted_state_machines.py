@@ -1,4 +1,4 @@
-"""State machines with one planted bug each, what the report must say, and correct machines."""
+"""State machines with one planted bug each, what the report must say, and correct ones."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ def no_job_is_lost(jobs):
     return None if held == jobs.added else f"{jobs.added} were added, {held} are known"
 
 
-def trial_of(machine):
+def trial_of(state_machine):
     return MachineTest(
-        machine,
+        state_machine,
         command,
         invariant=no_job_is_lost,
         questions=lambda rng: rng.pick(NAMES).encode(),
@@ -42,9 +42,9 @@ def trial_of(machine):
 
 
 def planted(*expected):
-    def register(machine):
-        PLANTED[machine.__name__] = trial_of(machine), expected
-        return machine
+    def register(state_machine):
+        PLANTED[state_machine.__name__] = trial_of(state_machine), expected
+        return state_machine
 
     return register
 
@@ -135,7 +135,7 @@ class Suspicious(Jobs):
         return super().status(name), time.time_ns()
 
 
-CORRECT = {machine.__name__: trial_of(machine) for machine in (Jobs, Suspicious)}
+CORRECT = {state_machine.__name__: trial_of(state_machine) for state_machine in (Jobs, Suspicious)}
 
 # ---- differences between processes ---------------------------------------------------------------
 
@@ -312,7 +312,7 @@ class TextDigest(Jobs):
 # ---- state outside the instance ------------------------------------------------------------------
 
 
-@planted("the mutable default of `waiting` in __init__() (planted_machines.py:")
+@planted("the mutable default of `waiting` in __init__() (planted_state_machines.py:")
 class SharesDefault(Jobs):
     def __init__(self, waiting=[]):  # noqa: B006
         super().__init__()
@@ -366,7 +366,7 @@ class CatchesHalfway(Jobs):
             return "not running"
 
 
-@planted("apply raised KeyError", "planted_machines.py:", "the command was 'finish ")
+@planted("apply raised KeyError", "planted_state_machines.py:", "the command was 'finish ")
 class RaisesOnUnknownJob(Jobs):
     def finish(self, name, context):
         return self.running[name]

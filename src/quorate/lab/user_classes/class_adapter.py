@@ -40,7 +40,7 @@ _UNCOUNTED = (
 Errors = type[Exception] | tuple[type[Exception], ...]
 
 
-class ClassMachine:
+class ClassAdapter:
     """One object and its parked calls. A result is the caller's value or exception."""
 
     def __init__(self, cls: type, raises: Errors) -> None:
@@ -201,11 +201,11 @@ def class_test(
         return text
 
     return _ClassTest(
-        partial(ClassMachine, interface.cls, raises),
+        partial(ClassAdapter, interface.cls, raises),
         partial(any_of, writes),
         invariant,
         partial(any_of, reads) if reads else None,
-        ClassMachine.run if reads else None,
+        ClassAdapter.run if reads else None,
         operation,
         model,
         interface.cls,
