@@ -33,13 +33,13 @@ from unittest.mock import Mock
 
 import click
 from click.testing import CliRunner
-from quorate.learn.catalogue import LESSONS
 
 import quorate
 from quorate import pytest_plugin
 from quorate.cli.main import cli
 from quorate.cli.shell.group import COMMANDS as SHELL_COMMANDS
 from quorate.errors import SettingsError
+from quorate.lab.lessons.catalogue import LESSONS
 from quorate.node.settings.sources import load_settings
 from support import ROOT
 
