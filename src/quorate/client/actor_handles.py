@@ -70,7 +70,7 @@ class Scope(NamedTuple):
 
 
 class Handle:
-    """The commands and queries of one actor, as coroutine functions."""
+    """A proxy for one remote actor; its attributes are the actor's commands and queries."""
 
     def __init__(self, scope: Scope | Running, key: object, cls: type, timeout_ms: float) -> None:
         if not isinstance(key, str):
@@ -142,7 +142,7 @@ class Stub:
         return asked
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
-        """Call the method: a coroutine, or with the blocking client the result."""
+        """Encode the arguments now; return a coroutine that calls the actor's method."""
         return self._call(self.encode(args, kwargs))
 
     def begin(self, caller: Caller, asked: bytes, then: Then) -> Stop:
@@ -196,7 +196,7 @@ class ActorHandle(Handle, Generic[A]):
         *args: P.args,
         **kwargs: P.kwargs,
     ) -> R:
-        """Call a method with its types intact: ``handle.call(Account.deposit, 5)``."""
+        """Call a method, with static type checking: ``handle.call(Account.deposit, 5)``."""
         result: R = self._stub_of(method)(*args, **kwargs)
         return result
 

@@ -22,7 +22,7 @@ ADVICE: Final = f"caches keep their locks below {LOCKS}, outside any chroot (doc
 
 
 class Caching:
-    """Starts a cache's core at the first read in each process, and waits for its answers."""
+    """Handles the misses of one ``Cache``; starts its state machine at a process's first read."""
 
     def __init__(self, path: str, root: str) -> None:
         self.core: CacheCore | None = None

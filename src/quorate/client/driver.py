@@ -558,7 +558,7 @@ class Driver(Environment, ABC):
         return [*self._links.values(), *self._lingering.values()]
 
     def listen(self) -> Inbox[State]:
-        """Subscribe to the current state and all later changes."""
+        """Return a new inbox that gets the client's connection state, now and at each change."""
         inbox: Inbox[State] = Inbox(STATES_MAX)
         inbox.items.append(self.front.state)
         inbox.is_over = self.front.state is State.CLOSED
@@ -579,7 +579,7 @@ class Driver(Environment, ABC):
         inbox.is_armed = True
 
     def forget(self, inbox: Inbox[Any]) -> None:
-        """Unsubscribe an inbox. Thread-safe."""
+        """Close an inbox and end its watch or its subscription to states. Thread-safe."""
         if self._loop is not None and not self.is_forked:
             with suppress(RuntimeError):  # the loop is closed: nothing to clean up
                 self._loop.call_soon_threadsafe(partial(self._forget, inbox))

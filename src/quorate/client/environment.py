@@ -25,7 +25,10 @@ class Environment:
     own_note = staticmethod(naming.own_note)
 
     def noted(self, make: Callable[..., T], note: bytes | str | None) -> Callable[..., T]:
-        """Bind ``note=`` to ``make``. Each call finds the default, since the process may fork."""
+        """Wrap the factory ``make`` so that it gets ``note=``, the data of a participant's znode.
+
+        The default note, ``host:pid``, is computed at each call, since the process may fork.
+        """
         return lambda **options: make(note=self.own_note(note), **options)
 
     def wall_ms(self) -> int:

@@ -37,11 +37,11 @@ class Hosts:
     options: Mapping[str, str] = field(default_factory=dict)
 
     def duration_ms(self, name: str, default_ms: int) -> int:
-        """The value of an option that is a duration."""
+        """The value of the URL's option ``name``, or ``default_ms`` if the URL does not set it."""
         return int(self.options.get(name, default_ms))
 
     def tls(self) -> ssl.SSLContext | None:
-        """The context that the URL asks for, if any.
+        """Build the TLS context that the URL's scheme and options ask for; None for plaintext.
 
         Raises:
             UsageError: its files cannot be used.
@@ -51,7 +51,7 @@ class Hosts:
 
 
 def read_hosts(hosts: str | Iterable[str], source: str = "") -> Hosts:
-    """Read a URL, or what ``parse_hosts`` reads. Errors begin with the name of its ``source``.
+    """Parse a URL or a list of ``host:port``. ``source`` names the option or variable in errors.
 
     Raises:
         UsageError: it is invalid.

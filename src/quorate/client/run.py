@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from quorate.client.sync.recipes.hold import Hold as SyncHold
 
     class _EitherHold(Hold, SyncHold):  # type: ignore[misc]
-        """Both clients accept it as ``under``."""
+        """For type checkers: a hold that the transactions of both clients accept as ``under``."""
 
 else:
     _EitherHold = Hold

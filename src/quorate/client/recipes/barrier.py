@@ -9,7 +9,10 @@ from quorate.client.engine import Engine
 
 
 class Barrier:
-    """Made by ``Client.barrier``. ``async with barrier`` waits before the block."""
+    """Blocks callers until a fixed number wait, in ``wait`` or on entering ``async with``.
+
+    Made by ``Client.barrier``.
+    """
 
     def __init__(
         self, engine: Engine, party: Callable[..., PartyCore], timeout_ms: float | None

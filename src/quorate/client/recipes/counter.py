@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Counter:
-    """Made by ``Client.counter``. A missing or empty znode counts as 0."""
+    """A shared integer, made by ``Client.counter``. A missing or empty znode counts as 0."""
 
     def __init__(self, client: Client, path: str, acl: Sequence[AclEntry]) -> None:
         self.path = path

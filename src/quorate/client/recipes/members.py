@@ -36,12 +36,12 @@ class Members:
         return Membership(self._engine, self._engine.noted(self._member, note), timeout_ms)
 
     async def get(self, *, timeout_ms: float | None = None) -> list[bytes]:
-        """The members' notes, in the order in which they joined."""
+        """The data (note) that each live member has given to ``join``, oldest member first."""
         members = await read_queue(self._client, self.path, (MEMBER,), timeout_ms)
         return [member.note for member in members]
 
     def changes(self) -> Changes[list[bytes]]:
-        """The members' notes now and after every change."""
+        """Iterate over the list that ``get`` returns: now, and after every change."""
         return Changes(self._engine, self._client.watch(self.path), self.get, key=tuple)
 
 

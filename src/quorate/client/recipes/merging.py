@@ -226,7 +226,7 @@ class Replica(Generic[T]):
         return copy_of(self._cls, name, unsaved)
 
     async def settled(self, *, timeout_ms: float | None = None) -> T:
-        """Flush, and return a copy with all that any replica had flushed before this call.
+        """Flush; return a copy of the value with every update flushed anywhere before this call.
 
         It begins no replica, and needs only the permission to read.
         """

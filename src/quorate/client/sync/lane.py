@@ -31,7 +31,7 @@ This relies on details of CPython:
 Rejected alternatives:
     * Posting every request costs two thread switches, which take longer than a read itself.
     * A mutex around the core would deadlock in step 2, and a reentrant one would let the handler
-      see a half-updated core. A handler that raises would leave the core half-updated.
+      see a half-updated core. With either kind, a handler that raises could leave it that way.
     * ``data = sock.recv(n)`` loses the bytes if a handler raises before the assignment.
 
 Invariants:

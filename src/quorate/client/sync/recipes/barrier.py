@@ -10,7 +10,10 @@ from quorate.client.sync.engine import Engine
 
 
 class Barrier:
-    """Made by ``Client.barrier``. ``with barrier`` waits before the block."""
+    """Blocks callers until a fixed number wait, in ``wait`` or on entering ``with``.
+
+    Made by ``Client.barrier``.
+    """
 
     def __init__(
         self, engine: Engine, party: Callable[..., PartyCore], timeout_ms: float | None

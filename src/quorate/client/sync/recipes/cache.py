@@ -36,7 +36,10 @@ T = TypeVar("T")
 
 
 class Cache:
-    """Made by ``Client.cache``; use it from as many threads as you like."""
+    """A local copy of one znode, which any client's write through a cache invalidates first.
+
+    Made by ``Client.cache``; use it from as many threads as you like.
+    """
 
     def __init__(
         self, client: Client, engine: Engine, path: str, root: str, acl: Sequence[AclEntry]
@@ -49,7 +52,7 @@ class Cache:
         weakref.finalize(self, self._caching.close).atexit = False  # exit handlers may read
 
     def get(self, *, timeout_ms: float | None = None) -> Znode | None:
-        """The znode, or None; it shows every write through a cache that has returned.
+        """The znode, or None if missing. It reflects every completed write through any cache.
 
         Raises:
             Unreachable: the copy may be stale, and no node answers in time.

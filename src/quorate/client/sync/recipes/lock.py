@@ -42,7 +42,7 @@ INQUIRY_TIMEOUT_MS: Final = 500
 
 
 class Lock(Blocks):
-    """Made by ``Client.lock`` and ``Client.semaphore``; use it from as many threads as you like.
+    """A distributed lock, for as many threads as you like; see ``Client.lock`` and ``semaphore``.
 
     ``with lock as hold`` waits for its turn and releases at the end. If the hold is lost
     first, the statement raises ``HoldLostMeanwhile``. A task is cancelled at that moment; a thread

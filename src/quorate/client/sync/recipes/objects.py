@@ -171,7 +171,7 @@ class ObjectLink:
 
 
 class Handle(Generic[T]):
-    """The commands and queries of a replicated object. Made by ``Client.object``."""
+    """A proxy with the commands and queries of a replicated object. Made by ``Client.object``."""
 
     def __init__(self, link: ObjectLink, cls: type[T]) -> None:
         from quorate.objects.interface import interface_of  # noqa: PLC0415 - loads msgspec
@@ -186,7 +186,7 @@ class Handle(Generic[T]):
     def call(
         self, method: Callable[Concatenate[T, P], R], /, *args: P.args, **kwargs: P.kwargs
     ) -> R:
-        """Call a method with its types intact: ``handle.call(Stock.take, "apple")``."""
+        """Call a method, with static type checking: ``handle.call(Stock.take, "apple")``."""
         name = self.__interface.method_for(method).name
         return cast("R", getattr(self, name)(*args, **kwargs))
 
