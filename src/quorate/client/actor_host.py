@@ -13,7 +13,7 @@ from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import End, Stop
 from quorate.client.core.participant import Participant
-from quorate.client.core.requests import Request
+from quorate.client.core.requests import Callback, Request
 from quorate.client.core.watching import WatchInbox
 from quorate.client.dialling import error_text
 from quorate.client.driver import Driver, Link
@@ -27,18 +27,6 @@ T = TypeVar("T")
 
 logger: Final = logging.getLogger("quorate.actors")
 """Without a handler, so that Python prints its warnings by default."""
-
-
-class _Callback:
-    """Looks like a future to the driver, but passes each result or error straight to ``then``."""
-
-    __slots__ = ("set_exception", "set_result")
-
-    def __init__(self, then: Callable[[Any], object]) -> None:
-        self.set_result = self.set_exception = then
-
-    def done(self) -> bool:
-        return False
 
 
 class DriverHost:
@@ -57,7 +45,7 @@ class DriverHost:
         self._driver, self._loop = driver, driver.loop
         self.caller = Caller(self)
         self._states = driver.listen()
-        self._states.waiter = _Callback(self._on_state)
+        self._states.waiter = Callback(self._on_state)
         self._on_state(None)
 
     def _on_state(self, _: object) -> None:
@@ -80,7 +68,7 @@ class DriverHost:
 
     def submit(self, request: Request[Any], then: Callable[[Any], None]) -> None:
         """Send a request to the cluster; call ``then`` with its result or error."""
-        request.future = _Callback(then)
+        request.future = Callback(then)
         self._driver.submit(request)
 
     def enter(self, participant: Participant) -> None:
@@ -93,7 +81,7 @@ class DriverHost:
 
     def watch(self, inbox: WatchInbox, path: str, wake: Callable[[], None]) -> Request[None]:
         """Have ``wake`` called when ``inbox`` gets events; return the watch's request, unsent."""
-        inbox.waiter = _Callback(lambda _: wake())
+        inbox.waiter = Callback(lambda _: wake())
         return self._driver.front.watch(inbox, path)
 
     def unwatch(self, inbox: WatchInbox) -> None:

@@ -688,7 +688,7 @@ class Driver(Environment, ABC):
             if request.due_ms is not None:
                 self.give_up(request)
             future = request.future
-            if future is None or future.done():
+            if future.done():
                 continue
             if error is None:
                 future.set_result(value)

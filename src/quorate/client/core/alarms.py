@@ -11,8 +11,7 @@ from __future__ import annotations
 
 from typing import Any, Final, Protocol
 
-from quorate.client.core.requests import Multi, Request, Submit, remove_watch
-from quorate.client.core.restoring import ignore
+from quorate.client.core.requests import Multi, Request, Submit, internal, remove_watch
 from quorate.client.core.session_state import SessionState
 from quorate.client.core.watching import KINDS, Watching
 from quorate.client.values import EventKind
@@ -57,9 +56,7 @@ class Alarms:
     def unwatch(self, wire_path: bytes) -> None:
         """Remove the service's watch, unless somebody needs it."""
         if wire_path not in self._by_path and not self._watching.has(wire_path):
-            request = remove_watch(wire_path, "")
-            request.then = ignore
-            self._submit(request, self._core.now_ms)
+            self._submit(internal(remove_watch(wire_path, "")), self._core.now_ms)
 
     def on_event(self, event_type: int, wire_path: bytes) -> None:
         """Ring for an event. A recursive watch does not report that the children have changed."""

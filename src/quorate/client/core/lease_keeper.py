@@ -8,9 +8,11 @@ Invariant: a hold that outlasts the lease is lost before any later proof is coun
 from __future__ import annotations
 
 from functools import partial
+from typing import Any
 
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.participant import Stage
+from quorate.client.core.requests import Request, internal
 from quorate.client.core.session_state import SessionState
 from quorate.client.core.traffic import Traffic
 from quorate.errors import QuorateError
@@ -68,20 +70,19 @@ class LeaseKeeper:
         if self._probe_ms is not None:
             return False
         self._probe_ms = now_ms
-        holder = next(iter(self.holders))
-        probe = holder.probe()
-        probe.then = partial(self._on_probe, holder)
-        self._traffic.send(probe)  # ahead of the queue, which may be long
+        self._traffic.send(self._probe())  # ahead of the queue, which may be long
         return True
 
-    def _on_probe(
-        self, holder: ContenderCore, _zxid: int, _value: object, error: QuorateError | None
-    ) -> None:
+    def _probe(self) -> Request[Any]:
+        holder = next(iter(self.holders))
+        return internal(holder.probe(), partial(self._on_probe, holder))
+
+    def _on_probe(self, holder: ContenderCore, answer: object) -> None:
         assert self._probe_ms is not None
-        if error is None:
+        if not isinstance(answer, QuorateError):
             self._core.lease.prove(self._probe_ms, self._core.now_ms)
             self._probe_ms = None
-        elif holder.is_refuted_by(error):
+        elif holder.is_refuted_by(answer):
             self._probe_ms = None
 
     def disconnected(self) -> None:

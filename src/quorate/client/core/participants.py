@@ -192,7 +192,7 @@ class Participants:
         if wanted:
             del self.ready[participant]
         for position, request in enumerate(wanted):
-            request.reply_to = partial(self._on_answer, participant, position)
+            request.for_task(partial(self._on_answer, participant, position))
             self._submit(request, self._core.now_ms)
 
     def _resend(self, participant: Participant, run: _Run, due_ms: int) -> None:
@@ -206,7 +206,7 @@ class Participants:
             request = run.asked[position]
             request.renew()
             request.is_bound = False
-            request.reply_to = partial(self._on_answer, participant, position)
+            request.for_task(partial(self._on_answer, participant, position))
             self._submit(request, self._core.now_ms)
 
     def _on_answer(self, participant: Participant, position: int, answer: object) -> None:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from enum import IntEnum
 from functools import partial
 from struct import Struct
-from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from quorate.client.errors import BadVersion, Unsupported, error_of, where_of
 from quorate.client.values import OPEN_ACL, Acl, AclEntry, Stat, Znode, inherits
@@ -77,6 +77,33 @@ class Kind(IntEnum):
     AUTH = 2  # belongs to the connection; sent again on each
 
 
+class Origin(IntEnum):
+    """Who waits for a request's result."""
+
+    CALLER = 0  # code outside the core; the driver completes the request, after earlier events
+    TASK = 1  # a participant, a router's procedure or a relay; completed at once
+    SESSION = 2  # the session itself; completed at once, and dropped if its connection breaks
+
+
+class Future(Protocol):
+    """Receives the result of a request, as ``asyncio.Future`` does."""
+
+    def done(self) -> bool: ...
+    def set_result(self, value: Any, /) -> object: ...
+    def set_exception(self, error: Any, /) -> object: ...
+
+
+class Callback:
+    """A ``Future`` that passes the value or the error to one function."""
+
+    def __init__(self, on_answer: Callable[[Any], object]) -> None:
+        self.set_result = self.set_exception = on_answer
+
+    def done(self) -> bool:
+        """Always False: a callback cannot be cancelled."""
+        return False
+
+
 class Clue(IntEnum):
     """What a znode's Stat must show to prove that a write was not applied."""
 
@@ -92,6 +119,10 @@ _EXISTS: Final = int(OpCode.EXISTS)
 _GET_CHILDREN: Final = int(OpCode.GET_CHILDREN)
 _WRITE: Final = Kind.WRITE
 _SAME_DATA: Final = Clue.SAME_DATA
+_CALLER: Final = Origin.CALLER
+
+DISCARD: Final = Callback(lambda _answer: None)
+"""The future of a request whose result nobody needs."""
 
 
 class Request(Generic[T]):
@@ -108,9 +139,8 @@ class Request(Generic[T]):
     Attributes:
         answer_bytes: estimated maximum size of its reply.
         values_of_errors: the error codes that are no failure, each with the value to return.
-        future: the caller's future; owned by the engine, opaque to the core.
-        then: called with (zxid, value, error) for the session's internal requests.
-        reply_to: called with the value or error of a participant's request.
+        origin: who waits for the result.
+        future: receives the value or the error.
         deadline_ms: when ``request_timeout_ms`` has passed.
         due_ms: when the caller's own timeout has passed; None: it has none. The engine watches it.
         sent_ms: when it was first sent; 0 if it bypassed the queue.
@@ -139,13 +169,12 @@ class Request(Generic[T]):
         "kind",
         "name",
         "opcode",
+        "origin",
         "path",
-        "reply_to",
         "sendings",
         "sent_ms",
         "sent_zxid",
         "serial",
-        "then",
         "values_of_errors",
         "xid",
     )  # fmt: skip
@@ -167,9 +196,8 @@ class Request(Generic[T]):
         self.clue = clue
         self.answer_bytes = ANSWER_BYTES + 3 * len(path)
         self.values_of_errors: dict[int, T] | None = None
-        self.future: Any = None
-        self.then: Callable[[int, T | None, QuorateError | None], None] | None = None
-        self.reply_to: Callable[[object], None] | None = None
+        self.origin = _CALLER
+        self.future: Future = DISCARD
         self.due_ms: int | None = None
         self.deadline_ms = self.sent_ms = 0
         self.xid = self.serial = self.sent_zxid = self.sendings = 0
@@ -177,6 +205,11 @@ class Request(Generic[T]):
 
     def __repr__(self) -> str:
         return f"<{self.name} {self.path}>"
+
+    def for_task(self, on_answer: Callable[[Any], object]) -> None:
+        """Mark the request as ``Origin.TASK``; ``on_answer`` gets its value or its error."""
+        assert self.origin is not _CALLER or self.future is DISCARD
+        self.origin, self.future = Origin.TASK, Callback(on_answer)
 
     def renew(self) -> None:
         """Make a request that was answered ``Moved`` a new command, for another session."""
@@ -194,6 +227,13 @@ class Request(Generic[T]):
         if self.values_of_errors is not None and code in self.values_of_errors:
             return self.values_of_errors[code], None
         return None, error_of(code, self.name, self.path)
+
+
+def internal(request: Request[T], on_answer: Callable[[Any], object] | None = None) -> Request[T]:
+    """Mark a request as ``Origin.SESSION``; ``on_answer`` gets its value or its error."""
+    request.origin = Origin.SESSION
+    request.future = DISCARD if on_answer is None else Callback(on_answer)
+    return request
 
 
 Submit: TypeAlias = Callable[[Request[Any], int], None]
@@ -286,6 +326,17 @@ def get(wire_path: bytes, path: str) -> Request[Znode]:
 def exists(wire_path: bytes, path: str) -> Request[Stat]:
     """The Stat; NoNode when there is none."""
     return Request("exists", path, (_EXISTS, encode_buffer(wire_path) + _NO_WATCH), _stat)
+
+
+class WatchProbe(Request[Any]):
+    """An ``exists`` whose value is the reply's zxid and the Stat, which is None if it failed."""
+
+    def __init__(self, wire_path: bytes) -> None:
+        super().__init__("exists", "", wire.get(OpCode.EXISTS, wire_path), _stat)
+
+    def read(self, code: int, frame: bytes) -> tuple[Any, QuorateError | None]:
+        """Decode the reply; no error code counts as a failure."""
+        return (REPLY_HEADER.unpack_from(frame)[2], super().read(code, frame)[0]), None
 
 
 def children(wire_path: bytes, path: str) -> Request[list[str]]:

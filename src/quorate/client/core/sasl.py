@@ -15,7 +15,7 @@ from functools import partial
 from hashlib import md5
 from typing import Any, Final, NamedTuple
 
-from quorate.client.core.requests import Request, sasl
+from quorate.client.core.requests import Request, internal, sasl
 from quorate.client.errors import AuthFailed
 from quorate.errors import QuorateError, RemoteProtocolError
 
@@ -81,29 +81,26 @@ def prove(
     Args:
         credentials: user and password.
         nonce: never used before.
-        send: sends a request, whose ``then`` is called with the reply.
+        send: sends a request ahead of the queue.
         done: called with the error, or with ``None`` once both sides are authenticated.
     """
 
-    def on_challenge(_zxid: int, challenge: bytes | None, error: QuorateError | None) -> None:
-        if error is not None:
-            done(error)
+    def on_challenge(challenge: bytes | QuorateError | None) -> None:
+        if isinstance(challenge, QuorateError):
+            done(challenge)
             return
         response = respond(challenge or b"", *credentials, nonce)
-        proof = sasl(response.token)
-        proof.then = partial(on_confirmation, response.confirmation)
-        send(proof)
+        send(internal(sasl(response.token), partial(on_confirmation, response.confirmation)))
 
-    def on_confirmation(
-        expected: bytes, _zxid: int, confirmation: bytes | None, error: QuorateError | None
-    ) -> None:
-        if error is None and confirmation != expected:
-            error = AuthFailed("the service does not know the password that it asks for")
-        done(error)
+    def on_confirmation(expected: bytes, answer: bytes | QuorateError | None) -> None:
+        if isinstance(answer, QuorateError):
+            done(answer)
+        elif answer != expected:
+            done(AuthFailed("the service does not know the password that it asks for"))
+        else:
+            done(None)
 
-    begin = sasl(b"")
-    begin.then = on_challenge
-    send(begin)
+    send(internal(sasl(b""), on_challenge))
 
 
 def _hex(*parts: bytes) -> bytes:

@@ -18,9 +18,10 @@ Invariants:
 from __future__ import annotations
 
 from functools import partial
-from itertools import chain, count
+from itertools import count
 from typing import Any, Final
 
+from quorate.client.core import requests
 from quorate.client.core.alarms import Alarms
 from quorate.client.core.effects import Effects, Phase, SessionSettings
 from quorate.client.core.frames import Frames
@@ -28,8 +29,7 @@ from quorate.client.core.host_selector import Endpoint, HostSelector, Rng
 from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.participant import Participant
 from quorate.client.core.participants import Participants
-from quorate.client.core.requests import Request, add_watch, close_session, negotiate
-from quorate.client.core.restoring import claims, watches
+from quorate.client.core.requests import Origin, Request, internal
 from quorate.client.core.sasl import prove
 from quorate.client.core.session_state import RouterHooks, SessionState
 from quorate.client.core.traffic import MALFORMED, Reconnect, Traffic
@@ -122,13 +122,13 @@ class SessionCore(SessionState):
     def submit(self, request: Request[Any], now_ms: int) -> None:
         """Queue a request. The next ``take`` sends it if there is a connection."""
         self.now_ms = now_ms
-        if self.is_closing and (self._work_due_ms is None or request.reply_to is None):
+        if self.is_closing and (self._work_due_ms is None or request.origin is not Origin.TASK):
             error = self.failure or ClientClosed("this client is closed")
             self.traffic.finish(request, None, error)
         else:
             if self.lease_keeper.holders:
                 request.is_bound = True
-                if request.reply_to is None:
+                if request.origin is Origin.CALLER:
                     self.participants.before_request(request)
             self.traffic.submit(request, now_ms)
 
@@ -160,7 +160,7 @@ class SessionCore(SessionState):
 
     def watch(self, inbox: WatchInbox, path: str) -> Request[None]:
         """Register an inbox; return the request that the caller must submit for it."""
-        return add_watch(inbox.wire_path, path, recursive=self.watching.add(inbox))
+        return requests.add_watch(inbox.wire_path, path, recursive=self.watching.add(inbox))
 
     def unwatch(self, inbox: WatchInbox) -> None:
         """Unregister an inbox, and the service's watch if no other inbox needs it."""
@@ -172,7 +172,7 @@ class SessionCore(SessionState):
         """Use an identity that another group has accepted, from the next request on."""
         if self.traffic.add_credentials(body) and self._phase is _READY:
             self._pending_replies += 1
-            self.traffic.send(next(claims([body], self._on_auth_reply)))
+            self.traffic.send(internal(requests.reauthenticate(body), self._on_auth_reply))
 
     def join_router(self, sibling: RouterHooks, lease_keeper: LeaseKeeper) -> None:
         """Become one of a router's sessions, with the lease keeper that groups need."""
@@ -343,9 +343,7 @@ class SessionCore(SessionState):
             return
         self.participants.end(ClientClosed("the client was closed"))
         self._closing_due_ms = self.now_ms + CLOSE_TIMEOUT_MS
-        close_request = close_session()
-        close_request.then = self._on_session_closed
-        self.traffic.submit(close_request, self.now_ms)
+        self.traffic.submit(internal(requests.close_session(), lambda _: self.end()), self.now_ms)
 
     @property
     def deadline_ms(self) -> int | None:
@@ -461,9 +459,6 @@ class SessionCore(SessionState):
         assert (state is State.CONNECTED) == (self._phase is _READY)
         self.state = state
         self._states.append(state)
-
-    def _on_session_closed(self, _zxid: int, _value: None, _error: QuorateError | None) -> None:
-        self.end()
 
     def end(self) -> None:
         """Close the client permanently, without a word to the node."""
@@ -589,10 +584,9 @@ class SessionCore(SessionState):
             traffic.refuse_unchanged()
         self._pending_replies = len(traffic.credentials)
         self.alarms.reconnected()
-        for request in chain(
-            claims(traffic.credentials, self._on_auth_reply),
-            watches(self.watching, self._seen_zxid),
-        ):
+        for body in traffic.credentials:
+            traffic.send(internal(requests.reauthenticate(body), self._on_auth_reply))
+        for request in self.watching.restore(self._seen_zxid):
             traffic.send(request)
         if not self._knows_limits:  # after the credentials, without which a node may deny it
             self._negotiate()
@@ -603,15 +597,12 @@ class SessionCore(SessionState):
         """Ask for the hang-up timeout, which may be in force even if the reply never comes."""
         asked_ms = self._hangup_timeout_ms or 0
         self.lease.set_hangup_timeout(asked_ms)
-        request = negotiate(asked_ms, self._ends)
-        request.then = partial(self._on_negotiated, asked_ms)
+        request = requests.negotiate(asked_ms, self._ends)
         self._pending_replies += 1
-        self.traffic.send(request)
+        self.traffic.send(internal(request, partial(self._on_negotiated, asked_ms)))
 
-    def _on_negotiated(
-        self, asked_ms: int, _zxid: int, granted: Granted | None, _error: QuorateError | None
-    ) -> None:
-        if granted is None:  # a node of an older release
+    def _on_negotiated(self, asked_ms: int, granted: Granted | QuorateError) -> None:
+        if isinstance(granted, QuorateError):  # a node of an older release
             granted = Granted(0, self.settings.request_bytes_max, 0)
         self._take_layout(granted.layout)
         if asked_ms:
@@ -631,7 +622,7 @@ class SessionCore(SessionState):
             if self.state is not State.CONNECTED:
                 self._set_state(State.CONNECTED)
 
-    def _on_auth_reply(self, _zxid: int, _value: None, error: QuorateError | None) -> None:
+    def _on_auth_reply(self, error: QuorateError | None) -> None:
         """Handle an auth reply; the client is CONNECTED once all credentials are accepted."""
         self._pending_replies -= 1
         if error is not None:

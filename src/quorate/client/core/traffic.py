@@ -21,13 +21,14 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Iterator
+from functools import partial
 from itertools import chain
 from typing import Any, Final, Protocol
 
-from quorate.client.core.in_doubt_writes import InDoubtWrites
+from quorate.client.core import in_doubt_writes, requests
 from quorate.client.core.lease import Lease
 from quorate.client.core.numbering import Numbering
-from quorate.client.core.requests import Kind, Multi, Request, lacks_unchanged
+from quorate.client.core.requests import Kind, Multi, Origin, Request, internal
 from quorate.client.errors import (
     ClientClosed,
     ConnectionLost,
@@ -39,6 +40,7 @@ from quorate.client.errors import (
     shown_path,
     where_of,
 )
+from quorate.client.values import Stat
 from quorate.errors import OutcomeUnknown, QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode, Xid, encode_request
@@ -54,6 +56,8 @@ _HEADER: Final = REPLY_HEADER.unpack_from
 # Looking up a member of an enum costs as much as a call.
 _WRITE: Final = Kind.WRITE
 _AUTH: Final = Kind.AUTH
+_CALLER: Final = Origin.CALLER
+_SESSION: Final = Origin.SESSION
 _PING_XID: Final = int(Xid.PING)
 _AUTH_XID: Final = int(Xid.AUTH)
 _SET_WATCHES: Final = int(OpCode.SET_WATCHES2)
@@ -135,7 +139,7 @@ class Traffic:
         self._queue: deque[Request[Any]] = deque()
         self._sent: deque[Request[Any]] = deque()
         self._auths: deque[Request[Any]] = deque()  # answered out of order by some services
-        self._in_doubt = InDoubtWrites()
+        self._unresolved = 0  # in-doubt writes whose probes are in flight
 
     def add_credentials(self, body: bytes) -> bool:
         """Keep the body of an auth request for later connections; return whether it is new."""
@@ -165,7 +169,7 @@ class Traffic:
     def is_quiet(self) -> bool:
         """Whether nothing waits to be sent or to be answered."""
         is_waiting = self._queue or self._sent or self._auths or self._pings or self.out
-        return not (is_waiting or self.is_congested or self._in_doubt.unresolved)
+        return not (is_waiting or self.is_congested or self._unresolved)
 
     @property
     def oldest_sent(self) -> Request[Any] | None:
@@ -192,18 +196,16 @@ class Traffic:
             where = f"{request.name} {shown_path(request.path)}"
             self.finish(request, None, UsageError(f"{where}: {reason}"))
 
-    def finish(
-        self, request: Request[Any], value: Any, error: QuorateError | None, zxid: int = 0
-    ) -> None:
+    def finish(self, request: Request[Any], value: Any, error: QuorateError | None) -> None:
         """Complete a request with a value or an error."""
         assert not request.is_settled
         request.is_settled = True
-        if request.reply_to is not None:
-            request.reply_to(error or value)
-        elif request.then is None:
+        if request.origin is _CALLER:
             self.finished.append((request, value, error))
+        elif error is None:
+            request.future.set_result(value)
         else:
-            request.then(zxid, value, error)
+            request.future.set_exception(error)
 
     def pending(self) -> Iterator[Request[Any]]:
         """The requests that callers wait for, roughly oldest first."""
@@ -217,14 +219,13 @@ class Traffic:
         """Fail the queued requests with a part at which ZooKeeper would close the connection."""
         for request in list(self._queue):
             if isinstance(request, Multi) and request.has_unchanged and not request.is_settled:
-                self.finish(request, None, lacks_unchanged(request))
+                self.finish(request, None, requests.lacks_unchanged(request))
 
     def recall(self) -> list[Request[Any]]:
         """Take back the queued requests of callers, but for writes that were sent before."""
         recalled, kept = [], []
         for request in self._queue:
-            is_own = request.then is not None or request.reply_to is not None
-            if is_own or (request.kind is _WRITE and request.sendings):
+            if request.origin is not _CALLER or (request.kind is _WRITE and request.sendings):
                 kept.append(request)
             elif not request.is_settled:
                 recalled.append(request)
@@ -234,9 +235,9 @@ class Traffic:
 
     def first_deadline_ms(self) -> int:
         """The deadline of the first of ``pending``, without its generator; 0 if there is none."""
-        for requests in (self._sent, self._auths, self._queue):
-            if requests:
-                for request in requests:
+        for queue in (self._sent, self._auths, self._queue):
+            if queue:
+                for request in queue:
                     if request.deadline_ms and not request.is_settled:
                         return request.deadline_ms
         return 0
@@ -266,7 +267,7 @@ class Traffic:
     def pump(self, now_ms: int) -> None:
         """Send queued requests as far as flow control allows."""
         queue = self._queue
-        if not queue or self._in_doubt.unresolved or self.is_congested:
+        if not queue or self._unresolved or self.is_congested:
             return
         capacity = self._outstanding_max - len(self._sent)
         body_bytes_max = self.request_bytes_max - wire.HEADS_BYTES_MAX
@@ -282,7 +283,7 @@ class Traffic:
                 if request.kind is _WRITE:
                     if not self.numbering.has_capacity(request):
                         return
-                    if request.is_ephemeral and request.reply_to is None:
+                    if request.is_ephemeral and request.origin is _CALLER:
                         self.has_ephemerals = True
                     if self.hooks is not None and (request.is_ephemeral or request.opcode == _CALL):
                         self.hooks.before_ephemeral()
@@ -320,13 +321,22 @@ class Traffic:
 
     def resolve_in_doubt(self, last_failure: str) -> None:
         """Probe the outcome of in-doubt writes; other requests wait until all are resolved."""
+        writes = [request for request in self._queue if request.in_doubt]
+        self._unresolved = len(writes)
+        if writes:
+            self.send(internal(requests.sync(b"/", "/")))  # so that no probe reads a stale Stat
+        for write in writes:
+            assert write.clue is not None
+            probe = requests.exists(write.clue[1], write.path)
+            self.send(internal(probe, partial(self._on_probe, write, last_failure)))
 
-        def stay_in_doubt(request: Request[Any]) -> None:
-            if not request.is_settled:
-                self.finish(request, None, _lost(request, last_failure))
-
-        for probe in self._in_doubt.probes(self._queue, stay_in_doubt):
-            self.send(probe)
+    def _on_probe(self, write: Request[Any], last_failure: str, answer: object) -> None:
+        self._unresolved -= 1
+        assert self._unresolved >= 0
+        if isinstance(answer, Stat) and in_doubt_writes.has_not_happened(write, answer):
+            write.in_doubt, write.sendings = False, 0
+        elif not write.is_settled:
+            self.finish(write, None, _lost(write, last_failure))
 
     # ---- what comes in -------------------------------------------------------------------------
 
@@ -360,7 +370,7 @@ class Traffic:
         if request.serial:
             self.numbering.answered(request)
         if not request.is_settled:
-            self._finish_with(request, zxid, error, frame, now_ms)
+            self._finish_with(request, error, frame, now_ms)
 
     def _detects_numbering(self, xid: int) -> bool:
         """Whether the reply to this request tells if the service supports numbered writes.
@@ -372,9 +382,7 @@ class Traffic:
             for request in self._sent
         )
 
-    def _finish_with(
-        self, request: Request[Any], zxid: int, error: int, frame: bytes, now_ms: int
-    ) -> None:
+    def _finish_with(self, request: Request[Any], error: int, frame: bytes, now_ms: int) -> None:
         try:
             value, refusal = request.read(error, frame)
         except MALFORMED:
@@ -382,7 +390,7 @@ class Traffic:
             self.finish(request, None, OutcomeUnknown(reason))
             raise
         if request.kind is _AUTH:
-            if request.then is None and refusal is None:
+            if request.origin is not _SESSION and refusal is None:
                 self.add_credentials(request.body)
         elif request.kind is not _WRITE:
             self.lease.note(request.sent_ms, now_ms)
@@ -394,7 +402,7 @@ class Traffic:
         else:
             self.expects_close |= error == ErrorCode.QUOTA_EXCEEDED
             self.lease.note(request.sent_ms, now_ms)
-        self.finish(request, value, refusal, zxid)
+        self.finish(request, value, refusal)
 
     # ---- teardown ------------------------------------------------------------------------------
 
@@ -407,10 +415,10 @@ class Traffic:
         self.is_congested = self.expects_close = False
         self.numbering.interrupted(self._sent, self._queue)
         # Internal requests are dropped; the next connection creates its own.
-        unanswered = (each for each in chain(self._auths, self._sent) if each.then is None)
+        unanswered = (each for each in chain(self._auths, self._sent) if each.origin != _SESSION)
         waiting = [each for each in chain(unanswered, self._queue) if not each.is_settled]
-        for requests in (self._queue, self._sent, self._auths):
-            requests.clear()
+        for queue in (self._queue, self._sent, self._auths):
+            queue.clear()
         for request in waiting:
             # Includes writes sent on an earlier connection that have just lost their serial.
             if request.kind is _WRITE and request.sendings and not request.serial:
@@ -419,7 +427,7 @@ class Traffic:
                     continue
                 request.in_doubt = True
             self._queue.append(request)
-        self._in_doubt.clear()
+        self._unresolved = 0
 
     def end_session(self) -> None:
         """Fail the writes that depend on an expired session; the rest continue in the next one.
@@ -433,7 +441,7 @@ class Traffic:
             if request.kind is not _WRITE or request.is_settled:
                 continue
             if must_fail or request.sendings or request.is_bound or request.is_ephemeral:
-                must_fail |= request.reply_to is None
+                must_fail |= request.origin is _CALLER
                 expired = ExpiredMeanwhile if request.sendings else ExpiredBefore
                 error = expired(
                     f"{request.name} {shown_path(request.path)}: the session has expired"
@@ -448,8 +456,8 @@ class Traffic:
             else:
                 error = failure or ClientClosed(f"{request.name}: the client was closed")
             self.finish(request, None, error)
-        for requests in (self._queue, self._sent, self._auths):
-            requests.clear()
+        for queue in (self._queue, self._sent, self._auths):
+            queue.clear()
 
 
 def _lost(request: Request[Any], last_failure: str) -> ConnectionLost:

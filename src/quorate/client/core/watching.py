@@ -16,9 +16,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
+from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
-from quorate.client.values import Event, EventKind
+from quorate.client.core.requests import Request, WatchProbe, internal, set_watches
+from quorate.client.values import Event, EventKind, Stat
+from quorate.errors import QuorateError
 from quorate.protocol.jute import LONG, encode_strings
 from quorate.protocol.zookeeper import EventType
 
@@ -178,6 +181,32 @@ class Watching:
             self.woken.append(inbox)
         self._by_path.clear()
         self._recursive.clear()
+
+    def restore(self, since_zxid: int) -> Iterator[Request[Any]]:
+        """Yield requests that set all watches on a new connection and probe for missed events.
+
+        The service replays no events of persistent watches. So an inbox gets ``MISSED`` unless its
+        probe shows no change after ``since_zxid``, the last zxid seen on the old connection.
+        """
+        for body in self.restoring(since_zxid):
+            yield internal(set_watches(body))
+        for inbox in list(self):
+            if inbox.is_armed:
+                # If the previous connection broke before its probe's reply, that gap counts too.
+                if inbox.unchecked_zxid is None or since_zxid < inbox.unchecked_zxid:
+                    inbox.unchecked_zxid = since_zxid
+                on_answer = partial(self._on_probe, inbox, inbox.unchecked_zxid)
+                yield internal(WatchProbe(inbox.wire_path), on_answer)
+
+    def _on_probe(
+        self, inbox: WatchInbox, since_zxid: int, answer: tuple[int, Stat | None] | QuorateError
+    ) -> None:
+        zxid, stat = (0, None) if isinstance(answer, QuorateError) else answer
+        inbox.unchecked_zxid = None
+        if zxid == since_zxid or inbox.is_over:  # only this zxid can vouch for a whole subtree
+            return
+        if inbox.recursive or stat is None or max(stat.czxid, stat.mzxid, stat.pzxid) > since_zxid:
+            self.miss(inbox)
 
     def restoring(self, relative_zxid: int) -> Iterator[bytes]:
         """Yield ``setWatches2`` bodies of bounded size that restore all watches."""

@@ -110,7 +110,7 @@ class Replicas:
                 given.append(ledger.encoded(each))
         body = encode_deltas(given) + encode_deltas(known)
         request = replica.read(OpCode.RELAY, ledger.version, body)
-        request.reply_to = partial(self._on_answer, replica, pace)
+        request.for_task(partial(self._on_answer, replica, pace))
         pace.is_asking, pace.repeat_ms = True, now_ms + REPEAT_MS if repeats else pace.repeat_ms
         self._relays[core].submit(request, now_ms)
 

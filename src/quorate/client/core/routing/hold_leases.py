@@ -10,12 +10,12 @@ Invariant: a hold ends with its own lease, and with its session's unless it wait
 from __future__ import annotations
 
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.participant import RETRY_MS
-from quorate.client.core.requests import claim
+from quorate.client.core.requests import Request, claim, internal
 from quorate.client.core.session import SessionCore
 from quorate.errors import QuorateError
 from quorate.protocol.groups import Presence
@@ -72,35 +72,20 @@ class HoldLeases(LeaseKeeper):
             return self._probe_ms + span_ms * 3 // 8
         return max(self._first_end_ms() - span_ms * 3 // 4, self._rested_ms)
 
-    def renew(self) -> bool:
-        """Send a probe if one is due; return False if the client should try another node."""
-        core = self._core
-        if not self.holders or core.now_ms < self._renewal_due_ms:
-            return True
-        if self._probe_ms is not None:
-            return False
+    def _probe(self) -> Request[Any]:
         asked: list[ContenderCore] = []
         room_bytes = self._traffic.request_bytes_max - _HEADS_BYTES
         for holder in sorted(self.holders, key=lambda each: each.own_until_ms):
             room_bytes -= 4 + len(holder.wire_path)
             if room_bytes > 0 or not asked:
                 asked.append(holder)
-        self._probe_ms = core.now_ms
         probe = claim(0, [], [holder.wire_path for holder in asked])
-        probe.then = partial(self._on_found, asked)
-        self._traffic.send(probe)  # ahead of the queue, which may be long
-        return True
+        return internal(probe, partial(self._on_found, asked))
 
-    def _on_found(
-        self,
-        asked: list[ContenderCore],
-        _zxid: int,
-        found: bytes | None,
-        _error: QuorateError | None,
-    ) -> None:
+    def _on_found(self, asked: list[ContenderCore], found: bytes | QuorateError) -> None:
         core, sent_ms = self._core, self._probe_ms
         assert sent_ms is not None
-        if found is None:  # as if it were unanswered: another node may take it
+        if isinstance(found, QuorateError):  # as if it were unanswered: another node may take it
             return
         self._probe_ms = self._newest = None
         core.lease.prove(sent_ms, core.now_ms)

@@ -20,7 +20,7 @@ from typing import Any, Final
 from quorate.client.core.effects import Effects
 from quorate.client.core.host_selector import Rng
 from quorate.client.core.participant import Participant
-from quorate.client.core.requests import Request, add_watch
+from quorate.client.core.requests import Origin, Request, add_watch
 from quorate.client.core.routing.claims import Claims
 from quorate.client.core.routing.dispatch import Dispatch
 from quorate.client.core.routing.procedure import Procedure
@@ -82,7 +82,7 @@ class Router:
         self._claims.follow(ShardMap(-2, {}, {}, [], 0))  # it may have been a single cluster
         recalled = entry.traffic.recall()
         for request in entry.traffic.pending():
-            if request.reply_to is None and request.then is None:
+            if request.origin is Origin.CALLER:
                 self._dispatch.adopt(request, entry)
         self._dispatch.release(is_new_map=True)
         for request in recalled:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from quorate.client.core.requests import Request
+from quorate.client.core.requests import DISCARD, Request
 from quorate.client.core.routing.procedure import Await, Pause, Procedure, Role, Send, SessionIn
 from quorate.client.core.routing.sessions import Sessions
 from quorate.client.core.session import SessionCore
@@ -105,7 +105,7 @@ class Running:
         if not sends:
             self.ready.append(run)
         for position, (group, role, request) in enumerate(sends):
-            request.reply_to = partial(self._on_answer, run, position, request)
+            request.for_task(partial(self._on_answer, run, position, request))
             core = sessions.session_for(group, role)
             core.submit(request, sessions.now_ms)
             if request.due_ms is None or request.is_settled:
@@ -116,7 +116,7 @@ class Running:
                 self.timers[request] = (request.due_ms, partial(core.time_out, request))
 
     def _on_answer(self, run: _Run, position: int, request: Request[Any], answer: object) -> None:
-        request.reply_to = None  # no cycle is left for the collector
+        request.future = DISCARD  # no cycle is left for the collector
         self.timers.pop(request, None)
         run.result[position] = answer
         run.unanswered -= 1

@@ -15,7 +15,7 @@ from typing import Any, Final
 from quorate.client.address import parse_hosts
 from quorate.client.core.frames import Frames
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.requests import Kind, Request, claim, sync
+from quorate.client.core.requests import Kind, Request, claim, internal, sync
 from quorate.client.core.routing.hold_leases import HoldLeases
 from quorate.client.core.routing.procedure import Role
 from quorate.client.core.session import SessionCore
@@ -129,12 +129,11 @@ class Sibling:
         session_id = self._core.session.id
         if session_id not in (self._declared, self._declaring):
             self._declaring = session_id
-            request = claim(0, [], [])
-            request.then = self._on_declared
-            self._core.traffic.send(request)
+            self._core.traffic.send(internal(claim(0, [], []), self._on_declared))
 
-    def _on_declared(self, _zxid: int, _value: bytes | None, error: QuorateError | None) -> None:
-        self._declared, self._declaring = 0 if error else self._declaring, 0
+    def _on_declared(self, answer: bytes | QuorateError) -> None:
+        self._declared = 0 if isinstance(answer, QuorateError) else self._declaring
+        self._declaring = 0
 
     # ---- requests that wait at a locked path ---------------------------------------------------
 
@@ -218,16 +217,14 @@ class Sibling:
         if request.kind is _READ and self.needs_sync() and request.opcode != _CLAIM:
             self._synced_news = self._siblings.news - self._own_news
             if request.opcode != _SYNC:
-                barrier = sync(SYNC_PATH, "")
-                barrier.then = _insist
-                self._core.traffic.send(barrier)
+                self._core.traffic.send(internal(sync(SYNC_PATH, ""), _insist))
 
     def on_disconnect(self) -> None:
         """The connection is gone, perhaps before the node has seen the last sync."""
         self._synced_news, self._declaring = -1, 0
 
 
-def _insist(_zxid: int, _value: None, error: QuorateError | None) -> None:
+def _insist(error: QuorateError | None) -> None:
     if error is not None:  # the read behind it may be stale
         raise Reconnect(str(error), retry_same_node=False)
 

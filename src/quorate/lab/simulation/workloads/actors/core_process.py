@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.client.core.effects import Effects, SessionSettings
 from quorate.client.core.participant import Participant
-from quorate.client.core.requests import Request
+from quorate.client.core.requests import Callback, Request
 from quorate.client.core.routing.router import Router
 from quorate.client.core.session import SessionCore
 from quorate.lab.simulation.model.sockets import Route, Socket, Sockets
@@ -94,7 +94,9 @@ class ClientProcess:
 
     def call(self, request: Request[Any], then: Callable[[Any, Exception | None], None]) -> None:
         """Send a request; ``then`` gets its value and its error."""
-        request.future = then
+        request.future = Callback(
+            lambda it: then(None, it) if isinstance(it, Exception) else then(it, None)
+        )
         self.client.submit(request, self._world.now_ms)
 
     # ---- faults --------------------------------------------------------------------------------
@@ -197,7 +199,7 @@ class ClientProcess:
                 if inbox.waiter is not None:
                     inbox.waiter()
             for request, value, error in effects.finished:
-                request.future(value, error)
+                request.future.set_result(error or value)
         due_ms = self.client.deadline_ms
         if self.replicas is not None:
             due_ms = self.replicas.deadline_ms(due_ms)
