@@ -80,7 +80,7 @@ LAGGING_RELOAD = (
 
 def reloads_without_a_sync(patches):
     def load(self):
-        self.partition.has_joined = False
+        self._hold.has_joined = False
         return original(self)
 
     original = patches.put(Activation, "_load", load)

@@ -6,7 +6,7 @@ This is the worker, a library above the client (docs/actors.md). Callers need on
     core/      all that decides; it runs no code of users, and also runs in the simulator
     classes    an actor's class: its methods, and its state in the encoding of objects
     instance   runs the methods of one activation
-    strays     finds the tasks that a failed command has left
+    leaked_tasks     finds the tasks that a failed command has left
     context    what methods call: ``actor``, ``send``, ``remind``, ``this_call``
     serving    ``quorate.worker``: the port and the tasks of a worker
 """

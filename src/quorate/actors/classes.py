@@ -110,7 +110,7 @@ class ActorClass:
         except Exception as error:
             return f"a default or upgrade of {self.name} raised {error!r}"
 
-    def following(self, reminder: Reminder, after_ms: int) -> int | None:
+    def next_occurrence(self, reminder: Reminder, after_ms: int) -> int | None:
         """The first occurrence of a reminder after this date. A period counts from the last."""
         if reminder.cron:
             return calendar_of(reminder.cron, reminder.zone).after(after_ms)

@@ -9,8 +9,8 @@ from typing import Any, Final, Literal, NamedTuple, ParamSpec, TypeVar, cast
 from zoneinfo import ZoneInfo
 
 from quorate.actors.classes import ActorClass, calendar_of
-from quorate.actors.core.turn import Turn
-from quorate.actors.strays import current_task
+from quorate.actors.core.method_run import MethodRun
+from quorate.actors.leaked_tasks import current_task
 from quorate.client.actor_handles import RUNNING, TIMEOUT_MS, Handle, Stub, message_of
 from quorate.client.core.actors.host import Stop
 from quorate.errors import CallFailed, UsageError
@@ -47,8 +47,8 @@ class Running:
 
     task: object = None
 
-    def __init__(self, turn: Turn, kind: ActorClass, future: Callable[[], Any]) -> None:
-        self.turn, self.kind, self.caller, self._future = turn, kind, turn.worker.caller, future
+    def __init__(self, run: MethodRun, kind: ActorClass, future: Callable[[], Any]) -> None:
+        self.run, self.kind, self.caller, self._future = run, kind, run.caller, future
 
     def future(self) -> Any:
         """Something that a task can await."""
@@ -56,37 +56,37 @@ class Running:
 
     def call(self, stub: Stub, asked: bytes, then: Callable[[Any], None]) -> Stop:
         """Begin a call. That of a task which has outlived its method is like anybody's."""
-        turn, (_, kind, key, timeout_ms) = self.turn, stub.target
-        if not turn.is_over and (kind, key) == (turn.actor.kind, turn.actor.key):
+        run, (_, kind, key, timeout_ms) = self.run, stub.target
+        if not run.is_over and (kind, key) == (run.actor.kind, run.actor.key):
             self._refuse_in_hook()
-        if turn.is_open:
-            begin = turn.query if stub.method.is_query else turn.call
+        if run.is_open:
+            begin = run.query if stub.method.is_query else run.call
             return begin(kind, key, asked, timeout_ms, then)
         if stub.method.is_query:
             return stub.begin(self.caller, asked, then)
-        if turn.job.is_query and not turn.is_over:
+        if run.job.is_query and not run.is_over:
             raise UsageError(f"a query changes nothing, so it cannot call {stub.method.title}")
         self._refuse_if_undone()
         return stub.begin(self.caller, asked, then)
 
     def send(self, kind: str, key: str, asked: bytes) -> bool:
         """Send a message with the command's save; False if no command is running."""
-        if self.turn.is_open:
-            self.turn.send(kind, key, asked)
+        if self.run.is_open:
+            self.run.send(kind, key, asked)
         self._refuse_if_undone()
-        return self.turn.is_open
+        return self.run.is_open
 
     def _refuse_in_hook(self) -> None:
         """A task that ``__aenter__`` has started may wait for its end, but not the hook itself."""
-        hook = self.turn.job.method
+        hook = self.run.job.method
         if hook == "__aexit__" or (hook == "__aenter__" and current_task() is self.task):
             raise CallFailed(
                 f"{hook} cannot call its own actor, whose calls wait for {hook}; use client.send"
             )
 
     def _refuse_if_undone(self) -> None:
-        if self.turn.is_command and self.turn.has_failed:
-            raise UsageError(f"{self.turn.job.method} has failed, so its tasks can change no actor")
+        if self.run.is_command and self.run.has_failed:
+            raise UsageError(f"{self.run.job.method} has failed, so its tasks can change no actor")
 
 
 def _running(what: str) -> Running:
@@ -98,10 +98,10 @@ def _running(what: str) -> Running:
 
 def this_call() -> ThisCall:
     """What a method of an actor is running for."""
-    turn = _running("this_call").turn
-    reminder, date = turn.job.reminder, _EPOCH + turn.worker.host.date_ms() * _MS
+    run = _running("this_call").run
+    reminder, date = run.job.reminder, _EPOCH + run.host.date_ms() * _MS
     due = None if reminder is None else _EPOCH + reminder.due_ms * _MS
-    return ThisCall(turn.actor.key, turn.job.id, turn.partition.hold.fence, due, date)
+    return ThisCall(run.actor.key, run.job.id, run.fence, due, date)
 
 
 def actor(key: str, cls: type[A], *, timeout_ms: float = TIMEOUT_MS) -> A:
@@ -119,7 +119,7 @@ def send(method: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.k
     """
     running = _running("send")
     stub = method if isinstance(method, Stub) else _own(running, method, "send")
-    running.turn.send(*message_of(stub, args, kwargs))
+    running.run.send(*message_of(stub, args, kwargs))
 
 
 def remind(
@@ -147,13 +147,13 @@ def remind(
         missed: after an outage, whether it runs once or for every occurrence.
     """
     running = _running("remind")
-    running.turn.require_open("quorate.remind")
+    running.run.require_open("quorate.remind")
     name = _reminded(running, method, "remind")
     if missed not in ("once", "all"):
         raise UsageError(f'missed is "once" or "all", not {missed!r}')
     if (after_ms is not None and at is not None) or (every_ms is not None and cron is not None):
         raise UsageError("give at most one of after_ms and at, and one of every_ms and cron")
-    date_ms = running.turn.worker.host.date_ms()
+    date_ms = running.run.host.date_ms()
     period_ms = 0 if every_ms is None else _span("every_ms", every_ms, 1)
     calendar = None if cron is None else calendar_of(cron, str(zone))
     if at is not None:
@@ -168,22 +168,22 @@ def remind(
     if not due_ms:
         raise UsageError("say when the reminder is due: after_ms, at, every_ms or cron")
     reminder = Reminder(due_ms, period_ms, cron or "", str(zone), missed == "all")
-    running.turn.remind(name, reminder, has_date=at is not None or after_ms is not None)
+    running.run.remind(name, reminder, has_date=at is not None or after_ms is not None)
 
 
 def forget(method: Callable[[], Awaitable[object]] | str, /) -> None:
     """Remove the reminder for a command of ``self``, or for the name of one that it has had."""
     running = _running("forget")
-    running.turn.require_open("quorate.forget")
+    running.run.require_open("quorate.forget")
     name = method if isinstance(method, str) else _reminded(running, method, "forget")
-    running.turn.reminders[name] = None
+    running.run.forget(name)
 
 
 def deactivate() -> None:
     """End this activation after this command. The next call begins another."""
-    turn = _running("deactivate").turn
-    turn.require_open("quorate.deactivate")
-    turn.wants_rest = True
+    run = _running("deactivate").run
+    run.require_open("quorate.deactivate")
+    run.wants_exit = True
 
 
 def _own(running: Running, method: Any, what: str) -> Stub:
@@ -191,7 +191,7 @@ def _own(running: Running, method: Any, what: str) -> Stub:
     cls, function = running.kind.cls, getattr(method, "__func__", None)
     for each in running.kind.methods.values():
         if each.function is function and isinstance(method.__self__, cls):
-            return Stub(Handle(running, running.turn.actor.key, cls, TIMEOUT_MS), each)
+            return Stub(Handle(running, running.run.actor.key, cls, TIMEOUT_MS), each)
     handles = " or of a handle" if what == "send" else ""
     raise UsageError(f"quorate.{what} takes a command of self{handles}, uncalled; not {method!r}")
 

@@ -19,16 +19,15 @@ from msgspec import msgpack
 
 from quorate.actors.classes import ActorClass
 from quorate.actors.context import Running
-from quorate.actors.core.code import Done, Outcome
-from quorate.actors.core.turn import Turn
-from quorate.actors.strays import Census, current_task
+from quorate.actors.core.method_run import Done, MethodRun, Outcome, failure
+from quorate.actors.leaked_tasks import TaskCounter, current_task
 from quorate.client.actor_handles import RUNNING
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
 from quorate.errors import CallFailed, OutcomeUnknown, Refused
 from quorate.objects.interface import Method, raised
 from quorate.objects.values import Unfit
-from quorate.objects.wire import ANSWER_BYTES_MAX, RESULT, failed
+from quorate.objects.wire import ANSWER_BYTES_MAX, RESULT
 from quorate.protocol.actor_records import STATE_BYTES_MAX, State
 
 Ended = Callable[[Any, BaseException | None], None]
@@ -59,7 +58,7 @@ class Kind(ActorClass):
 
     def __init__(self, cls: type, runner: Runner) -> None:
         super().__init__(cls)
-        self.runner, self.census = runner, Census()
+        self.runner, self.task_counter = runner, TaskCounter()
 
     def instance(self) -> Instance:
         """For a new activation."""
@@ -77,43 +76,43 @@ class Instance:
         self._got: tuple[State | None, dict[bytes, Outcome]] = None, {}  # the answers of getters
         self._copy: tuple[State, Any, object] | None = None  # for queries, with its print
 
-    def enter(self, state: State, turn: Turn, done: Done) -> Stop | None:
+    def enter(self, state: State, run: MethodRun, done: Done) -> Stop | None:
         """Make the object, and run its ``__aenter__``."""
 
         def ended(_: Any, error: BaseException | None) -> None:
-            reason = "" if error is None else f"__aenter__ {self._describe(turn, error)}"
+            reason = "" if error is None else f"__aenter__ {self._describe(run, error)}"
             if not reason and self._print_of(self._it) != self._print:
                 reason = self._change_in(self._it, state, "__aenter__")
-            done(_failure(reason) if reason else Outcome(RESULT, state))
+            done(failure(reason) if reason else Outcome(RESULT, state))
 
         try:
             self._it = self._kind.cls()
             self._restore(state)
         except Exception as error:
-            done(_failure(str(error) if isinstance(error, Unfit) else repr(error)))
+            done(failure(str(error) if isinstance(error, Unfit) else repr(error)))
             return None
         if hasattr(self._it, "__aenter__"):
-            return self._start(turn, self._it.__aenter__, ended, suspends=True)
+            return self._start(run, self._it.__aenter__, ended, suspends=True)
         done(Outcome(RESULT, state))
         return None
 
-    def exit(self, turn: Turn, done: Done) -> Stop | None:
+    def exit(self, run: MethodRun, done: Done) -> Stop | None:
         """Run its ``__aexit__``."""
 
         def ended(_: Any, error: BaseException | None) -> None:
             if error is not None:
-                self._describe(turn, error)
+                self._describe(run, error)
             done(Outcome(RESULT))
 
-        self._is_changed_by_task(turn)
+        self._is_changed_by_task(run)
         if hasattr(self._it, "__aexit__"):
             leave = partial(self._it.__aexit__, None, None, None)
-            return self._start(turn, leave, ended, suspends=True)
+            return self._start(run, leave, ended, suspends=True)
         done(Outcome(RESULT))
         return None
 
-    def command(self, state: State, turn: Turn, done: Done) -> Stop | None:
-        """Run the turn's command on this state."""
+    def command(self, state: State, run: MethodRun, done: Done) -> Stop | None:
+        """Run the run's command on this state."""
 
         def finish(answer: bytes) -> Outcome:
             size_max = max(STATE_BYTES_MAX, len(state.base))  # one that is too large may shrink
@@ -126,13 +125,13 @@ class Instance:
                 self._restore(state)
             done(outcome)
 
-        if self._is_changed_by_task(turn) or (state is not self._state and state != self._state):
+        if self._is_changed_by_task(run) or (state is not self._state and state != self._state):
             self._restore(state)
-        return self._call(turn, self._it, finish, end)
+        return self._call(run, self._it, finish, end)
 
-    def query(self, state: State, turn: Turn, done: Done) -> Stop | None:
-        """Run the turn's query on a copy of this state."""
-        asked = turn.job.asked
+    def query(self, state: State, run: MethodRun, done: Done) -> Stop | None:
+        """Run the run's query on a copy of this state."""
+        asked = run.job.asked
         if self._got[0] is state and (got := self._got[1].get(asked)) is not None:
             done(got)
             return None
@@ -148,7 +147,7 @@ class Instance:
             if self._print_of(copy) == before:
                 self._copy = kept
             elif reason := self._change_in(copy, state, "a query"):
-                return _failure(reason)
+                return failure(reason)
             for name, each in self._private(copy).items():
                 if lent.get(name, lent) is not each:
                     kind.whole.fill(self._it, [(name, each)])
@@ -157,7 +156,7 @@ class Instance:
                 self._got[1][asked] = Outcome(answer, state)
             return Outcome(answer, state)
 
-        return self._call(turn, copy, finish, done)
+        return self._call(run, copy, finish, done)
 
     # ---- state ---------------------------------------------------------------------------------
 
@@ -191,12 +190,12 @@ class Instance:
         layout.record.fill(it, saved.items())
         self._state, self._print = state, self._print_of(it)
 
-    def _is_changed_by_task(self, turn: Turn) -> bool:
+    def _is_changed_by_task(self, run: MethodRun) -> bool:
         """Whether a field has changed since the last command. Nothing would undo or save that."""
         if self._state is None or self._print_of(self._it) == self._print:
             return False
         if reason := self._change_in(self._it, self._state, "a task"):
-            turn.worker.host.report(f"{turn.actor}: {reason}; that change is not saved")
+            run.host.report(f"{run.actor}: {reason}; that change is not saved")
         return True
 
     def _change_in(self, it: Any, state: State, who: str) -> str:
@@ -216,46 +215,46 @@ class Instance:
     # ---- calls ---------------------------------------------------------------------------------
 
     def _call(
-        self, turn: Turn, it: Any, finish: Callable[[bytes], Outcome], done: Done
+        self, run: MethodRun, it: Any, finish: Callable[[bytes], Outcome], done: Done
     ) -> Stop | None:
-        job, kind = turn.job, self._kind
+        job, kind = run.job, self._kind
         method, body = kind.method_of(job.asked)
         if method is None or method.is_query != job.is_query:
             sort = "query" if job.is_query else "command"
-            done(_failure(f"the worker's {kind.name} has no {sort} {job.method!r}"))
+            done(failure(f"the worker's {kind.name} has no {sort} {job.method!r}"))
             return None
         try:
             arguments = method.take(body)
         except Exception as error:
-            done(_failure(f"the arguments do not fit the worker's {method.usage}: {error}"))
+            done(failure(f"the arguments do not fit the worker's {method.usage}: {error}"))
             return None
 
         def ended(value: Any, error: BaseException | None) -> None:
             while isinstance(error, ExceptionGroup) and _are_alike(error.exceptions):
                 error = error.exceptions[0]  # a group has no form on the wire
             if error is not None:
-                done(self._outcome_of(turn, method, error))
+                done(self._outcome_of(run, method, error))
                 return
             size_max = RESULT_BYTES_MAX if job.is_query else ANSWER_BYTES_MAX
             try:
                 outcome = finish(method.answer(value if job.ask else None, size_max, body))
             except Exception as error:
-                outcome = _failure(f"{error}; nothing changed")
+                outcome = failure(f"{error}; nothing changed")
             done(outcome)
 
         begin = partial(method.run, method.function, it, arguments)
-        return self._start(turn, begin, ended, suspends=kind.awaits(job.asked))
+        return self._start(run, begin, ended, suspends=kind.awaits(job.asked))
 
     def _start(
-        self, turn: Turn, begin: Callable[[], Any], ended: Ended, *, suspends: bool
+        self, run: MethodRun, begin: Callable[[], Any], ended: Ended, *, suspends: bool
     ) -> Stop | None:
         runner = self._kind.runner
         context = runner.context.copy()
-        running = Running(turn, self._kind, runner.future)
+        running = Running(run, self._kind, runner.future)
         context.run(RUNNING.set, running)
         if suspends:
             return runner.spawn(
-                self._guarded(running, begin), context, partial(_unpack, turn, ended)
+                self._guarded(running, begin), context, partial(_unpack, run, ended)
             )
         try:
             context.run(begin().send, None)
@@ -271,34 +270,36 @@ class Instance:
         self, running: Running, begin: Callable[[], Any]
     ) -> tuple[Any, BaseException | None]:
         """The value or the error of a method. ``sys.exit()`` in a task would end the event loop."""
-        value, failure, turn, running.task = None, None, running.turn, current_task()
-        if turn.steps_back():
+        value, caught, run, running.task = None, None, running.run, current_task()
+        if run.yields_to_joined_call():
             return None, CancelledError()
         try:
             value = await begin()
         except (KeyboardInterrupt, GeneratorExit):
             raise
         except BaseException as error:
-            failure = error
-        if turn.is_command and running.task and (failure is not None or turn.doom or turn.waiting):
-            turn.has_strays = True  # if it has given up a wait, that may have been for a thread
-            if turn.is_conflict or not isinstance(failure, (CancelledError, TimeoutError)):
-                turn.has_strays = await self._kind.census.has_strays()
-        return value, failure
+            caught = error
+        if run.is_command and running.task and (caught is not None or run.doom or run.waiting):
+            run.has_leaked_tasks = (
+                True  # if it has given up a wait, that may have been for a thread
+            )
+            if run.is_conflict or not isinstance(caught, (CancelledError, TimeoutError)):
+                run.has_leaked_tasks = await self._kind.task_counter.has_leaked_tasks()
+        return value, caught
 
-    def _outcome_of(self, turn: Turn, method: Method, error: BaseException) -> Outcome:
-        reason = "it " + self._describe(turn, error)
+    def _outcome_of(self, run: MethodRun, method: Method, error: BaseException) -> Outcome:
+        reason = "it " + self._describe(run, error)
         if not isinstance(error, (Exception, SystemExit)):
             return Outcome(b"", reason=f"{reason}; nothing changed")
         if isinstance(
             error, (OutcomeUnknown, SystemExit)
         ):  # the caller must not take it for its own
-            return _failure(f"{reason}; nothing changed")
+            return failure(f"{reason}; nothing changed")
         # Other code may cure a CallFailed, so a message waits for that.
         is_refusal = isinstance(error, Refused) and not isinstance(error, CallFailed)
         return Outcome(raised(error, True, method), reason=reason, is_refusal=is_refusal)
 
-    def _describe(self, turn: Turn, error: BaseException) -> str:
+    def _describe(self, run: MethodRun, error: BaseException) -> str:
         """Say what a method has raised, and log it unless the method has meant it."""
         if not isinstance(error, (Exception, SystemExit)):
             return "was cancelled"
@@ -307,25 +308,20 @@ class Instance:
         except Exception:
             text = f"raised {type(error).__name__}"
         if not isinstance(error, Refused):
-            turn.worker.host.report(f"{turn.actor}.{turn.job.method} has raised", error)
+            run.host.report(f"{run.actor}.{run.job.method} has raised", error)
         return text
 
 
-def _unpack(turn: Turn, ended: Ended, pair: Any, error: BaseException | None) -> None:
+def _unpack(run: MethodRun, ended: Ended, pair: Any, error: BaseException | None) -> None:
     try:
         ended(*(pair if error is None else (None, error)))
     except Exception as bug:  # no fiber would hear of it, and the actor would wait for ever
-        turn.partition.give_up(bug)
+        run.on_bug(bug)
 
 
 def _are_alike(errors: Sequence[Exception]) -> bool:
     """Whether the first error of a task group can stand for all."""
     return len(errors) == 1 or all(isinstance(each, Refused) for each in errors)
-
-
-def _failure(reason: str) -> Outcome:
-    reason = reason.encode(errors="replace").decode()
-    return Outcome(failed(reason), reason=reason)
 
 
 def _is_alike(old: Any, new: Any, seen: dict[tuple[int, int], Any]) -> bool:

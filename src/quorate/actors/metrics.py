@@ -44,7 +44,9 @@ def _by_class(name: str, words: str, read: Callable[[list[Partition]], float]) -
 
 
 def _lateness_seconds(held: list[Partition]) -> float:
-    waits = [it.host.date_ms() - min(it.agenda.alarms.values()) for it in held if it.agenda.alarms]
+    waits = [
+        it.host.date_ms() - min(it.wakeups.alarms.values()) for it in held if it.wakeups.alarms
+    ]
     return max([0, *waits]) / 1000
 
 
@@ -54,12 +56,12 @@ METRICS: Final = (
     _by_class(
         "waiting_messages",
         "Messages in the inboxes of its partitions.",
-        lambda held: sum(len(names) for each in held for names in each.agenda.mail.values()),
+        lambda held: sum(len(names) for each in held for names in each.wakeups.mail.values()),
     ),
     _by_class(
         "actors_with_reminders",
         "Actors that have a reminder.",
-        lambda held: sum(len(each.agenda.alarms) for each in held),
+        lambda held: sum(len(each.wakeups.alarms) for each in held),
     ),
     _by_class(
         "reminder_lateness_seconds", "How long the oldest reminder has been due.", _lateness_seconds

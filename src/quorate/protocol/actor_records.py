@@ -76,7 +76,7 @@ class Letter(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True
 
 
 class Trial(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """Exists while an actor runs jobs that may have ended a worker (``trials.py``).
+    """Exists while an actor runs jobs that may have ended a worker (``crash_marks.py``).
 
     Attributes:
         letter: the job, if it has the trial to itself.

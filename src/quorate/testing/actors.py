@@ -13,10 +13,9 @@ from contextlib import AsyncExitStack, suppress
 from functools import partial
 from typing import Any, Final, Self
 
-from quorate.actors.core.agenda import PAUSE_MS_MIN
-from quorate.actors.core.code import Done, Outcome
+from quorate.actors.core.method_run import Done, MethodRun, Outcome
 from quorate.actors.core.partition import Partition
-from quorate.actors.core.turn import Turn
+from quorate.actors.core.wakeups import PAUSE_MS_MIN
 from quorate.actors.instance import Instance, Kind
 from quorate.actors.serving import Worker, worker
 from quorate.client import Client, connect
@@ -152,7 +151,7 @@ class Actors:
             shares = owners_of(code.name, group, first.store.partitions[code.name])
             owners |= {(code.name, number): owner for number, owner in enumerate(shares)}
         async with asyncio.timeout(TIMEOUT_MS / 1000):
-            while owners != {(it.code.name, it.number): it.worker.address for it in self._held()}:
+            while owners != {(it.code.name, it.number): it.address for it in self._held()}:
                 await asyncio.sleep(5 * _POLL_SECONDS)
 
     async def _abort(self) -> None:
@@ -178,7 +177,7 @@ class Actors:
         inboxes = await self._an_inbox_per_group()
         while True:
             await self._until_quiet(inboxes)
-            dates = [it.agenda.next_ms for it in self._held()]
+            dates = [it.wakeups.next_ms for it in self._held()]
             if self._calendar.held_ms < until_ms:
                 dates.append(until_ms)
             elif not any(self._pauses()):
@@ -196,7 +195,7 @@ class Actors:
 
     def _pauses(self) -> Iterator[tuple[Actor, str, int, int]]:
         for it in self._held():
-            for key, job, pause_ms, end_ms in it.agenda.pauses():
+            for key, job, pause_ms, end_ms in it.wakeups.pauses():
                 yield Actor(it.code.name, it.number, key), job, pause_ms, end_ms
 
     async def _an_inbox_per_group(self) -> list[str]:
@@ -230,8 +229,8 @@ class Actors:
             yield "a partition without a worker"
         for it in held:
             yield from (str(each.actor) for each in it.active.values() if not each.is_idle)
-            next_ms = it.agenda.next_ms
-            if it.agenda.has_due or (next_ms is not None and next_ms <= self._calendar.held_ms):
+            next_ms = it.wakeups.next_ms
+            if it.wakeups.has_due or (next_ms is not None and next_ms <= self._calendar.held_ms):
                 yield str(it)
 
 
@@ -278,12 +277,12 @@ class _RunsTwice(Instance):
         super().__init__(kind)
         self._begun = begun
 
-    def command(self, state: State, turn: Turn, done: Done) -> Stop | None:
+    def command(self, state: State, run: MethodRun, done: Done) -> Stop | None:
         def discard(_: Outcome) -> None:
-            turn.is_conflict = True
+            run.restart()
             done(Outcome(b"", reason="its first run was discarded"))
 
-        if turn.job.joint is not None or turn.job.id in self._begun:
-            return super().command(state, turn, done)
-        self._begun.add(turn.job.id)
-        return super().command(state, turn, discard)
+        if run.job.joint is not None or run.job.id in self._begun:
+            return super().command(state, run, done)
+        self._begun.add(run.job.id)
+        return super().command(state, run, discard)

@@ -124,7 +124,7 @@ async def test_another_worker_stands_in_for_one_that_is_cut_off_from_a_group(on)
     others = 3 - await on.client.group_of("/actors/Account/workers")
 
     def held():
-        holds = [it.hold for it in cut_off.core.partitions.values() if it.is_serving]
+        holds = [it.lock for it in cut_off.core.partitions.values() if it.is_serving]
         return [hold for hold in holds if hold.core.group == others]
 
     await until(lambda: sum(it.is_serving for it in cut_off.core.partitions.values()) == 32)

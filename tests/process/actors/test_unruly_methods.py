@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 import pytest
 
 import quorate
-from quorate.actors.core import turn
+from quorate.actors.core import method_run
 from quorate.objects.interface import interface_of, raised
 from quorate.objects.raising import error_in
 from quorate.protocol.actor_layout import Actor, partition_of
@@ -300,7 +300,7 @@ class Slow:
 
 def test_a_method_that_hangs_twice_is_cancelled_twice_and_delays_no_query(run, monkeypatch):
     """The query has arrived during ``__aenter__``."""
-    monkeypatch.setattr(turn, "_INSIST_MS", 100)
+    monkeypatch.setattr(method_run, "_CANCEL_AGAIN_MS", 100)
 
     async def main(client):
         hanging = asyncio.ensure_future(client.actor("a", Slow).hang())

@@ -13,7 +13,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
-from quorate.actors.core import agenda, batch, joining, ledger, partition, worker
+from quorate.actors.core import batch, joining, partition, record, wakeups, worker
 from quorate.cli.dev_authority import DevAuthority
 from quorate.client.core.actors import caller, wire
 from quorate.protocol import actor_layout, actor_records
@@ -215,9 +215,9 @@ def test_the_reference_has_the_limits_of_the_code() -> None:
         f"of a class | {actor_layout.PARTITIONS} |",
         f"{partition.QUEUE_MAX:,} per actor and {worker.QUEUED_BYTES_MAX >> 20} MiB per worker",
         f"one client | {caller.CALLS_MAX:,};",
-        f"{ledger.ANSWER_KEEP_MS // 60_000} minutes or {ledger.ANSWERS_BYTES_MAX >> 10} KiB",
+        f"{record.ANSWER_KEEP_MS // 60_000} minutes or {record.ANSWERS_BYTES_MAX >> 10} KiB",
         f"up to {batch.BATCH_MAX} of them",
-        f"after {agenda.PAUSE_MS_MIN / 1000} s, doubling up to {agenda.PAUSE_MS_MAX // 1000} s",
+        f"after {wakeups.PAUSE_MS_MIN / 1000} s, doubling up to {wakeups.PAUSE_MS_MAX // 1000} s",
         f"after {joining.PATIENCE_MS} ms",
     ]
     assert [words for words in expected if words not in text] == []

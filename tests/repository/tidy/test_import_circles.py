@@ -15,7 +15,7 @@ from pathlib import Path
 import grimp
 import pytest
 
-READ_IN_ORDER: list[str] = ["quorate.client.core"]
+READ_IN_ORDER: list[str] = ["quorate.actors.core", "quorate.client.core"]
 
 
 def lineage(module: str) -> set[str]:

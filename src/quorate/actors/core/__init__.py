@@ -1,12 +1,46 @@
-"""What decides in a worker. It has no clock and no socket of its own, and runs no user's code.
+"""The decision logic of a worker. It has no clock or socket of its own, and runs no user's code.
 
-code        what it needs of an actor's class
-worker      follows the group of workers, and takes and sheds partitions
-peer        the connection with one caller; ``access`` has the secret that it proves
-partition   one hold; ``agenda`` has its messages and alarms
-activation  one living actor; ``backlog`` has its jobs, and ``ledger`` its record
-batch       some of its jobs, and their save
-turn        one run of a method, with its effects and the commands that it awaits
-joining     an actor as part of another one's command
-trials      finds the job that ends its process
+A worker serves a *partition* of a class's keys while it has the *hold* on that partition's lock.
+An *activation* is an actor in memory, and its *record* is its znode. A *job* is a call, a message
+or a reminder. A *save* is the transaction that writes the effects of jobs. A command that another
+command awaits is a *joined call*: both are saved in one transaction.
+
+Read the files in this order. Each imports only earlier ones, and reaches later ones only through
+callbacks that it is given. Others may read a file's state, but change it only through its methods.
+
+    file         the state that it owns
+    settings     none
+    access       the secret that callers must prove
+    peer         a caller's connection: the handshake, and the replies not yet confirmed
+    job          whether a call has been answered; ``Job`` names the writers of its other fields
+    hold         a partition's lock and phase; every save passes through here
+    method_run   one run of a method: its unsaved effects, and the calls that it awaits
+    code         none: the interface to users' classes
+    record       the copy of an actor's record, with its unsaved changes
+    wakeups      a partition's message names, alarm dates and retry pauses
+    backlog      an actor's waiting calls and messages, and its backoff
+    crash_marks  the znodes that identify a job that crashes workers
+    executor     an actor's object, and its current command
+    joining      an actor's waiting joined calls, and the transaction that it has joined
+    batch        the jobs that share a save
+    activation   whether the record is loaded, the queries, and what the actor does next
+    pool         the order in which a worker's activations were last used
+    partition    which keys have an activation; it alone advances the phase of its hold
+    worker       the partitions and connections of the process
+
+A partition (``hold.Phase``); an error or the loss of the lock leads straight to RELEASING:
+
+    STARTING --lock granted--> SERVING --drain--> DRAINING --> CLOSING --> DRAINED --> RELEASING
+
+An activation; queries run beside these states, and RELEASING ends any of them:
+
+    first job --> loading --> ready <--> running a batch, then saving --refused--> loading
+                              ready <--> joined to a transaction --outcome unknown--> loading
+                              ready --idle, evicted or deactivated--> __aexit__ --> ended
+
+A run of a command (a *turn* in Orleans):
+
+    running <--> suspended --timeout or conflict--> cancelled --> failed
+    running --returns--> succeeded: its effects enter the record's copy, and are saved
+    running --raises, or was doomed--> failed: it is undone; after a conflict, its job runs again
 """

@@ -19,7 +19,7 @@ SECRET_BYTES: Final = 32
 
 
 class Access:
-    """Keeps both up to date. ``given`` is the ACL that the worker was told, if any."""
+    """Keeps a worker's copies of the ACL and the secret current. ``given`` is its ``acl=``."""
 
     def __init__(self, store: Store, given: Sequence[AclEntry] | None) -> None:
         self.secret = b""
@@ -51,16 +51,17 @@ class Access:
             )
 
     def follow_acl(self) -> Steps[None]:
-        """No watch tells of a new ACL."""
+        """Poll the ACL of ``/actors`` for ever, because a change of an ACL fires no watch."""
         while True:
             yield self._store.sleep(ACL_MS)
             yield from self._read_acl()
 
     def read_secret(self) -> Steps[bool]:
-        """Return whether it is new. Only those who may write get to read it, and so to call."""
+        """Read the secret, creating it if it is missing; return whether it has changed."""
         store = self._store
         while (secret := (yield from store.read_latest(SECRET))) is None:
             yield from self._read_acl()
+            # Whoever can read the secret can call commands, so only writers may read it.
             acl = [each for each in store.acl if each.permissions & Permission.WRITE]
             part = requests.create_part(store.at(SECRET)[0], store.host.unique(SECRET_BYTES), acl)
             (answer,) = yield from store.insist(

@@ -1,91 +1,99 @@
 """The jobs that wait for one activation, other than joined calls: calls, messages and reminders.
 
-The three kinds take turns, so none of them starves the others.
+The three kinds take runs, so none of them starves the others.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from quorate.actors.core.agenda import MAIL
-from quorate.actors.core.ledger import Ledger
-from quorate.actors.core.turn import Job
+from quorate.actors.core.hold import Hold
+from quorate.actors.core.job import Job
+from quorate.actors.core.record import CachedRecord
+from quorate.actors.core.wakeups import MAIL, WakeupSchedule
 from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.wire import Status
 from quorate.protocol import actor_records as records
-from quorate.protocol.actor_layout import folder_of
+from quorate.protocol.actor_layout import Actor, folder_of
 from quorate.protocol.actor_records import Letter
-
-if TYPE_CHECKING:
-    from quorate.actors.core.activation import Activation
 
 READ_AHEAD: Final = 64
 NO_ARGUMENTS: Final = b" \x80"
 
 
 class Backlog:
-    """Says which job is next.
+    """Chooses an actor's next job, round-robin among its calls, messages and due reminders."""
 
-    Attributes:
-        calls: in the order of their arrival.
-    """
-
-    def __init__(self, activation: Activation) -> None:
+    def __init__(self, actor: Actor, hold: Hold, wakeups: WakeupSchedule) -> None:
         self.calls: deque[Job] = deque()
-        self._partition, self._actor = activation.partition, activation.actor
-        self._agenda = self._partition.agenda
-        self._letters: list[Job] = []  # the first messages, read; the next one is last
-        self._reminder: Job | None = None  # a job keeps its count of lost workers when it is undone
-        self._kind = 0
+        self.resume_ms = 0
+        self._actor, self._host, self._store, self._wakeups = actor, hold.host, hold.store, wakeups
+        self._messages: list[Job] = []  # the messages read ahead; the next to run is last
+        self._reminder: Job | None = None  # reused for a retry, to keep its ``lost``
+        self._kind = 0  # which kind is next: calls, messages or reminders
+
+    def add_call(self, job: Job) -> None:
+        """Queue a call of a command behind those that are waiting."""
+        self.calls.append(job)
+
+    def defer(self, pause_ms: int) -> None:
+        """Hold all of the backlog's jobs back for a while. Joined calls and queries still run."""
+        self.resume_ms = self._host.now_ms() + pause_ms
+
+    def is_deferred(self) -> bool:
+        """Whether the pause of ``defer`` still lasts. Clears ``resume_ms`` once it is over."""
+        if self.resume_ms and self.resume_ms <= self._host.now_ms():
+            self.resume_ms = 0
+        return self.resume_ms > 0
 
     def path_of(self, mail: str) -> str:
-        """The path of a message."""
+        """The path of the znode of the message named ``mail`` in the partition's inbox."""
         return f"{folder_of(self._actor.kind, self._actor.partition, 'inbox')}/{mail}"
 
     @property
     def has_unread(self) -> bool:
-        """Whether a message could run, if it were read."""
-        key, agenda = self._actor.key, self._agenda
-        return not self._letters and key in agenda.mail and not agenda.is_paused(key, MAIL)
+        """Whether a message is ready to run, but ``read_messages`` must fetch it first."""
+        key, wakeups = self._actor.key, self._wakeups
+        return not self._messages and key in wakeups.mail and not wakeups.is_paused(key, MAIL)
 
-    def read(self) -> Steps[None]:
-        """Read the first messages."""
-        key, agenda = self._actor.key, self._agenda
-        names = list(islice(agenda.mail[key], READ_AHEAD))
-        znodes = yield from self._partition.store.read(requests.get, *map(self.path_of, names))
+    def read_messages(self) -> Steps[None]:
+        """Fetch the actor's oldest messages from the inbox, up to ``READ_AHEAD``."""
+        key, wakeups = self._actor.key, self._wakeups
+        names = list(islice(wakeups.mail[key], READ_AHEAD))
+        znodes = yield from self._store.read(requests.get, *map(self.path_of, names))
         for name, znode in zip(names, znodes, strict=True):
             if znode is None:
-                agenda.consume(key, name)
+                wakeups.remove_message(key, name)
                 continue
             letter = records.decode(znode.data, Letter)
             job = Job(letter.id, letter.sent_ms, letter.asked) if letter else Job(name, 0, b"")
-            job.letter, job.mail, job.is_suspect = letter, name, agenda.is_inherited(name)
-            self._letters.insert(0, job)
+            job.letter, job.mail, job.is_suspect = letter, name, wakeups.is_inherited(name)
+            self._messages.insert(0, job)
 
-    def forget_letters(self) -> None:
-        """Read the messages again before the next one runs; an operator may drop them."""
-        self._letters.clear()
+    def forget_messages(self) -> None:
+        """Discard the messages read ahead. They stay in the inbox, and are fetched again."""
+        self._messages.clear()
 
     def drop(self, mail: str) -> None:
-        """Do not run a message that was read, and is gone."""
-        for job in [job for job in self._letters if job.mail == mail]:
-            self._letters.remove(job)
-            self._agenda.consume(self._actor.key, mail)
+        """Discard a message that was read ahead, because its znode has been deleted."""
+        for job in [job for job in self._messages if job.mail == mail]:
+            self._messages.remove(job)
+            self._wakeups.remove_message(self._actor.key, mail)
 
-    def peek(self, ledger: Ledger) -> Job | None:
-        """The next job."""
-        if not self._letters and not ledger.record.reminders:
+    def peek(self, record: CachedRecord) -> Job | None:
+        """The next job to run, if any, left in its queue. Expired calls are refused on the way."""
+        if not self._messages and not record.reminders:
             return self._first_call() if self.calls else None
         for _ in range(3):
             if self._kind == 0:
                 job = self._first_call()
             elif self._kind == 1:
-                job = self._letters[-1] if self._letters else None
+                job = self._messages[-1] if self._messages else None
             else:
-                job = self._due_reminder(ledger) if ledger.record.reminders else None
+                job = self._due_reminder(record) if record.reminders else None
             if job is not None:
                 return job
             self._kind = (self._kind + 1) % 3
@@ -94,37 +102,36 @@ class Backlog:
     def take(self, job: Job) -> None:
         """Remove the job that ``peek`` has returned."""
         self._kind = (self._kind + 1) % 3
-        if job.ask is not None:
-            self.calls.popleft()
-        elif job.mail:
-            self._letters.pop()
+        if job.ask is not None or job.mail:
+            first = self._messages.pop() if job.mail else self.calls.popleft()
+            assert first is job, "calls and messages run in the order of their arrival"
 
     def put_back(self, job: Job) -> None:
-        """Let a job that was undone be the next of its kind."""
+        """Return a job that was undone to the front of its queue."""
         if job.ask is not None:
             self.calls.appendleft(job)
         elif job.mail:
-            self._letters.append(job)
+            self._messages.append(job)
 
     def refuse_calls(self) -> None:
-        """Send the calls that have not begun to the next holder."""
+        """Answer all waiting calls with MOVED, so that they go to the partition's next worker."""
         while self.calls:
             self.calls.popleft().reply(Status.MOVED)
 
     def _first_call(self) -> Job | None:
         while self.calls:
             job = self.calls[0]
-            if not job.is_cut_off and job.due_ms > self._partition.host.now_ms():
+            if not job.is_disconnected and job.due_ms > self._host.now_ms():
                 return job
-            self.calls.popleft().reply(Status.MOVED)  # nobody waits for this sending
+            self.calls.popleft().reply(Status.MOVED)  # its caller no longer waits here
         return None
 
-    def _due_reminder(self, ledger: Ledger) -> Job | None:
-        date_ms, actor = self._partition.host.date_ms(), self._actor
+    def _due_reminder(self, record: CachedRecord) -> Job | None:
+        date_ms, actor = self._host.date_ms(), self._actor
         due = [
             (each.due_ms, name)
-            for name, each in ledger.record.reminders.items()
-            if each.due_ms <= date_ms and not self._agenda.is_paused(actor.key, name)
+            for name, each in record.reminders.items()
+            if each.due_ms <= date_ms and not self._wakeups.is_paused(actor.key, name)
         ]
         if not due:
             return None
@@ -132,9 +139,6 @@ class Backlog:
         job = Job(f"{actor.kind}/{actor.key}/{name}/{due_ms}", due_ms, name.encode() + NO_ARGUMENTS)
         if self._reminder is not None and self._reminder.id == job.id:
             job = self._reminder
-        job.reminder, job.is_suspect = (
-            ledger.record.reminders[name],
-            due_ms <= self._agenda.began_ms,
-        )
+        job.reminder, job.is_suspect = record.reminders[name], due_ms <= self._wakeups.began_ms
         self._reminder = job
         return job

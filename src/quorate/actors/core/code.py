@@ -1,70 +1,48 @@
-"""What the core needs of an actor's class. It says what to run, and is told the outcome."""
+"""The interface through which the core runs users' classes; ``instance.py`` implements it."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias
+from typing import Protocol
 
+from quorate.actors.core.method_run import Done, MethodRun
 from quorate.client.core.actors.host import Stop
 from quorate.protocol.actor_records import Reminder, State
 
-if TYPE_CHECKING:
-    from quorate.actors.core.turn import Turn
-
-
-class Outcome(NamedTuple):
-    """How a method has ended.
-
-    Attributes:
-        answer: for the caller, as in ``objects/wire.py``; empty if the method was cancelled.
-        state: after a method that has succeeded; else None.
-        reason: why it has not, in words.
-        is_refusal: it has raised ``Refused``, so another run would not help.
-    """
-
-    answer: bytes
-    state: State | None = None
-    reason: str = ""
-    is_refusal: bool = False
-
-
-Done: TypeAlias = Callable[[Outcome], None]
-
 
 class Instance(Protocol):
-    """The object of one activation. Each method calls ``done`` once, perhaps before it returns."""
+    """A user's object. Each method calls ``done`` once, and may return a function to cancel it."""
 
-    def enter(self, state: State, turn: Turn, done: Done) -> Stop | None:
-        """Make the object, and run its ``__aenter__``."""
+    def enter(self, state: State, run: MethodRun, done: Done) -> Stop | None:
+        """Create the user's object with the fields of ``state``, and run its ``__aenter__``."""
 
-    def command(self, state: State, turn: Turn, done: Done) -> Stop | None:
-        """Run the turn's command on this state."""
+    def command(self, state: State, run: MethodRun, done: Done) -> Stop | None:
+        """Run the command of ``run.job`` on ``state``; if it fails, undo its changes."""
 
-    def query(self, state: State, turn: Turn, done: Done) -> Stop | None:
-        """Run the turn's query on a copy of this state."""
+    def query(self, state: State, run: MethodRun, done: Done) -> Stop | None:
+        """Run the query of ``run.job`` on a copy of ``state``."""
 
-    def exit(self, turn: Turn, done: Done) -> Stop | None:
-        """Run its ``__aexit__``."""
+    def exit(self, run: MethodRun, done: Done) -> Stop | None:
+        """Run the ``__aexit__`` of the user's object, if it has one."""
 
 
 class Code(Protocol):
-    """An actor's class. A state that equals ``blank`` needs no record."""
+    """A user's actor class. ``blank`` is its initial state, if that is the same for all actors."""
 
     name: str
     version: int
     blank: State | None
 
     def awaits(self, asked: bytes) -> bool:
-        """Whether the method of this call can suspend."""
+        """Whether the method that the encoded call ``asked`` names can suspend."""
         ...
 
     def fit(self, stored: State | None) -> State | str:
-        """A stored state, or a new one, as this class has it; or why it cannot."""
+        """Convert a stored state (None: a new actor) for this class; a string says why not."""
         ...
 
-    def following(self, reminder: Reminder, after_ms: int) -> int | None:
-        """The first occurrence of a reminder after this date."""
+    def next_occurrence(self, reminder: Reminder, after_ms: int) -> int | None:
+        """The date at which a reminder is next due after ``after_ms``; None if never again."""
 
     def instance(self) -> Instance:
-        """For a new activation."""
+        """Make the ``Instance`` for a new activation; no user's code runs yet."""
         ...

@@ -1,220 +1,232 @@
-"""An actor as part of another one's command.
+"""An actor as a participant in the transaction of another actor's command.
 
-It runs the transaction's commands, returns what it would write, and takes no other command until
-it hears the outcome. If it hears none, it writes its old record again. The transaction names the
-record's version too, so only one of the two writes can happen, and nobody has to wait.
+The participant runs the transaction's calls, returns what it would write, and takes no other
+command until it hears the outcome. If it hears none, it writes its old record again. The commit
+checks the record's version too, so only one of the two writes can succeed, and nobody blocks.
 
-An actor that keeps a call waiting, and waits itself, passes on who is behind it (Chandy, Misra and
-Haas, 1983). When that goes round a cycle, its youngest transaction is undone. In case it does not,
-every cycle has a younger one that waits for an older one, and that is undone after ``PATIENCE_MS``.
+Deadlocks are found by edge chasing (Chandy, Misra and Haas, 1983): an actor that awaits a callee
+tells it which actors wait in turn. When such a probe completes a cycle, the youngest transaction is
+undone. As a fallback, so is any transaction that waits ``PATIENCE_MS`` for an older one.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final, NamedTuple
 
-from quorate.actors.core.ledger import Ledger, parts_of
-from quorate.actors.core.turn import Job, Turn, cycle
+from quorate.actors.core.backlog import Backlog
+from quorate.actors.core.executor import Executor
+from quorate.actors.core.hold import Hold
+from quorate.actors.core.job import Job
+from quorate.actors.core.method_run import MethodRun, Outcome, describe_cycle
+from quorate.actors.core.record import CachedRecord, parts_of
+from quorate.actors.core.wakeups import WakeupSchedule
 from quorate.client.core import requests
+from quorate.client.core.actors import wire
 from quorate.client.core.actors.fibers import Steps
-from quorate.client.core.actors.wire import (
-    RESULT_BYTES_MAX,
-    Behind,
-    Change,
-    Ending,
-    Joint,
-    Over,
-    Reply,
-    Status,
-)
+from quorate.client.core.actors.wire import Change, Ending, Joint, Reply, Status
 from quorate.client.errors import BadVersion, NodeExists, NoNode
 from quorate.objects.wire import failed
-
-if TYPE_CHECKING:
-    from quorate.actors.core.activation import Activation
+from quorate.protocol.actor_layout import Actor
 
 PATIENCE_MS: Final = 250
 STREAK_MAX: Final = 16
 BEHIND_MAX: Final = 64
-LOOK_MS: Final = 100
+POLL_MS: Final = 100
 COMMIT_MS: Final = 10_000
 """How long a joined actor allows for the commit, beyond the first actor's time to run."""
 
 
-class Joins:
-    """The joined calls of one activation.
+class _Waiting(NamedTuple):
+    since_ms: int
+    behind: dict[Actor, wire.Age]  # the actors that wait for the call, as in ``Behind``
 
-    Attributes:
-        queue: those that have not begun, with the times of their arrival.
-        joint: the transaction that it has joined.
-        is_expected: a call from the same worker is on its way.
-        streak: how many transactions it has served while a job of its own was waiting.
-    """
 
-    def __init__(self, activation: Activation) -> None:
-        self.queue: dict[Job, int] = {}
-        self.joint: Joint | None = None
-        self.is_expected, self.streak = False, 0
-        self._activation, self._partition = activation, activation.partition
-        self._host = self._partition.host
-        self._turns: list[Turn] = []
+class JoinedCalls:
+    """Queues and serves the calls that other actors' commands make to one actor."""
+
+    def __init__(
+        self,
+        hold: Hold,
+        wakeups: WakeupSchedule,
+        executor: Executor,
+        announce_call: Callable[[Actor], None],
+    ) -> None:
+        self.queue: dict[Job, _Waiting] = {}  # the calls that have not begun, oldest first
+        self.joint: Joint | None = None  # the transaction that the actor has joined
+        self._hold, self._host, self._wakeups = hold, hold.host, wakeups
+        self._executor, self._announce_call = executor, announce_call
+        self._is_expected = False  # a call from this same worker is on its way
+        self._streak = 0  # transactions served in a row while the actor's own jobs waited
+        self._runs: list[MethodRun] = []
         self._ending: Ending | None = None
         self._resume: Callable[[], None] = lambda: None
 
-    @property
-    def go_first(self) -> bool:
-        """They keep other actors waiting, but must not starve the actor's own jobs."""
-        return self.streak < STREAK_MAX
-
-    def is_within(self, joint: Joint | None) -> bool:
-        """Whether it has joined this transaction."""
+    def has_joined(self, joint: Joint | None) -> bool:
+        """Whether the actor is currently a participant in the transaction ``joint``."""
         return self.joint is not None and joint is not None and joint.id == self.joint.id
 
     def on_call(self, job: Job) -> None:
-        """Queue a call."""
+        """Queue a joined call, and check it for a deadlock for as long as it waits."""
         assert job.joint is not None
-        self.queue[job], self.is_expected = self._host.now_ms(), False
-        job.behind = dict.fromkeys(job.joint.held, job.joint.age)
+        behind = dict.fromkeys(job.joint.held, job.joint.age)
+        self.queue[job], self._is_expected = _Waiting(self._host.now_ms(), behind), False
         self._resume()
-        self._look_after(job)
+        self._keep_checking(job)
 
-    def on_over(self, over: Over) -> None:
-        """Hear the outcome of a transaction."""
+    def on_over(self, over: wire.Over) -> None:
+        """Handle the end of a transaction: refuse its queued calls, and stop taking part in it."""
         for job in list(self.queue):
             if job.joint is not None and job.joint.id == over.joint:
                 self._refuse(job)
         if self.joint is not None and self.joint.id == over.joint and self._ending is None:
             self._ending = over.ending
-            if (turn := self._activation.turn) is not None:
-                turn.cancel()
+            if (run := self._executor.command) is not None:
+                run.cancel()
             self._resume()
 
     def abandon(self) -> None:
-        """The hold is over, so no transaction that it has joined can commit any more."""
+        """Refuse the queued calls and release all callees, because the partition is given up."""
         for job in list(self.queue):
             self._refuse(job)
-        for turn in self._turns:
-            turn.tell(Ending.UNKNOWN)
+        for run in self._runs:
+            run.release_callees(Ending.UNKNOWN)
 
     def _refuse(self, job: Job) -> None:
         del self.queue[job]
         job.reply(Status.CONFLICT)
 
+    # ---- priority: joined calls keep other actors waiting, but must not starve the backlog -----
+
+    def claim_actor(self, backlog: Backlog, record: CachedRecord) -> bool:
+        """Decide whether the actor serves a joined call next, rather than a job of ``backlog``."""
+        if self._hold.is_closing or not (backlog.has_unread or backlog.peek(record)):
+            self._streak = 0
+        elif self._streak < STREAK_MAX or backlog.is_deferred():
+            self._streak += 1
+        else:
+            return False
+        return True
+
+    def claim_precedence(self) -> bool:
+        """Decide whether a queued or expected joined call displaces a command about to begin."""
+        if self._streak >= STREAK_MAX:
+            return False
+        was_expected, self._is_expected = self._is_expected, False
+        return was_expected or bool(self.queue)
+
+    def expect_call(self) -> None:
+        """Note that another actor of this worker has just sent a joined call to this actor."""
+        self._is_expected = True
+
+    def on_own_command(self) -> None:
+        """Give joined calls priority again, because a job of the actor's backlog has run."""
+        self._streak = 0
+
     # ---- deadlocks -----------------------------------------------------------------------------
 
-    def _look_after(self, job: Job) -> None:
+    def _keep_checking(self, job: Job) -> None:
         if job in self.queue:
-            self._judge(job)
-        if job in self.queue and self._activation.is_working:
-            self._host.later(PATIENCE_MS, partial(self._look_after, job))
+            self._check_deadlock(job)
+        if job in self.queue:
+            self._host.later(PATIENCE_MS, partial(self._keep_checking, job))
 
-    def on_behind(self, news: Behind) -> None:
-        """Hear who waits for a transaction, whose call may be waiting here."""
+    def on_behind(self, news: wire.Behind) -> None:
+        """Handle a deadlock probe: note who waits for a call queued here, and look for a cycle."""
+        for job, (since_ms, behind) in list(self.queue.items()):
+            if job.joint and job.joint.id == news.joint and len(behind) < BEHIND_MAX:
+                self.queue[job] = _Waiting(since_ms, dict(news.actors) | behind)
+                self._check_deadlock(job)
+
+    def on_awaiting(self, callee: Actor) -> None:
+        """Look for deadlocks now that the actor's command awaits ``callee``; announce the call."""
         for job in list(self.queue):
-            if job.joint and job.joint.id == news.joint and len(job.behind) < BEHIND_MAX:
-                job.behind = dict(news.actors) | job.behind
-                self._judge(job)
+            self._check_deadlock(job)
+        self._announce_call(callee)
 
-    def judge(self) -> None:
-        """Look for a cycle among the calls that wait for this actor."""
-        for job in list(self.queue):
-            self._judge(job)
-
-    def _judge(self, job: Job) -> None:
-        turn, theirs = self._activation.turn, job.joint
-        mine = self.joint or (turn.joint if turn else None)
-        if job.is_cut_off or job.due_ms <= self._host.now_ms():
+    def _check_deadlock(self, job: Job) -> None:
+        """Refuse a queued call that has expired or may be deadlocked; else forward its probe."""
+        run, theirs = self._executor.command, job.joint
+        mine = self.joint or (run.joint if run else None)
+        if job.is_disconnected or job.due_ms <= self._host.now_ms():
             self._refuse(job)
         elif mine is None or theirs is None:
             return
         elif mine.id == theirs.id:
-            if turn is not None and turn.waits_for(theirs.chain):  # two branches of one command
+            if run is not None and run.waits_for(theirs.chain):  # two branches of one command
                 del self.queue[job]
-                job.reply(Status.DONE, failed(cycle([*theirs.chain, turn.actor, theirs.chain[-1]])))
+                cycle = [*theirs.chain, run.actor, theirs.chain[-1]]
+                job.reply(Status.DONE, failed(describe_cycle(cycle)))
         elif mine.age < theirs.age:
-            is_late = self._host.now_ms() - self.queue[job] >= PATIENCE_MS
-            closed = [actor for actor, age in job.behind.items() if age == theirs.age]
-            if is_late or (turn is not None and turn.waits_for(closed)):
+            since_ms, behind = self.queue[job]
+            is_late = self._host.now_ms() - since_ms >= PATIENCE_MS
+            closed = [actor for actor, age in behind.items() if age == theirs.age]
+            if is_late or (run is not None and run.waits_for(closed)):
                 self._refuse(job)
-        if job in self.queue and turn is not None:
-            turn.pass_on(job.behind)
+        if job in self.queue and run is not None:
+            run.forward_waiters(self.queue[job].behind)
 
     # ---- a transaction -------------------------------------------------------------------------
 
-    def serve(self, ledger: Ledger) -> Steps[None]:
-        """Take part in the first waiting transaction."""
-        activation, job = self._activation, next(iter(self.queue))
-        if job.is_cut_off or ledger.defect:
+    def serve(self, record: CachedRecord) -> Steps[Ending]:
+        """Join the first waiting call's transaction, run its calls, and return its outcome."""
+        job = next(iter(self.queue))
+        if job.is_disconnected or record.defect:
             del self.queue[job]
-            job.reply(Status.DONE, failed(f"it cannot be loaded: {ledger.defect}"))
-            return
-        self._partition.has_joined = True
-        before = ledger.state, ledger.record.state, ledger.record.reminders
+            job.reply(Status.DONE, failed(f"it cannot be loaded: {record.defect}"))
+            return Ending.ABORTED
+        assert self.joint is None and not record.is_dirty, "an abort must undo nothing else"
+        self._hold.note_join()
         self.joint, self._ending, joining = job.joint, None, self._host.unique(8)
         event: Job | Ending = job
+        wants_exit = False
         while isinstance(event, Job):
             del self.queue[event]
-            change = yield from self._step(ledger, event, joining)
+            run, outcome, _ = yield from self._executor.execute(record, event, self)
+            self._runs.append(run)
+            wants_exit |= run.wants_exit and outcome.state is not None
+            change = record.change(self._wakeups.alarms, self._host.date_ms())
+            change.hold = self._hold.lock.path.rpartition("/")[2]
+            change.joining, change.step = joining, len(self._runs)
+            event.send(_reply_of(run, outcome, change))
+            self._executor.forget_command()
+            self._wakeups.on_progress(record.actor.key)
             event = yield from self._wait(event)
-        self.joint, turns, self._turns = None, self._turns, []
-        for turn in turns:
-            turn.tell(event)
+        self.joint, runs, self._runs = None, self._runs, []
+        for run in runs:
+            run.release_callees(event)
         if event is Ending.COMMITTED:
-            activation.on_saved(ledger, change)
-            activation.wants_rest |= any(turn.wants_rest for turn in turns)
+            record.on_saved(change)
+            self._wakeups.set_alarm(record.actor.key, change.alarms[1])
+            if wants_exit:
+                self._executor.request_exit()
         elif event is Ending.ABORTED:
-            ledger.state, ledger.record.state, ledger.record.reminders = before
-            ledger.posts, ledger.is_dirty = [], False
-        else:
-            activation.ledger = None  # queries wait for what comes of it
-            activation.refusals = activation.refusals or 1
-            yield from self._resolve(ledger)
-
-    def _step(self, ledger: Ledger, job: Job, joining: bytes) -> Steps[Change]:
-        activation = self._activation
-        turn, outcome, _ = yield from activation.execute(ledger, job)
-        self._turns.append(turn)
-        if outcome.state is None:
-            turn.wants_rest = False
-            # Only the abort takes back what its callees have done, or its strays may do.
-            if turn.changes or turn.has_strays:
-                turn.doom = turn.doom or outcome.answer
-        change = activation.change(ledger)
-        change.hold = self._partition.hold.path.rpartition("/")[2]
-        change.joining, change.step = joining, len(self._turns)
-        changes = [*turn.changes.values(), change]
-        if sum(each.size_bytes for each in changes) > RESULT_BYTES_MAX:
-            changes, turn.doom = [], failed("its transaction is too large; nothing changed")
-        status = Status.CONFLICT if turn.is_conflict else Status.DONE
-        doom = b"" if turn.is_conflict else turn.doom
-        job.send(Reply(0, status, outcome.answer, changes, doom, list(job.lost)))
-        activation.on_step_over()
-        return change
+            record.roll_back()
+        return event
 
     def _wait(self, last: Job) -> Steps[Job | Ending]:
-        """The transaction's next call, or its outcome."""
-        joint, store = last.joint, self._partition.store
+        """Wait for the transaction's next call or its outcome; UNKNOWN if its caller is gone."""
+        joint, store = last.joint, self._hold.store
         assert joint is not None
         due_ms = self._host.now_ms() + joint.span_ms + COMMIT_MS
-        look_ms = self._host.now_ms() + LOOK_MS
+        poll_ms = self._host.now_ms() + POLL_MS
         while self._ending is None:
             for job in self.queue:
-                if self.is_within(job.joint):
+                if self.has_joined(job.joint):
                     return job
-            if self._host.now_ms() < look_ms:
+            if self._host.now_ms() < poll_ms:
                 yield self._sleep
                 continue
-            if last.is_cut_off or self._host.now_ms() > due_ms:
+            if last.is_disconnected or self._host.now_ms() > due_ms:
                 return Ending.UNKNOWN
             if isinstance((yield store.send(requests.exists(*store.at(joint.hold)))), NoNode):
                 break
-            look_ms = self._host.now_ms() + LOOK_MS
+            poll_ms = self._host.now_ms() + POLL_MS
         return Ending.UNKNOWN if self._ending is None else self._ending
 
     def _sleep(self, resume: Callable[[], None]) -> None:
-        stop = self._host.later(LOOK_MS, resume)
+        stop = self._host.later(POLL_MS, resume)
 
         def wake() -> None:
             stop()
@@ -222,12 +234,22 @@ class Joins:
 
         self._resume = wake
 
-    def _resolve(self, ledger: Ledger) -> Steps[None]:
-        """Make the commit impossible, unless it has happened."""
-        partition = self._partition
-        partition.has_doubted = True
-        partition.worker.counts["doubts"] += 1
-        same = Change(self._activation.actor, ledger.version, ledger.data, (0, 0), [])
-        error = yield from partition.commit(parts_of(partition.store, same))
+    def prevent_commit(self, record: CachedRecord) -> Steps[None]:
+        """Rewrite the saved record, so that a transaction in doubt fails unless it committed."""
+        self._hold.note_join(is_in_doubt=True)
+        self._hold.counts["doubts"] += 1
+        same = Change(record.actor, record.version, record.data, (0, 0), [])
+        error = yield from self._hold.commit(parts_of(self._hold.store, same))
         if error is not None and not isinstance(error, (BadVersion, NodeExists, NoNode)):
-            raise error  # the end of the hold does the same
+            raise error  # ends the hold, which also prevents the commit
+
+
+def _reply_of(run: MethodRun, outcome: Outcome, change: Change) -> Reply:
+    """The reply to a joined call, with what the actor and its own callees would write."""
+    changes, doom = [*run.changes.values(), change], run.doom
+    if outcome.state is None and (run.changes or run.has_leaked_tasks):
+        doom = doom or outcome.answer  # only an abort undoes the work of callees and leaked tasks
+    if sum(each.size_bytes for each in changes) > wire.RESULT_BYTES_MAX:
+        changes, doom = [], failed("its transaction is too large; nothing changed")
+    status, doom = (Status.CONFLICT, b"") if run.is_conflict else (Status.DONE, doom)
+    return Reply(0, status, outcome.answer, changes, doom, list(run.job.lost))

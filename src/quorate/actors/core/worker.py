@@ -1,22 +1,26 @@
-"""A worker: its place in the group of each class, its partitions, and its callers.
+"""A worker: its membership among the workers of each class, its partitions, and its connections.
 
-Every worker computes the same owners from the group. That only spreads the load: what keeps two
-activations from both saving is the lock of their partition.
+Every worker computes the same assignment of partitions from the list of members. That only spreads
+the load: what keeps two activations of an actor from both saving is the lock of their partition.
 """
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import islice, takewhile
-from typing import TYPE_CHECKING, Final, NamedTuple
+from itertools import takewhile
+from typing import Final
 
 from quorate.actors.core.access import Access
 from quorate.actors.core.code import Code
+from quorate.actors.core.crash_marks import SuspectQueue
+from quorate.actors.core.hold import Hold
+from quorate.actors.core.job import Job
 from quorate.actors.core.partition import Partition
 from quorate.actors.core.peer import Peer
-from quorate.actors.core.trials import Court
+from quorate.actors.core.pool import ActivationPool
+from quorate.actors.core.settings import WorkerSettings
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Stop
@@ -24,53 +28,33 @@ from quorate.client.core.actors.store import Watch
 from quorate.client.core.actors.wire import Ask, Behind, Over, Reply, Status
 from quorate.client.core.participant import Stage
 from quorate.client.core.parties import MemberCore
-from quorate.client.values import AclEntry
 from quorate.protocol import actor_layout as layout
 from quorate.protocol.actor_layout import ROOT, SECRET
 from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER
 
-if TYPE_CHECKING:
-    from quorate.actors.core.activation import Activation
+__all__ = ["WorkerCore", "WorkerSettings"]
 
 TICK_MS: Final = 1_000
 _LATE_MS: Final = 1_500
 STALL_MS: Final = 4_000
 SUCCESSION_MS: Final = 50
-"""Between leaving the group and draining; the successors queue at the locks meanwhile."""
-STRANGERS_MAX: Final = 256
+"""How long a stopping worker waits before it drains, so that others can queue at its locks."""
+STRANGERS_MAX: Final = 256  # connections that have not proved the secret yet
 PEERS_MAX: Final = 10_000
 QUEUED_BYTES_MAX: Final = 64 << 20
-
-
-class WorkerSettings(NamedTuple):
-    """As in ``quorate.worker``.
-
-    Attributes:
-        quiet_ms: how long the group must be unchanged before the worker sheds a partition.
-        partitions: of a class that has no znodes yet.
-    """
-
-    address: str
-    acl: Sequence[AclEntry] | None = None
-    idle_ms: int = 300_000
-    drain_ms: int = 20_000
-    call_timeout_ms: int = 60_000
-    active_max: int = 100_000
-    quiet_ms: int = 1_000
-    partitions: int = layout.PARTITIONS
+_JOB_BYTES: Final = 512  # the memory that a queued call takes besides its arguments
 
 
 class WorkerCore:
-    """Serves actors of these classes. ``on_change`` is called when one of the flags changes.
+    """Serves the actors of ``codes``. Calls ``on_change`` when it becomes ready, and when over.
 
     Attributes:
-        partitions: those that it holds or waits for.
-        active: its activations, the least recently used first.
-        counts: of events, for metrics.
-        queued_bytes: of the calls that it has not answered.
-        is_ready: it has joined the groups.
-        is_over: it has released everything.
-        failure: why it has stopped by itself.
+        partitions: the partitions whose locks it holds or waits for, by class name and number.
+        counts: event counters, for metrics.
+        queued_bytes: the size of the calls that have no reply yet.
+        is_ready: the worker has registered as a member for every class.
+        is_over: the worker has stopped, and has released all partitions.
+        failure: the first error that was given to ``fail``.
     """
 
     def __init__(
@@ -83,33 +67,33 @@ class WorkerCore:
         self.caller, self.host, self.store = caller, caller.host, caller.store
         self.codes, self.settings, self.address = codes, settings, settings.address
         self.partitions: dict[tuple[str, int], Partition] = {}
-        self.active: OrderedDict[Activation, None] = OrderedDict()
+        self.active = ActivationPool(self.host, settings.active_max)
         self.counts: Counter[str] = Counter()
-        self.court = Court(self.host)
+        self._suspects = SuspectQueue(self.host, self._is_responsive)
         self.access, self.queued_bytes = Access(self.store, settings.acl), 0
         self.is_ready = self.is_stopping = self.is_over = False
         self.failure: Exception | None = None
         self._on_change, self._fibers = on_change, Fibers(self.fail)
-        self._wanted: dict[tuple[str, int], Code] = {}
-        self._adopted: dict[tuple[str, int], Code] = {}  # until their owners queue again
+        self._assigned: dict[tuple[str, int], Code] = {}  # by class name and partition number
+        self._adopted: dict[tuple[str, int], Code] = {}  # served in place of unreachable owners
         self._owners: dict[str, list[str]] = {}
-        self._ticked_ms, self._was_late, self._stands_in = 0, False, False
+        self._ticked_ms, self._was_late, self._watches_locks = 0, False, False
         self._members: list[MemberCore] = []
         self._watches: list[Watch] = []
-        self._shedding: dict[str, Stop] = {}
+        self._drain_timers: dict[str, Stop] = {}
         self._peers: dict[Peer, None] = {}  # oldest first
-        self._strangers: dict[Peer, None] = {}
+        self._unauthenticated: dict[Peer, None] = {}
 
-    # ---- its life ------------------------------------------------------------------------------
+    # ---- start and stop ------------------------------------------------------------------------
 
     def prepare(self) -> Steps[None]:
-        """Create the znodes that are missing. Raises as ``Access.prepare`` does."""
+        """Create ``/actors``, the secret and each class's znodes, unless they exist."""
         yield from self.access.prepare()
         for code in self.codes:
             yield from self.store.prepare(code.name, self.settings.partitions)
 
     def start(self) -> None:
-        """Join the groups, after ``prepare``."""
+        """Register as a worker of each class, and begin to take partitions; after ``prepare``."""
         self.caller.own_workers[self.address] = self.accept
         self._fibers.advance(self._follow_secret())
         self._fibers.advance(self.access.follow_acl())
@@ -119,24 +103,24 @@ class WorkerCore:
             member = MemberCore(path, MEMBER, root=self.host.root, note=note, acl=self.store.acl)
             member.observers.append(partial(self._observe, member))
             self._members.append(member)
-            self._fibers.advance(self._follow(code, path))
+            self._fibers.advance(self._follow_members(code, path))
         for member in self._members:
             self.host.enter(member)
 
     def stop(self) -> None:
-        """Leave the groups, and hand the partitions over."""
+        """Begin a graceful shutdown: deregister, then drain all partitions."""
         if not self.is_stopping:
             self.is_stopping = self._fibers.is_stopped = True
-            self._wanted.clear()
+            self._assigned.clear()
             self._adopted.clear()
             for watch in self._watches:
                 watch.close()
             for member in self._members:
                 self.host.leave(member)
-            self.host.later(SUCCESSION_MS, self._shed)
+            self.host.later(SUCCESSION_MS, self._drain_unassigned)
 
     def fail(self, error: Exception) -> None:
-        """Stop at once; what is running is cancelled."""
+        """Stop without a drain because of ``error``; running methods are cancelled."""
         if not self.is_over:
             self.failure = self.failure or error
             self.stop()
@@ -152,6 +136,7 @@ class WorkerCore:
 
     def _end_if_done(self) -> None:
         if self.is_stopping and not self.partitions and not self.is_over:
+            assert not self.active, "no activation outlasts its partition"
             self.is_over = True
             self.caller.own_workers.pop(self.address, None)
             self.caller.flush()
@@ -175,8 +160,8 @@ class WorkerCore:
 
     # ---- partitions ----------------------------------------------------------------------------
 
-    def _follow(self, code: Code, path: str) -> Steps[None]:
-        """Ask for a partition at once; give one up only when the group has been quiet."""
+    def _follow_members(self, code: Code, path: str) -> Steps[None]:
+        """Rebalance as workers come and go: request locks at once, drain after ``quiet_ms``."""
         watch, kind = (yield from self._watch(path)), code.name
         while True:
             members = yield from self.store.queue(path, MEMBER)
@@ -185,36 +170,38 @@ class WorkerCore:
             self._owners[kind] = owners
             for number, owner in enumerate(owners):
                 if owner == self.address:
-                    self._wanted[kind, number] = code
-                    self._take((kind, number))
-                elif self._wanted.pop((kind, number), None):
+                    self._assigned[kind, number] = code
+                    self._request_lock((kind, number))
+                elif self._assigned.pop((kind, number), None):
                     partition = self.partitions.get((kind, number))
-                    if partition is not None and not partition.hold.was_granted:
+                    if partition is not None and not partition.lock.was_granted:
                         partition.give_up()
-            if kind in self._shedding:
-                self._shedding[kind]()
-            self._shedding[kind] = self.host.later(
-                self.settings.quiet_ms, partial(self._shed, kind)
+            if kind in self._drain_timers:
+                self._drain_timers[kind]()
+            self._drain_timers[kind] = self.host.later(
+                self.settings.quiet_ms, partial(self._drain_unassigned, kind)
             )
             yield from watch.events()
 
-    def _take(self, place: tuple[str, int]) -> None:
-        code = self._wanted.get(place) or self._adopted.get(place)
+    def _request_lock(self, place: tuple[str, int]) -> None:
+        code = self._assigned.get(place) or self._adopted.get(place)
         if code is not None and place not in self.partitions:
-            partition = self.partitions[place] = Partition(self, code, place[1])
-            self.host.enter(partition.hold)
+            make_hold = partial(Hold, place, self.caller, self.settings, self.counts)
+            released = partial(self._on_released, place)
+            partition = Partition(code, make_hold, self.active, self._suspects, released, self.fail)
+            self.partitions[place] = partition
+            self.host.enter(partition.lock)
 
-    def _shed(self, kind: str | None = None) -> None:
+    def _drain_unassigned(self, kind: str | None = None) -> None:
         for place, partition in list(self.partitions.items()):
-            if not (place in self._wanted or place in self._adopted) and kind in (None, place[0]):
+            if not (place in self._assigned or place in self._adopted) and kind in (None, place[0]):
                 partition.drain()
         self._end_if_done()
 
-    def on_released(self, partition: Partition, pause_ms: int) -> None:
-        """Ask for a partition again after this pause, if it is still this worker's."""
-        place = (partition.code.name, partition.number)
+    def _on_released(self, place: tuple[str, int], pause_ms: int) -> None:
+        """Forget a released partition; request it again after the pause, if still assigned here."""
         del self.partitions[place]
-        self.host.later(pause_ms, partial(self._take, place))
+        self.host.later(pause_ms, partial(self._request_lock, place))
         self._end_if_done()
 
     def _tick(self) -> Steps[None]:
@@ -228,19 +215,25 @@ class WorkerCore:
                     "the event loop, move that call to asyncio.to_thread"
                 )
             self.look_at_clock()
-            if not self._stands_in and self.is_ready and self._members[0].core.layout is not None:
-                self._stands_in = True
+            if (
+                not self._watches_locks
+                and self.is_ready
+                and self._members[0].core.layout is not None
+            ):
+                self._watches_locks = True
                 for code in self.codes:
                     for number in range(self.store.partitions.get(code.name, 0)):
-                        self._fibers.advance(self._stand_in(code, number))
+                        self._fibers.advance(self._adopt_if_vacant(code, number))
 
-    @property
-    def is_steady(self) -> bool:
-        """Whether no method has blocked it just now."""
+    def _is_responsive(self) -> bool:
+        """Whether the worker's periodic timer is on time, so no method has just blocked it."""
         return not self._was_late and self.host.now_ms() - self._ticked_ms <= _LATE_MS
 
-    def _stand_in(self, code: Code, number: int) -> Steps[None]:
-        """In groups, a worker may stay a member and be cut off from its partition's group."""
+    def _adopt_if_vacant(self, code: Code, number: int) -> Steps[None]:
+        """Serve a partition whose lock nobody requests, until its assigned worker is back.
+
+        With several replica groups, that worker may be a member yet unable to reach the lock.
+        """
         place, path = (code.name, number), layout.folder_of(code.name, number, "lock")
         watch = yield from self._watch(path)
         while True:
@@ -250,74 +243,69 @@ class WorkerCore:
             owners = self._owners.get(code.name, [])
             if not queue and self.address in owners:
                 self._adopted[place] = code
-                self._take(place)
+                self._request_lock(place)
             elif place in self._adopted and any(it.note == owners[number].encode() for it in queue):
                 del self._adopted[place]
-                if place in self.partitions and place not in self._wanted:
+                if place in self.partitions and place not in self._assigned:
                     self.partitions[place].drain()
             yield from watch.events()
 
     def look_at_clock(self) -> None:
-        """Wake the actors whose reminders are due, and drop the idle ones."""
+        """Wake the actors whose reminders are due, and deactivate those idle for ``idle_ms``."""
         for partition in list(self.partitions.values()):
-            partition.agenda.ring()
-        before_ms = self.host.date_ms() - self.settings.idle_ms
-        for activation in list(takewhile(lambda it: it.used_ms <= before_ms, self.active)):
-            activation.rest()
-
-    def has_room(self) -> bool:
-        """Whether another activation may begin. If not, it drops the least recently used."""
-        if len(self.active) < self.settings.active_max:
-            return True
-        for activation in list(islice(self.active, 1 + min(len(self.active) // 16, 255))):
-            activation.rest()
-        return False
+            partition.wakeups.wake_due()
+        self.active.evict_unused_since(self.host.date_ms() - self.settings.idle_ms)
 
     # ---- callers -------------------------------------------------------------------------------
 
     def accept(self) -> Peer:
-        """The end of a new connection. Too many strangers displace each other, not the callers."""
-        peer = Peer(self)
-        self._peers[peer] = self._strangers[peer] = None
+        """Make the ``Peer`` for a new connection. At a limit, close the oldest unauthenticated."""
+        peer = Peer(
+            self.host,
+            self.address,
+            self.access,
+            self._on_trusted,
+            self._on_request,
+            self._on_closed,
+        )
+        self._peers[peer] = self._unauthenticated[peer] = None
         if self.is_over:
             peer.close("the worker has stopped")
-        elif len(self._strangers) > STRANGERS_MAX or len(self._peers) > PEERS_MAX:
-            next(iter(self._strangers)).close("too many connections")
+        elif len(self._unauthenticated) > STRANGERS_MAX or len(self._peers) > PEERS_MAX:
+            next(iter(self._unauthenticated)).close("too many connections")
         return peer
 
-    def on_trusted(self, peer: Peer) -> None:
-        """Close a caller's older connections, or a call on one could run after its repeat."""
-        del self._strangers[peer]
+    def _on_trusted(self, peer: Peer) -> None:
+        """Close a caller's older connections, lest a delayed call there run after its retry."""
+        del self._unauthenticated[peer]
         for older in list(takewhile(lambda each: each is not peer, self._peers)):
             if older.caller == peer.caller:
                 older.close("its caller has a newer connection")
 
-    def on_closed(self, peer: Peer) -> None:
-        """Forget a connection."""
+    def _on_closed(self, peer: Peer) -> None:
         del self._peers[peer]
-        if peer in self._strangers:
-            del self._strangers[peer]
+        if peer in self._unauthenticated:
+            del self._unauthenticated[peer]
             self.counts["refused_connections"] += 1
 
-    def on_ask(self, ask: Ask, peer: Peer) -> None:
-        """Pass a call to the hold that it is meant for."""
-        partition = self.partitions.get(ask.actor[:2])
+    def _on_request(self, frame: Ask | Over | Behind, peer: Peer) -> None:
+        """Route a call, a transaction's outcome or a deadlock probe to the actor that it names."""
+        partition = self.partitions.get(frame.actor[:2])
+        if isinstance(frame, Ask):
+            self._on_call(frame, peer, partition)
+        elif partition is not None:
+            partition.on_news(frame)
+
+    def _on_call(self, ask: Ask, peer: Peer, partition: Partition | None) -> None:
         if partition is None or not partition.serves(ask.fence):
             peer.reply(Reply(ask.xid, Status.MOVED))
         elif self.queued_bytes > QUEUED_BYTES_MAX * (2 if ask.joint else 1):
             peer.reply(Reply(ask.xid, Status.BUSY))
         else:
-            partition.on_ask(ask, peer)
+            self.queued_bytes += len(ask.asked) + _JOB_BYTES
+            job = Job.of_call(ask, peer, self.host.now_ms(), self._on_reply)
+            partition.on_call(ask.actor.key, job)
 
-    def activation_of(self, actor: layout.Actor) -> Activation | None:
-        """That of an actor, if it is in this worker's memory."""
-        partition = self.partitions.get(actor[:2])
-        return None if partition is None else partition.active.get(actor.key)
-
-    def on_news(self, news: Over | Behind) -> None:
-        """Tell an actor about a transaction that has called it."""
-        if (activation := self.activation_of(news.actor)) is not None:
-            if isinstance(news, Over):
-                activation.joins.on_over(news)
-            else:
-                activation.joins.on_behind(news)
+    def _on_reply(self, ask: Ask) -> None:
+        self.queued_bytes -= len(ask.asked) + _JOB_BYTES
+        assert self.queued_bytes >= 0, "a call is answered once"

@@ -15,17 +15,19 @@ from quorate.actors.context import Running
 from quorate.actors.core import batch
 from quorate.actors.core.activation import Activation
 from quorate.actors.core.batch import Batch
-from quorate.actors.core.joining import Joins
-from quorate.actors.core.ledger import Ledger
+from quorate.actors.core.hold import Hold
+from quorate.actors.core.job import Job
+from quorate.actors.core.joining import JoinedCalls
+from quorate.actors.core.method_run import MethodRun
 from quorate.actors.core.partition import Partition
 from quorate.actors.core.peer import Peer
-from quorate.actors.core.turn import Turn
+from quorate.actors.core.record import CachedRecord
 from quorate.actors.core.worker import WorkerCore
 from quorate.actors.instance import Instance
 from quorate.client.actor_handles import Stub
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.store import Store
-from quorate.client.core.actors.wire import Ask, Change, Status
+from quorate.client.core.actors.wire import Change, Status
 from quorate.client.core.requests import Request
 from quorate.lab.mutants.mutant import Group
 from quorate.protocol.actor_records import State
@@ -37,29 +39,29 @@ _SOURCE: Final = "documentation: actors"
 
 def _save_apart(
     commit: Any,
-    partition: Partition,
+    hold: Hold,
     parts: Sequence[Request[Any]],
     is_apart: Callable[[str], bool],
 ) -> Steps[Any]:
     """Write the parts with these paths in a transaction that follows the save."""
     rest = [part for part in parts if is_apart(part.path)]
-    error = yield from commit(partition, [part for part in parts if part not in rest])
-    return (yield from commit(partition, rest)) if rest and error is None else error
+    error = yield from commit(hold, [part for part in parts if part not in rest])
+    return (yield from commit(hold, rest)) if rest and error is None else error
 
 
 # ---- the save ------------------------------------------------------------------------------------
 
 
-@GROUP.mutant(Batch, "_save", _SOURCE)
-def replies_before_the_save(original: Any, self: Batch) -> Steps[bool]:
+@GROUP.mutant(Batch, "save", _SOURCE)
+def replies_before_the_save(original: Any, self: Batch, confirm: Any) -> Steps[Any]:
     """No reply to a command leaves before its save."""
     for job in self.jobs:
         job.reply(job.status, job.answer)
-    return (yield from original(self))  # type: ignore[no-any-return]
+    return (yield from original(self, confirm))
 
 
-@GROUP.mutant(Partition, "guard", _SOURCE)
-def saves_without_the_hold(_self: Partition) -> list[Request[Any]]:
+@GROUP.mutant(Hold, "guard", _SOURCE)
+def saves_without_the_hold(_self: Hold) -> list[Request[Any]]:
     """Every save is a transaction under the partition's hold."""
     return []
 
@@ -83,14 +85,14 @@ def drops_unknown_fields(original: Any, self: ActorClass, it: Any, _kept: Any, *
     return original(self, it, {}, *rest)
 
 
-@GROUP.mutant(Partition, "commit", _SOURCE)
-def deletes_a_message_after_its_save(original: Any, self: Partition, parts: Any) -> Steps[Any]:
+@GROUP.mutant(Hold, "commit", _SOURCE)
+def deletes_a_message_after_its_save(original: Any, self: Hold, parts: Any) -> Steps[Any]:
     """The save of a message's command deletes the message."""
     return _save_apart(original, self, parts, lambda path: "/inbox/" in path and path[-1] != "-")
 
 
-@GROUP.mutant(Partition, "commit", _SOURCE)
-def sets_an_alarm_after_its_save(original: Any, self: Partition, parts: Any) -> Steps[Any]:
+@GROUP.mutant(Hold, "commit", _SOURCE)
+def sets_an_alarm_after_its_save(original: Any, self: Hold, parts: Any) -> Steps[Any]:
     """The save of a reminder creates its alarm."""
     return _save_apart(original, self, parts, lambda path: "/alarms/" in path)
 
@@ -98,12 +100,12 @@ def sets_an_alarm_after_its_save(original: Any, self: Partition, parts: Any) -> 
 # ---- repeated calls ------------------------------------------------------------------------------
 
 
-@GROUP.mutant(Ledger, "keep_answer", _SOURCE)
+@GROUP.mutant(CachedRecord, "keep_answer", _SOURCE)
 def saves_no_answers(*_: Any) -> None:
     """The record keeps a call's answer until its caller has it."""
 
 
-@GROUP.mutant(Ledger, "may_have_forgotten", _SOURCE)
+@GROUP.mutant(CachedRecord, "may_have_forgotten", _SOURCE)
 def repeats_a_forgotten_call(*_: Any) -> bool:
     """A repeated call whose answer may have expired does not run."""
     return False
@@ -115,28 +117,28 @@ def serves_calls_for_another_hold(self: Partition, _fence: int) -> bool:
     return self.is_serving
 
 
-@GROUP.mutant(WorkerCore, "on_trusted", _SOURCE)
+@GROUP.mutant(WorkerCore, "_on_trusted", _SOURCE)
 def keeps_older_connections(self: WorkerCore, peer: Peer) -> None:
     """A caller's new connection closes its older ones."""
-    del self._strangers[peer]
+    del self._unauthenticated[peer]
 
 
 # ---- queries -------------------------------------------------------------------------------------
 
 
-@GROUP.mutant(Partition, "is_sure", _SOURCE)
-def answers_queries_when_unsure(_self: Partition) -> bool:
+@GROUP.mutant(Hold, "is_sure", _SOURCE)
+def answers_queries_when_unsure(_self: Hold) -> bool:
     """A query runs only while the hold is sure."""
     return True
 
 
-@GROUP.mutant(Activation, "is_in_doubt", _SOURCE)
+@GROUP.mutant(Activation, "_may_be_stale", _SOURCE)
 def answers_from_memory_while_joined(self: Activation) -> bool:
     """A query reads the record while its actor has joined a transaction."""
-    return self.is_telling
+    return self._batch is not None and self._batch.is_publishing
 
 
-@GROUP.mutant(Activation, "is_in_doubt", _SOURCE)
+@GROUP.mutant(Activation, "_may_be_stale", _SOURCE)
 def answers_from_memory_during_a_wide_save(self: Activation) -> bool:
     """A query reads the record during a save that also changes other znodes."""
     return self.joins.joint is not None
@@ -153,21 +155,19 @@ def saves_awaited_commands_alone(
     return stub.begin(self.caller, asked, then)
 
 
-@GROUP.mutant(Joins, "_resolve", _SOURCE)
+@GROUP.mutant(JoinedCalls, "prevent_commit", _SOURCE)
 def leaves_a_doubtful_commit_open(*_: Any) -> Any:
     """A callee that hears no outcome rewrites its record before it reloads."""
     return iter(())
 
 
-@GROUP.mutant(Turn, "_merge", _SOURCE)
-def accepts_a_callee_that_joined_twice(original: Any, self: Turn, change: Change) -> None:
+@GROUP.mutant(MethodRun, "_merge", _SOURCE)
+def accepts_a_callee_that_joined_twice(original: Any, self: MethodRun, change: Change) -> None:
     """A transaction runs again if a callee has left it and joined again."""
     original(self, replace(change, joining=b""))
 
 
-@GROUP.mutant(Partition, "_objection", _SOURCE)
-def refuses_joins_during_a_drain(
-    original: Any, self: Partition, ask: Ask, found: Activation | None
-) -> Any:
+@GROUP.mutant(Partition, "_refusal_of", _SOURCE)
+def refuses_joins_during_a_drain(original: Any, self: Partition, key: str, job: Job) -> Any:
     """A partition that is being handed over takes joined calls, or makes them start over."""
-    return Status.MOVED if self.is_closing and ask.joint else original(self, ask, found)
+    return Status.MOVED if self._hold.is_closing and job.joint else original(self, key, job)

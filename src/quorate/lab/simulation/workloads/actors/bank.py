@@ -106,8 +106,8 @@ class Bank:
         for machine in self._machines.values():
             worker = machine.process.worker if machine.is_up else None
             partition = worker and worker.partitions.get(self.checker.actors[key][:2])
-            if partition and partition.hold.stage is HoldStage.HOLDING:
-                return machine, partition.hold.path, partition.hold.fence
+            if partition and partition.lock.stage is HoldStage.HOLDING:
+                return machine, partition.lock.path, partition.lock.fence
         return None, "", 0
 
     def _depose(self, machine: Machine, key: str) -> None:

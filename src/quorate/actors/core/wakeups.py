@@ -1,18 +1,20 @@
-"""The work that a partition has without any caller: messages and reminders.
+"""Wakes a partition's actors for the work that has no caller: messages and reminders.
 
-It knows them by the names of their znodes alone, so a sleeping actor costs no read and little
-memory, and an actor that is stuck delays no other.
+Only the names of znodes are read here. So an inactive actor costs no read and little memory, and
+an actor that is stuck delays no other.
 
-Invariant: an actor's messages are listed in the order of their numbers, and none is skipped. An
-event counts only if its number is the next one; after any other, the inbox is listed again.
+Invariant: an actor's messages are listed in the order of their sequence numbers, without a gap. A
+watch event is used only if it has the next number; after any other, the inbox is listed again.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict, deque
+from collections.abc import Callable, Container
 from heapq import heapify, heappop, heappush
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from quorate.actors.core.hold import Hold
 from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.host import Stop
@@ -22,69 +24,71 @@ from quorate.client.values import Event, EventKind
 from quorate.protocol import actor_layout as layout
 from quorate.protocol.actor_records import Reminder
 
-if TYPE_CHECKING:
-    from quorate.actors.core.partition import Partition
-
 WAKING_MAX: Final = 8
 MAIL: Final = ""
-"""In place of a reminder's name: the actor's first message."""
-_OTHERS: Final = " "  # in place of a name: the next of the reminders that are not paused
+"""Stands for an actor's messages where a pause otherwise has the name of a reminder."""
+_OTHERS: Final = " "  # likewise stands for the earliest reminder that is not paused
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 60_000
 _NEAR_MS: Final = 1_100  # the worker's tick covers later dates, and jumps of the clock
 
 
-class Agenda:
-    """Wakes the actors of one partition.
+class WakeupSchedule:
+    """Calls ``wake_actor`` with the key of each actor that has a message or a due reminder.
 
     Attributes:
-        mail: by key, the names of its messages.
-        alarms: by key, the date in the name of its alarm.
-        trials: the keys that had a trial when the hold began.
-        began_ms: the date at which it began.
-        waking: the keys that were activated for such work and have done none of it yet.
+        mail: for each key, the names of its messages in the inbox, oldest first.
+        alarms: for each key, the date of its alarm: the znode for its earliest reminder.
+        marked: the keys for which an earlier hold has left a crash mark.
+        began_ms: the date at which this hold listed the partition's folders.
     """
 
-    def __init__(self, partition: Partition) -> None:
+    def __init__(
+        self,
+        hold: Hold,
+        active: Container[str],
+        make_room: Callable[[], bool],
+        wake_actor: Callable[[str], None],
+        on_message_deleted: Callable[[str, str], None],
+    ) -> None:
         self.mail: dict[str, deque[str]] = {}
         self.alarms: dict[str, int] = {}
-        self.trials: dict[str, None] = {}
-        self.waking: dict[str, None] = {}
-        self.began_ms = self._rung_ms = 0
-        self._partition, self._host, self._store = partition, partition.host, partition.store
-        self._inbox = self._folder("inbox")
+        self.marked: dict[str, None] = {}
+        self._waking: dict[str, None] = {}  # keys that were activated and have done no work yet
+        self.began_ms = self._checked_ms = 0
+        self._hold, self._host, self._store = hold, hold.host, hold.store
+        self._active, self._make_room = active, make_room
+        self._wake_actor, self._on_message_deleted = wake_actor, on_message_deleted
+        self._inbox = hold.folder("inbox")
         self._watch = Watch(self._store, self._inbox, recursive=True)
-        self._last = self._last_inherited = -1  # numbers of messages
-        self._listed: dict[str, None] = {}  # the next events may be older than that listing
+        self._last = self._last_inherited = -1  # sequence numbers of messages
+        self._listed: dict[str, None] = {}  # the last listing; the next events may repeat it
         self._pauses: dict[str, dict[str, tuple[int, int]]] = {}  # length and end, by key and job
         self._dates: list[tuple[int, str]] = []  # a heap; some are out of date
         self._due: OrderedDict[str, None] = OrderedDict()
         self._stop_timer: Stop | None = None
 
-    def _folder(self, name: str) -> str:
-        return layout.folder_of(self._partition.code.name, self._partition.number, name)
-
     def read(self) -> Steps[None]:
-        """List the folders, and create those that are missing."""
-        store, partition = self._store, self._partition
+        """List the partition's messages, alarms and crash marks; create any missing folder."""
+        store, hold = self._store, self._hold
         yield from self._watch.open()
-        if None in (yield from store.read(requests.exists, *map(self._folder, layout.FOLDERS))):
-            yield from store.repair(partition.code.name, partition.number)
-        folders = map(self._folder, ("inbox", "alarms", "trials"))
+        if None in (yield from store.read(requests.exists, *map(hold.folder, layout.FOLDERS))):
+            yield from store.repair(*hold.place)
+        folders = map(hold.folder, ("inbox", "alarms", "trials"))
         letters, alarms, trials = yield from store.read(requests.children, *folders)
-        self._take_letters(letters or [])
+        self._merge_listing(letters or [])
         self._last_inherited, self.began_ms = self._last, self._host.date_ms()
         found = filter(None, map(layout.parse_alarm, alarms or ()))
         self.alarms = {key: due_ms for due_ms, key in sorted(found, reverse=True)}
         self._rebuild()
         for key in map(layout.key_of, trials or ()):
             if key is not None:
-                self.trials[key] = self._due[key] = None
+                self.marked[key] = self._due[key] = None
 
     def follow(self) -> Steps[None]:
         """Wake actors as their messages arrive."""
         while True:
-            self.ring()
+            self.wake_due()
             events = yield from self._watch.events()
             is_complete = False not in [self._on_event(event) for event in events]
             self._listed = {}
@@ -92,16 +96,20 @@ class Agenda:
                 (names,) = yield from self._store.read(requests.children, self._inbox)
                 if names is None:
                     raise NoNode(f"{self._inbox} was deleted")
-                self._take_letters(names)
+                self._merge_listing(names)
 
     def close(self) -> None:
         """Stop following the inbox."""
         self._watch.close()
 
+    def forget_mark(self, key: str) -> None:
+        """Note that the crash mark which an earlier hold left for ``key`` has been dealt with."""
+        self.marked.pop(key, None)
+
     # ---- messages ------------------------------------------------------------------------------
 
     def _on_event(self, event: Event) -> bool:
-        """Return False if a message may have been missed."""
+        """Handle a watch event of the inbox; return False if a message may have been missed."""
         folder, _, name = event.path.rpartition("/")
         if folder != self._inbox:
             return False
@@ -110,15 +118,14 @@ class Agenda:
                 return name in self._listed
             self._add(*found, name)
         elif event.kind is EventKind.DELETED and (found := layout.parse_letter(name)):
-            if (activation := self._partition.active.get(found[1])) is not None:
-                activation.backlog.drop(name)  # an operator may have dropped it
+            self._on_message_deleted(found[1], name)  # an operator may have dropped it
             if found[1] in self._pauses and name in self.mail.get(found[1], ()):
-                self.consume(found[1], name)
-                self.forgive(found[1], MAIL)
+                self.remove_message(found[1], name)
+                self.reset_pause(found[1], MAIL)
                 self._wake(found[1])
         return True
 
-    def _take_letters(self, names: list[str]) -> None:
+    def _merge_listing(self, names: list[str]) -> None:
         known = {name for each in self.mail.values() for name in each}
         self._listed = dict.fromkeys(names)
         found = sorted((*parsed, name) for name in names if (parsed := layout.parse_letter(name)))
@@ -133,7 +140,7 @@ class Agenda:
         if not self.is_paused(key, MAIL):
             self._wake(key)
 
-    def consume(self, key: str, name: str) -> None:
+    def remove_message(self, key: str, name: str) -> None:
         """Forget a message whose znode is gone."""
         if name in (names := self.mail.get(key, deque())):
             names.remove(name)
@@ -141,20 +148,20 @@ class Agenda:
                 del self.mail[key]
 
     def is_inherited(self, name: str) -> bool:
-        """Whether an earlier holder may have run this message."""
+        """Whether a message is older than this hold, so that an earlier worker may have run it."""
         return int(name.rpartition("-")[2]) <= self._last_inherited
 
     # ---- dates ---------------------------------------------------------------------------------
 
     def set_alarm(self, key: str, due_ms: int) -> None:
-        """Note the date of an actor's alarm; 0: it has none."""
+        """Note the date of an actor's alarm znode, and wake the actor then; 0 means no alarm."""
         if not due_ms:
             self.alarms.pop(key, None)
         elif self.alarms.get(key) != due_ms:
             self.alarms[key] = due_ms
-            self.expect(key, due_ms)
+            self.wake_at(key, due_ms)
 
-    def expect(self, key: str, due_ms: int) -> None:
+    def wake_at(self, key: str, due_ms: int) -> None:
         """Wake an actor at the date of its alarm, or at the end of a pause."""
         heappush(self._dates, (due_ms, key))
         if len(self._dates) > 64 + 2 * (len(self.alarms) + len(self._pauses)):
@@ -169,86 +176,86 @@ class Agenda:
         heapify(self._dates)
 
     def pause(self, key: str, job: str) -> int:
-        """Hold back a reminder or the messages after a failure; return for how long."""
+        """Delay the retry of a failed reminder or of ``MAIL``; return the doubled pause in ms."""
         pauses = self._pauses.setdefault(key, {})
         pause_ms = min(max(2 * pauses.get(job, (0, 0))[0], PAUSE_MS_MIN), PAUSE_MS_MAX)
         pauses[job] = pause_ms, self._host.date_ms() + pause_ms
-        self.expect(key, pauses[job][1])
+        self.wake_at(key, pauses[job][1])
         return pause_ms
 
-    def forgive(self, key: str, job: str) -> None:
-        """End such a pause, and begin the next with the shortest."""
+    def reset_pause(self, key: str, job: str) -> None:
+        """End the backoff of a reminder or of ``MAIL``; the next one starts at the minimum."""
         if key in self._pauses:
             self._pauses[key].pop(job, None)
             if not self._pauses[key]:
                 del self._pauses[key]
 
-    def review(self, key: str, reminders: dict[str, Reminder]) -> None:
-        """While a reminder is paused, the alarm is past; wake the actor for its others too."""
+    def review_pauses(self, key: str, reminders: dict[str, Reminder]) -> None:
+        """Drop the pauses of removed reminders, and keep paused ones from delaying the others."""
         for job in [job for job in self._pauses.get(key, ()) if job and job not in reminders]:
-            self.forgive(key, job)
+            self.reset_pause(key, job)
         if key in self._pauses:
             dates = [it.due_ms for name, it in reminders.items() if not self.is_paused(key, name)]
             if dates:
                 self._pauses[key][_OTHERS] = 0, min(dates)
-                self.expect(key, min(dates))
+                self.wake_at(key, min(dates))
 
     def is_paused(self, key: str, job: str) -> bool:
-        """Whether a job must wait. A clock that is set back does not prolong that."""
+        """Whether a failed job must still wait. Setting the clock back does not prolong that."""
         pause_ms, until_ms = self._pauses[key].get(job, (0, 0)) if key in self._pauses else (0, 0)
         return until_ms > 0 and 0 < until_ms - self._host.date_ms() <= pause_ms
 
     def pauses(self) -> list[tuple[str, str, int, int]]:
-        """The key, job, length and end of each pause that lasts."""
+        """The actor's key, the job, the length and the end date of each current retry pause."""
         found = [(key, job, *it) for key, jobs in self._pauses.items() for job, it in jobs.items()]
         return [each for each in found if self.is_paused(each[0], each[1])]
 
     @property
     def next_ms(self) -> int | None:
-        """The next date at which something may be due."""
+        """The earliest date at which a reminder or a retry may be due; None if there is none."""
         return self._dates[0][0] if self._dates else None
 
     @property
     def has_due(self) -> bool:
-        """Whether an actor waits to be woken."""
+        """Whether an inactive actor has work due, and still waits to be activated."""
         return bool(self._due)
 
-    def ring(self) -> None:
-        """Wake the actors that have work. Only a few of them are activated at a time."""
-        partition, date_ms = self._partition, self._host.date_ms()
-        if not partition.is_serving or partition.is_closing:
+    def wake_due(self) -> None:
+        """Wake the actors that have work due, activating at most ``WAKING_MAX`` at a time."""
+        date_ms = self._host.date_ms()
+        if not self._hold.is_serving or self._hold.is_closing:
             return
-        for key in list(self._pauses) if date_ms < self._rung_ms else ():  # it was set back
+        for key in list(self._pauses) if date_ms < self._checked_ms else ():  # clock set back
             self._wake(key)
-        self._rung_ms = date_ms
+        self._checked_ms = date_ms
         while self._dates and self._dates[0][0] <= date_ms:
             due_ms, key = heappop(self._dates)
             if self.alarms.get(key) == due_ms or key in self._pauses:
                 self._wake(key)
         while self._due:
             key = next(iter(self._due))
-            if key not in partition.active:
-                if len(self.waking) >= WAKING_MAX:
+            if key not in self._active:
+                if len(self._waking) >= WAKING_MAX:
                     break
-                if not partition.worker.has_room():
+                if not self._make_room():
                     self._set_timer(10)
                     return
-                self.waking[key] = None
+                self._waking[key] = None
             del self._due[key]
-            partition.activation(key).on_rung()
+            self._wake_actor(key)
         self._set_timer()
 
     def _wake(self, key: str) -> None:
-        if key in self._partition.active:  # it need not wait behind those that sleep
-            self._partition.active[key].on_rung()
+        if key in self._active:  # WAKING_MAX limits only actors that must be loaded
+            self._wake_actor(key)
         else:
             self._due[key] = None
 
-    def on_woken(self, key: str) -> None:
-        """An actor has done some of its work, or has none; the next may begin."""
-        if key in self.waking:
-            del self.waking[key]
-            self.ring()
+    def on_progress(self, key: str) -> None:
+        """Note that a woken actor has done some work or has none, so another can be activated."""
+        if key in self._waking:
+            del self._waking[key]
+            self.wake_due()
 
     def _set_timer(self, delay_ms: int | None = None) -> None:
         if self._stop_timer is not None:
@@ -257,4 +264,4 @@ class Agenda:
         if delay_ms is None and self._dates:
             delay_ms = max(self._dates[0][0] - self._host.date_ms(), 0)
         if delay_ms is not None and delay_ms < _NEAR_MS:
-            self._stop_timer = self._host.later(delay_ms, self.ring)
+            self._stop_timer = self._host.later(delay_ms, self.wake_due)

@@ -27,14 +27,14 @@ def current_task() -> object:
         return None
 
 
-class Census:
+class TaskCounter:
     """Counts the tasks of each method. That visits all tasks, so failures share one count."""
 
     def __init__(self) -> None:
         self._next: asyncio.Future[dict[object, int]] | None = None
         self._due = 0.0
 
-    async def has_strays(self) -> bool:
+    async def has_leaked_tasks(self) -> bool:
         """Whether the current method has another task."""
         await asyncio.sleep(0)  # those that were cancelled end now
         if self._next is None:

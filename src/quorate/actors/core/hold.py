@@ -1,0 +1,108 @@
+"""A worker's hold on the lock of one partition, and the writes that the lock fences.
+
+Invariants:
+    * every write is a transaction that checks that the hold's znode still exists
+    * after a write with an unknown outcome, the lock is released. The release follows the write in
+      the log, so the next holder sees whether the write happened
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from enum import IntEnum
+from typing import Any
+
+from quorate.actors.core.settings import WorkerSettings
+from quorate.client.core.actors.caller import Caller
+from quorate.client.core.actors.fibers import Fibers, Steps
+from quorate.client.core.contender import ContenderCore
+from quorate.client.core.requests import Multi, Request
+from quorate.client.errors import ClientClosed, SessionExpired
+from quorate.errors import DidNotHappen, QuorateError, UsageError
+from quorate.protocol.actor_layout import folder_of
+
+
+class Phase(IntEnum):
+    """The stages of a hold. Some may be skipped, but none is entered twice."""
+
+    STARTING = 0  # waits for the lock, then lists the partition's folders
+    SERVING = 1
+    DRAINING = 2  # a handover is due, but all calls are served while a slow command runs
+    CLOSING = 3  # refuses new commands, and finishes those that have begun
+    DRAINED = 4  # refuses all calls, and deletes the crash marks of unfinished jobs
+    RELEASING = 5  # writes nothing more; cancels methods, runs ``__aexit__`` and unlocks
+
+
+class Hold:
+    """One acquisition of a partition's lock, through which its actors reach the cluster.
+
+    Attributes:
+        place: the name of the class, and the number of the partition.
+        counts: the worker's event counters, for metrics. Every part adds to them.
+        fibers: run the partition's generators until RELEASING; ``on_error`` gets what they raise.
+        has_joined: an actor has joined a transaction, which another worker may have committed.
+            This worker's node may lag behind that commit, so loads must ``sync`` first.
+        has_doubted: the outcome of such a transaction was unknown. No record may be deleted,
+            because that would reset the version that keeps a late commit out.
+    """
+
+    def __init__(
+        self,
+        place: tuple[str, int],
+        caller: Caller,
+        settings: WorkerSettings,
+        counts: Counter[str],
+        on_error: Callable[[Exception], None],
+    ) -> None:
+        self.caller, self.host, self.store = caller, caller.host, caller.store
+        self.place, self.settings, self.counts = place, settings, counts
+        path, note = self.folder("lock"), settings.address.encode()
+        self.lock = ContenderCore(path, root=self.host.root, note=note, acl=self.store.acl)
+        self.fibers, self.on_error = Fibers(on_error), on_error
+        self.phase = Phase.STARTING
+        self.is_serving = self.is_closing = self.has_joined = self.has_doubted = False
+        self._guard: list[Request[Any]] = []
+
+    def folder(self, name: str) -> str:
+        """The path of one of the partition's folders, such as "inbox"."""
+        return folder_of(*self.place, name)
+
+    def advance_to(self, phase: Phase) -> None:
+        """Enter a later phase, and update the flags that follow from it."""
+        assert phase > self.phase, "a hold is never reused"
+        self.phase = phase
+        self.is_serving, self.is_closing = phase <= Phase.CLOSING, phase >= Phase.CLOSING
+        self.fibers.is_stopped = phase is Phase.RELEASING
+
+    def note_join(self, *, is_in_doubt: bool = False) -> None:
+        """Note that an actor has joined a transaction, and whether the outcome is unknown."""
+        self.has_joined = True
+        self.has_doubted |= is_in_doubt
+
+    @property
+    def is_sure(self) -> bool:
+        """Whether the lock's lease still lasts, so that no other worker can have the partition."""
+        return self.lock.is_sure(self.host.now_ms())
+
+    def guard(self) -> list[Request[Any]]:
+        """The check that makes a transaction fail if the lock has been lost."""
+        self._guard = self._guard or [self.lock.guard()]
+        return self._guard
+
+    def commit(self, parts: Sequence[Request[Any]]) -> Steps[QuorateError | None]:
+        """Write ``parts`` atomically under the lock; return the error if the cluster refuses them.
+
+        If the lock is lost or the outcome is unknown, the error is raised, which ends the hold.
+        """
+        assert self.phase is not Phase.STARTING, "nothing is saved before the lock is held"
+        multi = Multi([*self.guard(), *parts], first=-1)
+        multi.is_bound = True
+        error = yield self.store.send(multi)
+        if not isinstance(error, QuorateError):
+            return None
+        is_lost = isinstance(error, (SessionExpired, ClientClosed))
+        is_lost |= getattr(error, "path", "") == self.lock.path
+        if is_lost or not isinstance(error, (DidNotHappen, UsageError)):
+            raise error
+        return error

@@ -1,0 +1,73 @@
+"""A unit of work for an actor: a call, a message or an occurrence of a reminder."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from quorate.actors.core.peer import Confirm, Peer
+from quorate.client.core.actors.wire import Ask, Joint, Reply, Status
+from quorate.protocol.actor_records import Letter, Reminder, method_of
+
+
+class Job:
+    """A call (``ask`` is set), a message (``mail`` is its name in the inbox) or a reminder.
+
+    Attributes:
+        id: stays the same if the job runs again, on any worker; so does ``date_ms``.
+        asked: the method's name and its encoded arguments.
+        is_suspect: an earlier worker may have crashed while it ran this job.
+        due_ms: when the caller stops waiting, on the monotonic clock.
+        lost: the connections that broke during its joined calls; a ``MethodRun`` adds at most one.
+        answer: the result of its latest run. ``Batch`` sets this, ``status`` and ``conflicts``.
+    """
+
+    ask: Ask | None = None
+    joint: Joint | None = None
+    letter: Letter | None = None
+    reminder: Reminder | None = None
+    mail, answer, status = "", b"", Status.DONE
+    is_suspect = is_query = False
+    due_ms = conflicts = 0
+    _peer: Peer | None = None
+    _on_reply: Callable[[Ask], None] | None = None  # None once the call is answered
+
+    def __init__(self, name: str, date_ms: int, asked: bytes) -> None:
+        self.id, self.date_ms, self.asked = name, date_ms, asked
+        self.lost: dict[int, None] = {}
+
+    @staticmethod
+    def of_call(ask: Ask, peer: Peer, now_ms: int, on_reply: Callable[[Ask], None]) -> Job:
+        """Make the job for a call from ``peer``. ``on_reply`` runs once, when it is answered."""
+        job = Job(ask.id, ask.date_ms, ask.asked)
+        job.ask, job.joint, job.is_query = ask, ask.joint, ask.is_query
+        job._peer, job._on_reply = peer, on_reply
+        job.is_suspect, job.due_ms = ask.is_repeat, now_ms + ask.left_ms
+        return job
+
+    @property
+    def method(self) -> str:
+        """The name of the method that the job runs."""
+        return method_of(self.asked)
+
+    @property
+    def is_disconnected(self) -> bool:
+        """Whether the job is a call whose connection has closed, so that no reply can be sent."""
+        return self._peer is not None and self._peer.is_closed
+
+    def as_letter(self, reason: str = "") -> Letter:
+        """The job as it is stored in a crash mark or in ``failed``, with why it has failed."""
+        letter = self.letter or Letter(self.id, self.asked, self.date_ms, reminder=self.reminder)
+        return replace(letter, reason=reason)
+
+    def reply(self, status: Status, answer: bytes = b"", confirm: Confirm | None = None) -> None:
+        """Answer the caller. ``confirm`` gets the job's id when the caller confirms receipt."""
+        self.send(Reply(0, status, answer), confirm)
+
+    def send(self, reply: Reply, confirm: Confirm | None = None) -> None:
+        """Send a reply to the caller; do nothing if the job is no call or is already answered."""
+        if self._on_reply is not None and self._peer is not None and self.ask is not None:
+            self._on_reply(self.ask)
+            self._on_reply, reply.xid = None, self.ask.xid
+            self._peer.reply(reply, None if confirm is None else (confirm, self.id))

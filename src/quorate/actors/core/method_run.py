@@ -1,0 +1,326 @@
+"""One run of a method, with its unsaved effects and the commands that it awaits.
+
+An awaited command joins the run's transaction: the callee returns what it would write, and the
+first actor commits it all. If a callee's effect may be only partly known, the transaction fails.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from hashlib import blake2b
+from typing import Final, NamedTuple, Protocol, TypeAlias
+
+from msgspec.structs import replace
+
+from quorate.actors.core.hold import Hold
+from quorate.actors.core.job import Job
+from quorate.client.core.actors import wire
+from quorate.client.core.actors.caller import Call, Then
+from quorate.client.core.actors.host import Stop
+from quorate.client.core.actors.wire import Age, Change, Ending, Joint, Reply, Status
+from quorate.errors import CallFailed, UsageError
+from quorate.objects.wire import FAILED, failed
+from quorate.protocol.actor_layout import KEY_BYTES_MAX, Actor
+from quorate.protocol.actor_records import Reminder, State, encode, method_of
+
+SENT_BYTES_MAX: Final = 1 << 20
+_UNSERVED_MS: Final = 50
+_CANCEL_AGAIN_MS: Final = 5_000
+_PROBES_MAX: Final = 1_000
+
+
+class Outcome(NamedTuple):
+    """How a run of a method has ended.
+
+    Attributes:
+        answer: the result or error, encoded as in ``objects/wire.py``; empty after a cancellation.
+        state: the actor's state if the method has succeeded; else None.
+        reason: why the method has failed, for logs and operators.
+        is_refusal: the method has raised ``Refused``, so a retry would not help.
+    """
+
+    answer: bytes
+    state: State | None = None
+    reason: str = ""
+    is_refusal: bool = False
+
+
+Done: TypeAlias = Callable[[Outcome], None]
+OnReply: TypeAlias = Callable[[Reply | Exception | None], None]
+Begin: TypeAlias = Callable[["MethodRun", Done], Stop | None]
+
+
+class Waiters(Protocol):
+    """The calls of other transactions that wait for the actor while it runs a command."""
+
+    def claim_precedence(self) -> bool:
+        """Return whether a waiting call should run before the command that is about to begin."""
+        ...
+
+    def on_awaiting(self, callee: Actor) -> None:
+        """Note that the command now waits for ``callee``, which may complete a deadlock."""
+
+
+class MethodRun:
+    """One run of a query, of ``__aenter__`` or ``__aexit__``, or, with ``waiters``, of a command.
+
+    Attributes:
+        joint: the transaction of several actors that the run has begun or joined, if any.
+        sends: the receiver's class and key, and the encoded call, of each message to send.
+        reminders: the reminders that the method has set, by name; None for a removed one.
+        changes: what each actor that has joined the transaction would write.
+        waiting: the joined calls that have no reply yet.
+        doom: if not empty, the run fails with this answer even if the method returns normally.
+        is_conflict: the run must be undone, and its job run again.
+        has_leaked_tasks: set by ``Instance`` if tasks of a failed method may still be running.
+        wants_exit: set by ``quorate.deactivate``.
+    """
+
+    is_conflict = has_leaked_tasks = has_yielded = is_over = has_failed = wants_exit = False
+    _was_cancelled = False
+    doom, _sent_bytes = b"", 0
+    _unserved_ms: int | None = None  # since when a callee's partition has had no worker
+    _stop: Stop | None = None
+    _stop_timer: Stop | None = None
+
+    def __init__(
+        self,
+        actor: Actor,
+        job: Job,
+        hold: Hold,
+        suspended: dict[MethodRun, None],
+        waiters: Waiters | None = None,
+        old_reminders: dict[str, Reminder] | None = None,
+    ) -> None:
+        self.actor, self.job, self.is_command = actor, job, waiters is not None
+        self.host, self.caller, self.fence = hold.host, hold.caller, hold.lock.fence
+        self.began_ms, self.joint, self.on_bug = self.host.now_ms(), job.joint, hold.on_error
+        self._hold, self._suspended, self._waiters = hold, suspended, waiters
+        self._old_reminders, self._timeout_ms = old_reminders or {}, hold.settings.call_timeout_ms
+        self.sends: list[tuple[str, str, bytes]] = []
+        self.reminders: dict[str, Reminder | None] = {}
+        self.changes: dict[Actor, Change] = {}
+        self.waiting: dict[Call, OnReply] = {}
+        self._calls: list[Call] = []
+        self._queries: list[Call] = []
+        self._call_counts: dict[tuple[str, ...], int] = {}
+        self._probes: dict[tuple[Call, Actor], None] = {}
+
+    # ---- for the core --------------------------------------------------------------------------
+
+    def start(self, begin: Begin, then: Done) -> None:
+        """Start the method. If it suspends, list the run in ``suspended`` and set its timeout."""
+        self._stop = begin(self, partial(self._on_done, then))
+        if not self.is_over:
+            self._suspended[self] = None
+            self._stop_timer = self.host.later(self._timeout_ms, self._time_out)
+
+    def _time_out(self) -> None:
+        timeout_ms = self._timeout_ms
+        self.doom = self.doom or failed(f"it ran for more than {timeout_ms} ms; nothing changed")
+        self._hold.counts["timeouts"] += 1
+        self._stop_timer = self.host.later(_CANCEL_AGAIN_MS, self._cancel_again)
+        self.cancel()
+
+    def _cancel_again(self) -> None:
+        """Keep cancelling a method that has timed out, since its ``finally`` may hang as well."""
+        self.host.report(f"{self.actor}.{self.job.method} goes on; it is cancelled again")
+        self._stop_timer = self.host.later(_CANCEL_AGAIN_MS, self._cancel_again)
+        if self._stop is not None:
+            self._stop()
+
+    def cancel(self) -> None:
+        """Interrupt the method. The run fails even if the method suppresses the cancellation."""
+        self.doom = self.doom or failed("it was cancelled; nothing changed")
+        if self._stop is not None and not self.is_over and not self._was_cancelled:
+            self._was_cancelled = True
+            self._stop()
+
+    def yields_to_joined_call(self) -> bool:
+        """Decide, before the method begins, whether to run it later, to avoid a likely deadlock."""
+        if self._waiters is not None and self.joint is None and not self.job.is_suspect:
+            self.has_yielded = self.is_conflict = self._waiters.claim_precedence()
+        return self.has_yielded
+
+    def restart_if_callee_is_unserved(self) -> None:
+        """Restart the job if it awaits an actor that stays without a worker. A drain polls this."""
+        now_ms = self.host.now_ms()
+        calls = [call for call in (*self.waiting, *self._queries) if not call.is_over]
+        if all(call.route is not None and call.route.address for call in calls):
+            self._unserved_ms = None
+        elif self._unserved_ms is None:
+            self._unserved_ms = now_ms
+        elif now_ms - self._unserved_ms >= _UNSERVED_MS:
+            self.restart()
+
+    def restart(self) -> None:
+        """Cancel the method as a conflict, so that it is undone and its job runs again."""
+        self.is_conflict = True
+        self.cancel()
+
+    def _on_done(self, then: Done, outcome: Outcome) -> None:
+        assert not self.is_over, "a run ends once"
+        self.is_over = True
+        if self._stop_timer is not None:
+            self._stop_timer()
+            del self._suspended[self]
+        for call, on_reply in list(self.waiting.items()):
+            self._abandon_call(call, "it has ended before its call of")
+            on_reply(None)
+        if self.doom and (outcome.state is not None or not outcome.answer):
+            outcome = Outcome(self.doom, reason=_reason_of(self.doom))
+        elif not outcome.answer:
+            outcome = failure(outcome.reason)
+        self.has_failed = outcome.state is None
+        then(outcome)
+
+    def release_callees(self, ending: Ending) -> None:
+        """Send the transaction's outcome to the called actors, so that they can take other work."""
+        calls, self._calls = self._calls, []
+        for call in calls:
+            if call.written_to is not None and self.joint is not None:
+                call.written_to.put(wire.Over(call.ask.actor, self.joint.id, ending))
+
+    def forward_waiters(self, behind: dict[Actor, Age]) -> None:
+        """Send deadlock probes: tell each awaited callee, once, which actors wait for this run."""
+        for call in self.waiting:
+            news = [actor for actor in behind if (call, actor) not in self._probes]
+            if news and self.joint and call.written_to and len(self._probes) < _PROBES_MAX:
+                self._probes.update(dict.fromkeys((call, actor) for actor in news))
+                ages = [(actor, max(behind[actor], self.joint.age)) for actor in news]
+                call.written_to.put(wire.Behind(call.ask.actor, self.joint.id, ages))
+
+    def waits_for(self, actors: list[Actor]) -> bool:
+        """Whether the method is awaiting a command of any of ``actors``."""
+        return any(call.ask.actor in actors for call in self.waiting)
+
+    # ---- for the method ------------------------------------------------------------------------
+
+    @property
+    def is_open(self) -> bool:
+        """Whether this is a command that is still running, and so can still add effects."""
+        return self.is_command and not self.is_over
+
+    def require_open(self, what: str) -> None:
+        """Raise ``UsageError`` for the function named ``what``, unless this command is running."""
+        if not self.is_open:
+            where = "a task that has outlived its command" if self.is_command else self.job.method
+            raise UsageError(f"{what} is saved with a command, so {where} cannot use it")
+
+    def send(self, kind: str, key: str, asked: bytes) -> None:
+        """Queue a message for the actor ``key`` of class ``kind``; the command's save sends it."""
+        self.require_open("quorate.send")
+        self._sent_bytes += len(asked) + len(key) + 100
+        if self._sent_bytes > SENT_BYTES_MAX:
+            raise CallFailed(
+                "a command's messages must fit one request; send some, and a message to self "
+                "that sends the next"
+            )
+        self.sends.append((kind, key, asked))
+
+    def remind(self, name: str, reminder: Reminder, *, has_date: bool) -> None:
+        """Set a reminder with the save. An unchanged schedule keeps its date, unless given one."""
+        old = self.reminders.get(name, self._old_reminders.get(name))
+        if has_date or old is None or replace(old, due_ms=reminder.due_ms) != reminder:
+            self.reminders[name] = reminder
+
+    def forget(self, name: str) -> None:
+        """Remove the reminder for the method ``name`` when the command is saved."""
+        self.reminders[name] = None
+
+    def call(self, kind: str, key: str, asked: bytes, timeout_ms: int, then: OnReply) -> Stop:
+        """Call another actor's command in this transaction. ``then`` gets None on cancellation."""
+        assert self._waiters is not None and not self.is_over, "only a running command has callees"
+        if self.joint is None:
+            age, path = (self.job.date_ms, self.job.id), self._hold.lock.path
+            self.joint = Joint(self.host.unique(8), age, path, self._timeout_ms, [], [])
+        chain = [*self.joint.chain, self.actor]
+        if any((each.kind, each.key) == (kind, key) for each in chain):
+            raise CallFailed(describe_cycle([*chain, Actor(kind, 0, key)]))
+        if self.is_conflict or self._hold.fibers.is_stopped:
+            then(None)
+            return lambda: None
+        held = list(dict.fromkeys([*self.joint.held, self.actor, *self.changes]))
+        call = self.caller.call(
+            kind,
+            key,
+            asked,
+            lambda reply: self._on_reply(call, reply),
+            is_query=False,
+            timeout_ms=timeout_ms,
+            joint=replace(self.joint, chain=chain, held=held),
+            name=self._next_call_id(kind, key, method_of(asked)),
+        )
+        self.waiting[call] = then
+        self._calls.append(call)
+        self._waiters.on_awaiting(call.ask.actor)
+        return partial(self._abandon_call, call, "it has cancelled its call of")
+
+    def query(self, kind: str, key: str, asked: bytes, timeout_ms: int, then: Then) -> Stop:
+        """Call a query, which sees the changes of the transaction but does not join it."""
+        call = self.caller.call(
+            kind, key, asked, then, is_query=True, timeout_ms=timeout_ms, joint=self.joint
+        )
+        self._queries = [each for each in self._queries if not each.is_over]
+        self._queries.append(call)
+        return partial(self.caller.cancel, call)
+
+    def _next_call_id(self, *callee: str) -> str:
+        """An id for a joined call that is equal in every run of the job: an idempotency key."""
+        count = self._call_counts[callee] = self._call_counts.get(callee, 0) + 1
+        return blake2b(encode([self.job.id, callee, count]), digest_size=16).hexdigest()
+
+    def _abandon_call(self, call: Call, why: str) -> None:
+        if self.waiting.pop(call, None) is not None:
+            self.caller.cancel(call)
+            self.doom = self.doom or failed(f"{why} {call}; nothing changed")
+
+    def _on_reply(self, call: Call, reply: Reply | Exception) -> None:
+        then = self.waiting.pop(call)
+        if isinstance(reply, Exception):
+            self.doom = self.doom or failed(f"{reply}; nothing changed")
+            then(CallFailed(f"{reply}; nothing changed"))
+            return
+        if not self.is_conflict:  # one crash breaks several calls, but must count once
+            self.job.lost.update(dict.fromkeys(reply.lost[-1:]))
+        self.doom = self.doom or reply.doom
+        self.is_conflict |= reply.status is not Status.DONE
+        for change in reply.changes:
+            if not _is_well_formed(change):
+                self.doom = failed(f"{call} has returned a change outside its partition")
+            self._merge(change)
+        if self.is_conflict:
+            self.cancel()
+        then(None if self.is_conflict else reply)
+
+    def _merge(self, change: Change) -> None:
+        known = self.changes.setdefault(change.actor, change)
+        # An actor that has left the transaction and joined again has lost its earlier steps.
+        self.is_conflict |= known.joining != change.joining
+        if change.step > known.step:
+            self.changes[change.actor] = change
+
+
+def failure(reason: str) -> Outcome:
+    """The outcome of a method that has failed; its caller gets ``CallFailed`` with ``reason``."""
+    reason = reason.encode(errors="replace").decode()
+    return Outcome(failed(reason), reason=reason)
+
+
+def describe_cycle(actors: list[Actor]) -> str:
+    """The error message for actors whose commands await each other in a circle."""
+    return f"a cycle: {' -> '.join(map(str, actors))}; use quorate.send for one of these calls"
+
+
+def _reason_of(answer: bytes) -> str:
+    is_text = answer[:1] == FAILED
+    return answer[1:].decode(errors="replace") if is_text else "a command that it called has raised"
+
+
+def _is_well_formed(change: Change) -> bool:
+    actors = [change.actor, *(receiver for receiver, _ in change.posts)]
+    has_hold = bool(change.hold.strip(".")) and "/" not in change.hold
+    return has_hold and all(
+        it.kind.isidentifier() and len(it.key) <= KEY_BYTES_MAX for it in actors
+    )
