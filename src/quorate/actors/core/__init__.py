@@ -6,13 +6,14 @@ or a reminder. A *save* is the transaction that writes the effects of jobs. A co
 command awaits is a *joined call*: both are saved in one transaction.
 
 Read the files in this order. Each imports only earlier ones, and reaches later ones only through
-callbacks that it is given. Others may read a file's state, but change it only through its methods.
+callbacks that it is given. Others may read a file's state, but change it only through its methods;
+``Job`` and ``MethodRun`` name the one writer of each field that is an exception.
 
     file         the state that it owns
     settings     none
     access       the secret that callers must prove
     peer         a caller's connection: the handshake, and the replies not yet confirmed
-    job          whether a call has been answered; ``Job`` names the writers of its other fields
+    job          whether a call has been answered
     hold         a partition's lock and phase; every save passes through here
     method_run   one run of a method: its unsaved effects, and the calls that it awaits
     code         none: the interface to users' classes

@@ -1,7 +1,4 @@
-"""The jobs that wait for one activation, other than joined calls: calls, messages and reminders.
-
-The three kinds take runs, so none of them starves the others.
-"""
+"""The calls, messages and reminders that wait for one actor. Joined calls have their own queue."""
 
 from __future__ import annotations
 

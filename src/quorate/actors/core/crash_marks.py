@@ -142,10 +142,11 @@ class CrashMark:
     def _write(self, trial: Trial) -> Steps[None]:
         part = self._store.creation(self._actor.path("trials"), records.encode(trial))
         error = yield from self._hold.commit([part])
-        self.exists = error is None or isinstance(error, NodeExists)  # a full tree stops no job
+        # If the mark is refused, such as by a quota, the job runs without it.
+        self.exists = error is None or isinstance(error, NodeExists)
 
     def _admit_next(self, trial: Trial, lead_ms: int) -> Steps[None]:
-        """After ``lead_ms``, note in the mark that its job is not alone; then admit the next."""
+        """After ``lead_ms``, clear the mark's ``is_alone``, and let another suspect job begin."""
         store, suspects = self._store, self._suspects
         yield store.sleep(lead_ms)
         while self._named is trial and trial.is_alone and len(suspects.queue) == 1:
@@ -162,7 +163,7 @@ class CrashMark:
         return [self._store.deletion(self._actor.path("trials"))] if self.exists else []
 
     def abandon(self) -> None:
-        """Leave the mark as the partition is given up, but remember that no crash was the cause."""
+        """Remember that the mark stays behind because the partition is given up, not by a crash."""
         if self.exists:
             self._suspects.add_survivor(self._actor)
         self.end(is_saved=False)

@@ -17,7 +17,7 @@ class Job:
     Attributes:
         id: stays the same if the job runs again, on any worker; so does ``date_ms``.
         asked: the method's name and its encoded arguments.
-        is_suspect: an earlier worker may have crashed while it ran this job.
+        is_suspect: an earlier worker may have crashed while it ran this job; set by its creator.
         due_ms: when the caller stops waiting, on the monotonic clock.
         lost: the connections that broke during its joined calls; a ``MethodRun`` adds at most one.
         answer: the result of its latest run. ``Batch`` sets this, ``status`` and ``conflicts``.

@@ -68,9 +68,9 @@ class Partition:
         return self._hold.is_serving
 
     def _on_lock_changed(self) -> None:
-        self.host.later(0, self._observe)
+        self.host.later(0, self._follow_lock)
 
-    def _observe(self) -> None:
+    def _follow_lock(self) -> None:
         lock = self.lock
         if lock.stage in (Stage.LEAVING, Stage.OUT):
             if lock.lost and self._hold.phase is not Phase.RELEASING:
@@ -79,9 +79,9 @@ class Partition:
         elif lock.stage is Stage.HOLDING and not self._has_begun:
             self._has_begun = True
             self._hold.counts["partitions_taken"] += 1
-            self._hold.fibers.advance(self._begin())
+            self._hold.fibers.advance(self._serve())
 
-    def _begin(self) -> Steps[None]:
+    def _serve(self) -> Steps[None]:
         yield from self.wakeups.read()
         self._hold.advance_to(Phase.SERVING)
         yield from self.wakeups.follow()
@@ -186,7 +186,7 @@ class Partition:
         yield self._store.sleep(_POLL_MS)
 
     def give_up(self, error: Exception | None = None) -> None:
-        """Cancel what is running, and release the lock; idempotent."""
+        """Stop serving at once: cancel the running methods, and release the lock; idempotent."""
         if self._hold.phase is Phase.RELEASING:
             return
         was_draining = self._hold.phase >= Phase.DRAINING

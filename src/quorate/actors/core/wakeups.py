@@ -30,7 +30,7 @@ MAIL: Final = ""
 _OTHERS: Final = " "  # likewise stands for the earliest reminder that is not paused
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 60_000
-_NEAR_MS: Final = 1_100  # the worker's tick covers later dates, and jumps of the clock
+_NEAR_MS: Final = 1_100  # later dates need no timer: the worker checks the clock every second
 
 
 class WakeupSchedule:
@@ -64,7 +64,7 @@ class WakeupSchedule:
         self._last = self._last_inherited = -1  # sequence numbers of messages
         self._listed: dict[str, None] = {}  # the last listing; the next events may repeat it
         self._pauses: dict[str, dict[str, tuple[int, int]]] = {}  # length and end, by key and job
-        self._dates: list[tuple[int, str]] = []  # a heap; some are out of date
+        self._dates: list[tuple[int, str]] = []  # a heap of dates with keys; some are obsolete
         self._due: OrderedDict[str, None] = OrderedDict()
         self._stop_timer: Stop | None = None
 
@@ -80,13 +80,13 @@ class WakeupSchedule:
         self._last_inherited, self.began_ms = self._last, self._host.date_ms()
         found = filter(None, map(layout.parse_alarm, alarms or ()))
         self.alarms = {key: due_ms for due_ms, key in sorted(found, reverse=True)}
-        self._rebuild()
+        self._rebuild_heap()
         for key in map(layout.key_of, trials or ()):
             if key is not None:
                 self.marked[key] = self._due[key] = None
 
     def follow(self) -> Steps[None]:
-        """Wake actors as their messages arrive."""
+        """Watch the partition's inbox for ever, and wake the receiver of each new message."""
         while True:
             self.wake_due()
             events = yield from self._watch.events()
@@ -99,7 +99,7 @@ class WakeupSchedule:
                 self._merge_listing(names)
 
     def close(self) -> None:
-        """Stop following the inbox."""
+        """Remove the watch on the partition's inbox."""
         self._watch.close()
 
     def forget_mark(self, key: str) -> None:
@@ -116,7 +116,7 @@ class WakeupSchedule:
         if event.kind is EventKind.CREATED and (found := layout.parse_letter(name)):
             if found[0] != self._last + 1:
                 return name in self._listed
-            self._add(*found, name)
+            self._add_message(*found, name)
         elif event.kind is EventKind.DELETED and (found := layout.parse_letter(name)):
             self._on_message_deleted(found[1], name)  # an operator may have dropped it
             if found[1] in self._pauses and name in self.mail.get(found[1], ()):
@@ -131,10 +131,10 @@ class WakeupSchedule:
         found = sorted((*parsed, name) for name in names if (parsed := layout.parse_letter(name)))
         for number, key, name in found:
             if name not in known:
-                self._add(number, key, name)
+                self._add_message(number, key, name)
             self._last = number
 
-    def _add(self, number: int, key: str, name: str) -> None:
+    def _add_message(self, number: int, key: str, name: str) -> None:
         self._last = number
         self.mail.setdefault(key, deque()).append(name)
         if not self.is_paused(key, MAIL):
@@ -162,14 +162,14 @@ class WakeupSchedule:
             self.wake_at(key, due_ms)
 
     def wake_at(self, key: str, due_ms: int) -> None:
-        """Wake an actor at the date of its alarm, or at the end of a pause."""
+        """Schedule a wake-up of the actor ``key``, for its alarm or the end of a retry pause."""
         heappush(self._dates, (due_ms, key))
         if len(self._dates) > 64 + 2 * (len(self.alarms) + len(self._pauses)):
-            self._rebuild()
+            self._rebuild_heap()
         if self._dates and self._dates[0][0] >= due_ms:
             self._set_timer()
 
-    def _rebuild(self) -> None:
+    def _rebuild_heap(self) -> None:
         self._dates = [(due_ms, key) for key, due_ms in self.alarms.items()]
         for key, pauses in self._pauses.items():
             self._dates += [(until_ms, key) for _, until_ms in pauses.values()]

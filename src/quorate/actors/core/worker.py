@@ -101,7 +101,7 @@ class WorkerCore:
         for code in self.codes:
             path, note = f"{ROOT}/{code.name}/workers", f"{self.address} {code.version}".encode()
             member = MemberCore(path, MEMBER, root=self.host.root, note=note, acl=self.store.acl)
-            member.observers.append(partial(self._observe, member))
+            member.observers.append(partial(self._on_membership, member))
             self._members.append(member)
             self._fibers.advance(self._follow_members(code, path))
         for member in self._members:
@@ -127,7 +127,7 @@ class WorkerCore:
             for partition in list(self.partitions.values()):
                 partition.give_up()
 
-    def _observe(self, member: MemberCore) -> None:
+    def _on_membership(self, member: MemberCore) -> None:
         if member.error is not None and not self.is_stopping:
             self.host.later(0, partial(self.fail, member.error))
         elif not self.is_ready and all(each.stage is Stage.HOLDING for each in self._members):
@@ -276,7 +276,7 @@ class WorkerCore:
         return peer
 
     def _on_trusted(self, peer: Peer) -> None:
-        """Close a caller's older connections, lest a delayed call there run after its retry."""
+        """Close a caller's older connections, so that no delayed call runs after its retry."""
         del self._unauthenticated[peer]
         for older in list(takewhile(lambda each: each is not peer, self._peers)):
             if older.caller == peer.caller:
