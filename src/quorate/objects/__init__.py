@@ -1,7 +1,8 @@
-"""Replicated Python classes (docs/objects.md): what their authors import.
+"""Replicated Python classes (docs/objects.md); exports the names that their authors import.
 
-The package knows no tree, log or client. Importing it does not load msgspec; that happens when a
-node registers a class or a client makes a handle.
+The package does not depend on the tree, the log or the client. Importing it does not load msgspec;
+that happens when a node registers a class or a client makes a handle. docs/glossary.md defines its
+terms, such as *base*, *shape*, *step* and *own files*.
 """
 
 from quorate.errors import InvalidClass, NotYet, Refused

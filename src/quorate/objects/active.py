@@ -1,4 +1,4 @@
-"""A class as its cluster runs it."""
+"""The replicated record of which code the cluster currently runs for each class."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from quorate.objects.wire import NO_CALL, RECORD_MARK
 
 
 class ActiveClass:
-    """One row of the replicated table of classes. A switch changes it in place.
+    """One row of the replicated table of classes. Activating other code updates it in place.
 
     Attributes:
-        version: rises with every switch to other code.
-        fingerprint: of that code.
-        shape: of the states that it saves (``values``).
-        lineage: what conversions must know of earlier shapes; empty at feature level 1.
-        since: time, date and seed of the switch, as the head of a call.
-        kind: this node's code with that fingerprint, if it has any; not state.
+        version: incremented each time the cluster switches to other code for the class.
+        fingerprint: the hash that identifies the active code.
+        shape: the hash of the fields and annotations of that code (``Layout.shape``).
+        lineage: the encoded history of earlier shapes, for conversions; empty at feature level 1.
+        since: log time, date and random seed of the last switch, packed as ``wire.CALL_HEAD``.
+        kind: this node's ``ObjectClass`` with that fingerprint, or None; not replicated.
     """
 
     def __init__(self, name: bytes, version: int = 0, fingerprint: int = 0) -> None:
@@ -27,17 +27,17 @@ class ActiveClass:
         self.kind: Any = None
 
     def code(self) -> Any:
-        """The code; raises ``ClassMissing`` if this node lacks it."""
+        """Return the active ``ObjectClass``; raise ``ClassMissing`` if this node lacks it."""
         if self.kind is None:
             raise ClassMissing(self.why_missing())
         return self.kind
 
     def instance_type(self) -> Any:
-        """The type of its new objects."""
+        """Return ``Instance``, or ``Level1Instance`` if the class runs at feature level 1."""
         return _instance_type(is_audited=bool(self.lineage))
 
     def why_missing(self) -> str:
-        """What an operator must do if ``kind`` is None."""
+        """Return the error message for an operator whose node lacks the active code."""
         return (
             f"the cluster runs {self.name.decode()} version {self.version}, and this node has "
             "never had that code. Copy the .py and .json files in code/ of another member's data "
@@ -46,7 +46,7 @@ class ActiveClass:
 
 
 def running(kind: Any) -> ActiveClass:
-    """An ``ObjectClass`` as a new cluster would run it; for objects outside a tree."""
+    """Activate an ``ObjectClass`` as a new cluster would, to run objects without a tree."""
     active = ActiveClass(kind.name.encode(), kind.version, kind.fingerprint)
     active.shape, active.lineage, active.since = kind.layout.shape, kind.layout.follow(b""), NO_CALL
     active.kind = kind
@@ -54,10 +54,10 @@ def running(kind: Any) -> ActiveClass:
 
 
 def load_instance(record: bytes, path: bytes, classes: dict[bytes, ActiveClass]) -> Any:
-    """The object of a record.
+    """Restore a replicated object from the bytes that its ``record`` method returned.
 
     Raises:
-        struct.error, RemoteProtocolError, KeyError: it is malformed, or its class is not active.
+        struct.error, RemoteProtocolError, KeyError: the record is malformed or its class inactive.
     """
     return _instance_type(is_audited=record.startswith(RECORD_MARK)).load(record, path, classes)
 

@@ -1,4 +1,4 @@
-"""Carries the values of one annotation between a caller and a node.
+"""Encodes and decodes the arguments and results that pass between a caller and a node.
 
 A value goes in plain form (``plain_form.py``) if that gives the receiver what was sent, or what
 the annotation asks for, such as a list for a tuple. Otherwise it goes in *exact form*: ``EXACT``,
@@ -36,17 +36,17 @@ _OPEN: Final = (abc.Iterable, abc.Collection, abc.Reversible)
 
 
 class Carrier:
-    """For one parameter, or a result.
+    """Encodes and decodes the values of one parameter of a method, or of its result.
 
     Args:
-        hint: its annotation.
-        where: its name in messages.
-        owner: the replicated class; a value may have any class of its own files.
+        hint: the type annotation of the parameter or result.
+        where: how error messages name the parameter or result.
+        owner: the replicated class; values may be instances of any class in its source files.
 
     Attributes:
-        is_plain: feature level 1 accepts the annotation.
+        is_plain: msgspec can decode the annotation, so feature level 1 accepts it.
         flat_record: the annotated class, if ``pack_flat`` can take its instances; else None.
-        keys: the decoders of those keys and members of sets whose hashes a sender can choose.
+        keys: decoders for the types of dict keys and set members that are open to hash flooding.
 
     Raises:
         InvalidClass: no value of this annotation can be sent.
@@ -68,7 +68,7 @@ class Carrier:
     # ---- sending -------------------------------------------------------------------------------
 
     def pack(self, value: Any, size_max: int, *, prefers_exact: bool = False) -> bytes:
-        """A value in the form that suits it. Raises Unfit."""
+        """Encode a value as plain msgpack if that suffices, else with its types. Raises Unfit."""
         data = b""
         if self.is_plain:
             data, writer = self._written(value, size_max, is_untyped=self.hint is Any)
@@ -81,14 +81,14 @@ class Carrier:
         except Unfit:
             if not data:
                 raise
-        # The annotation decides what it becomes: a subclass that only the sender has, its base.
+        # Fall back to the annotated type: a subclass that only the sender has becomes its base.
         if self.shape.has_fields and unknown_field(codec.decode(data), self.shape):
             with suppress(*codec.UNFIT):
                 return self.plain(self.decode(data), size_max) or data
         return data
 
     def pack_flat(self, value: Any, size_max: int) -> bytes:
-        """What ``pack`` gives for a small ``flat_record`` that holds only scalars; else empty."""
+        """Fast path of ``pack`` for a dataclass of scalars; return ``b""`` if it does not apply."""
         found = {}
         try:
             for name in self.shape.fields or ():
@@ -102,20 +102,23 @@ class Carrier:
         return data if len(data) <= size_max else b""
 
     def pack_exact(self, value: Any, size_max: int) -> bytes:
-        """A value in exact form. Raises Unfit."""
+        """Encode a value in the exact form, which preserves all of its types. Raises Unfit."""
         try:
             return EXACT + self._packer.pack(value, size_max - 1)
         except InvalidClass:  # a part of the annotation that only msgspec knows
             raise Unfit("has a value that cannot be encoded", self._where) from None
 
     def pack_argument(self, value: Any, size_max: int) -> bytes:
-        """Like ``pack``. The caller runs an iterator, and fixes the order of an iterable set."""
+        """Like ``pack``, but send an iterator or set as a list if any iterable is accepted."""
         if self._is_open and isinstance(value, (abc.Iterator, abc.Set)):
             value = list(islice(value, size_max))
         return self.pack(value, size_max)
 
     def pack_plain(self, value: Any, size_max: int) -> bytes:
-        """For a receiver that may not know the exact form, which is the last resort."""
+        """Encode a value for a receiver that may only read plain msgpack, such as an old release.
+
+        The exact form is used only if the value has no plain form.
+        """
         return (
             self.plain(value, size_max)
             or self._written(value, size_max, is_untyped=False)[0]
@@ -123,7 +126,7 @@ class Carrier:
         )
 
     def plain(self, value: Any, size_max: int) -> bytes:
-        """A value in plain form, exact or not; empty if it has none."""
+        """Encode a value as plain msgpack, even if types are lost; ``b""`` if that fails."""
         return self._written(value, size_max, is_untyped=self.hint is Any)[0]
 
     def _written(self, value: Any, size_max: int, *, is_untyped: bool) -> tuple[bytes, Writer]:
@@ -143,11 +146,11 @@ class Carrier:
     # ---- receiving -----------------------------------------------------------------------------
 
     def take(self, data: bytes) -> Any:
-        """An argument from anyone; raises if it does not fit, or if a part would be lost."""
+        """Decode an untrusted argument; raise if it has the wrong type or unknown fields."""
         if data[:1] == EXACT:
             try:
                 return self._packer.unpack(data[1:])
-            except Unfit:  # the caller may have another text of the class
+            except Unfit:  # the caller may run another version of the class
                 return self._packer.convert(data[1:], may_drop=False)
         codec.check_depth(data)
         self.check_keys(data)
@@ -157,7 +160,7 @@ class Carrier:
         return value
 
     def check_keys(self, data: bytes) -> None:
-        """Raise if an array or map anywhere in plain data would be slow to decode as keys."""
+        """Guard against hash flooding: raise if many keys or set members in ``data`` collide."""
         pending = [codec.decode(data)] if self.keys and len(data) > EQUAL_HASHES_MAX else []
         while pending:
             it = pending.pop()
@@ -176,12 +179,15 @@ class Carrier:
                     raise error.under(self._where) from None
 
     def check_fields(self, decoded: Any) -> None:
-        """Raise if an argument in plain form has a field that its class has not."""
+        """Raise if a decoded plain argument has a field that its annotated class lacks."""
         if way := unknown_field(decoded, self.shape):
             raise Unfit("is not a field", self._where + way[:100])
 
     def read(self, data: bytes) -> Any:
-        """A result. The command has happened, so one that does not fit is given without types."""
+        """Decode a method's result; if it does not match the annotation, return built-in values.
+
+        The command has already taken effect, so a mismatch must not look like a failed call.
+        """
         if data[:1] == EXACT:
             with suppress(Unfit, InvalidClass):
                 return self._packer.unpack(data[1:])
@@ -194,7 +200,7 @@ class Carrier:
 
 
 def untyped(data: bytes) -> Any:
-    """A value in either form, without any class."""
+    """Decode a value in plain or exact form into built-in types, without the user's classes."""
     return codec.decode(plain_packed(data[1:]) if data[:1] == EXACT else data)
 
 
@@ -216,7 +222,7 @@ def _key_hints(hint: Any) -> list[Any]:
 
 
 def modules_of(cls: type) -> tuple[ModuleType, ...]:
-    """The own files of a class; without its source, only its module."""
+    """Return the project modules that a class depends on; just its own if it has no source."""
     try:
         return code_of(cls).modules
     except InvalidClass:  # a caller needs no source

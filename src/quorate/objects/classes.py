@@ -25,14 +25,16 @@ from quorate.objects.wire import CALL_HEAD, NO_CALL, STATE_BYTES_MAX
 
 _ASKED_AT: Final = CALL_HEAD.size
 _ANALYSED: Final[dict[tuple[type, str], ObjectClass]] = {}
-"""The last result of ``analyse``. It is used once: after a refusal, a constant may be corrected."""
+"""The last result of ``analyse``; used only once, as constants may change before a second try."""
 
 
 def register(cls: type, *, is_checked: bool = True) -> ObjectClass:
-    """Prepare a class and its earlier versions; ``is_checked``: refuse it if it has findings.
+    """Prepare a class and its earlier versions to run on a node.
+
+    With ``is_checked``, also refuse a class whose source looks nondeterministic.
 
     Raises:
-        InvalidClass: it cannot be replicated; the message says where and why.
+        InvalidClass: the class cannot be replicated; the message says where and why.
     """
     interface = interface_of(cls)
     kind = _register(interface.cls, interface.name)
@@ -42,7 +44,7 @@ def register(cls: type, *, is_checked: bool = True) -> ObjectClass:
 
 
 def analyse(cls: type) -> None:
-    """Do the slow part of ``register``, which creates no object, for later forks to share."""
+    """Run and cache the slow analysis of ``register``, so that forked processes inherit it."""
     interface = interface_of(cls)
     _ANALYSED.clear()
     if not vars(interface.cls).get(PREVIOUS):  # an earlier version would be registered
@@ -60,15 +62,15 @@ def _register(cls: Any, name: str) -> ObjectClass:
 
 
 class ObjectClass:
-    """One text of a replicated class.
+    """One version of a user's replicated class, checked and instrumented to run on a node.
 
     Attributes:
-        name: on the wire; the same for all versions.
-        version: as declared.
-        fingerprint: of the bytes of its own files, and the values of the constants that it names.
-        methods: by their names in calls.
-        findings: what the source check advises against.
-        is_transparent: the journal sees all that happens to its objects outside opaque calls.
+        name: the name of the class in requests; the same for all versions.
+        version: the number that ``@version`` or ``@upgrades`` declares.
+        fingerprint: a hash of the class's source files and of the constants that it refers to.
+        methods: the commands and queries, by encoded name.
+        findings: the warnings of the determinism check (``determinism.py``).
+        is_transparent: attribute access and operators on its state cannot bypass the undo journal.
     """
 
     def __init__(self, cls: type, name: str) -> None:
@@ -98,7 +100,7 @@ class ObjectClass:
         return f"{self.name} version {self.version}"
 
     def check_source(self) -> None:
-        """Raise ``InvalidClass`` if the source check has findings."""
+        """Raise ``InvalidClass`` if the static check has found nondeterministic code."""
         if self.findings:
             lines = [f"{self.cls.__name__} cannot be replicated:", *self.findings]
             raise InvalidClass("\n  ".join(lines))
@@ -114,7 +116,7 @@ class ObjectClass:
             self.load(self.layout.save(it, STATE_BYTES_MAX)[0])
             self.layout.allow_loggers(it)
         except Unfit as error:
-            self.check_source()  # a finding says better what to do
+            self.check_source()  # prefer its error, which gives better advice
             raise InvalidClass(str(error)) from None
 
     def versions(self) -> list[ObjectClass]:
@@ -123,32 +125,32 @@ class ObjectClass:
 
     @cached_property
     def level1(self) -> Level1Class | None:
-        """The class at feature level 1; None if it needs level 2."""
+        """The adapter that runs this class at feature level 1; None if it needs level 2."""
         try:
             return Level1Class(self)
         except InvalidClass:
             return None
 
     def fingerprints(self) -> list[int]:
-        """All numbers under which a cluster may ask for this class or an earlier version."""
+        """Return the code hashes of this version and all earlier ones, at both feature levels."""
         kinds = [kind for each in self.versions() for kind in (each, each.level1) if kind]
         return [kind.fingerprint for kind in kinds]
 
     def method_of(self, call: bytes) -> tuple[Method | None, bytes]:
-        """The method of a call, and its encoded arguments."""
+        """Split an encoded call into its method (None if unknown) and its encoded arguments."""
         name, _, body = call[_ASKED_AT:].partition(b" ")
         return self.methods.get(name), body
 
     def is_deliberate(self, error: BaseException) -> bool:
-        """Whether the error is a refusal, or comes from a ``raise`` in the class's own files."""
+        """Whether the error is a ``Refused``, or comes from a ``raise`` in the user's source."""
         return is_deliberate(error, self.code.texts)
 
     def load(self, base: bytes) -> Any:
-        """The object that a base of this shape holds."""
+        """Decode a state that this version has saved into a new instance of the user's class."""
         return self.layout.load(base)[0]
 
     def replay(self, it: Any, call: bytes) -> None:
-        """Run a command again that has succeeded on an equal object."""
+        """Reapply to the object ``it`` a command that has already succeeded on an equal state."""
         method, body = self.method_of(call)
         assert method is not None
         meter = Meter(2 * STEPS_MAX, is_replay=True)

@@ -31,7 +31,7 @@ _NOT_NESTING: Final = bytes({*range(256)} - {*range(0x80, 0xA0), *range(0xDC, 0x
 
 
 def ordered(value: Any) -> Any:
-    """A typed value with its sets sorted."""
+    """Prepare an annotated value for deterministic encoding: sort its sets at every depth."""
     if type(value) in SCALARS:
         return value
     if isinstance(value, dict):
@@ -54,10 +54,10 @@ def _ordered_key(key: Any) -> Any:
 
 
 def tagged(value: Any) -> Any:
-    """An untyped value, ready to be encoded.
+    """Prepare an unannotated value for encoding: wrap tuples, sets and deques in extensions.
 
     Raises:
-        TypeError: a part of it would lose its type.
+        TypeError: a part of the value would be decoded as another type.
     """
     kind = type(value)
     if kind in SCALARS or (kind is datetime and value.tzinfo):
@@ -90,7 +90,7 @@ def _untag(code: int, data: memoryview) -> Any:
 
 
 def decoder(hint: Any = Any) -> msgpack.Decoder[Any]:
-    """Decodes and validates values of this type."""
+    """Return a msgpack decoder that validates values against the annotation ``hint``."""
     return msgpack.Decoder(hint, ext_hook=_untag)
 
 
@@ -121,7 +121,7 @@ def is_recursive(hint: Any) -> bool:
 
 
 def leaves(hint: Any, where: str, above: tuple[Any, ...] = ()) -> Iterator[tuple[str, Any]]:
-    """An annotation and all that it contains, innermost first, each with the way to it."""
+    """Yield ``(path, annotation)`` for ``hint`` and each annotation in it, innermost first."""
     if hint in above:
         yield f"{where}...", hint
         return
@@ -137,7 +137,7 @@ def leaves(hint: Any, where: str, above: tuple[Any, ...] = ()) -> Iterator[tuple
 
 
 def field_hints(cls: Any) -> dict[str, Any]:
-    """The annotations of a record type, without class variables."""
+    """Return the field annotations of a dataclass, TypedDict or NamedTuple, by name."""
     hints = get_type_hints(cls)
     if dataclasses.is_dataclass(cls):
         return {each.name: hints[each.name] for each in dataclasses.fields(cls)}

@@ -80,7 +80,10 @@ class Random:
 
 
 class Context(threading.local):
-    """The call that this thread runs: ``with HERE.of(call)``."""
+    """Thread-local state of the running call: its time, random generator and meter.
+
+    ``HERE`` is the only instance; ``with HERE.of(call)`` sets the call for a block.
+    """
 
     call = b""
     generator: Random | None = None
@@ -88,15 +91,15 @@ class Context(threading.local):
     meter: Meter | None = None
 
     def __reduce__(self) -> str:
-        return "HERE"  # a constant of instrumented functions, which other libraries may copy
+        return "HERE"  # pickle by name: instrumented functions hold this object as a constant
 
     def of(self, call: bytes) -> Context:
-        """Begin a call."""
+        """Make ``call`` this thread's current call; the returned context manager clears it."""
         self.call, self.generator, self.has_read_time = call, None, False
         return self
 
     def __enter__(self) -> None:
-        pass  # ``of`` has done it
+        pass  # ``of`` has already set the call
 
     def __exit__(self, *_: object) -> None:
         self.call = b""

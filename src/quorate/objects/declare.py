@@ -109,5 +109,5 @@ def version_of(cls: type) -> int:
 
 
 def unversioned(name: str) -> str:
-    """``Stock`` for ``StockV1``, ``limit`` for ``limit_v1``."""
+    """Strip a version suffix: ``StockV1`` becomes ``Stock``, ``limit_v1`` becomes ``limit``."""
     return _VERSION_SUFFIX.sub("", name)

@@ -1,7 +1,7 @@
-"""Finds what would make replicas differ, as far as the source shows it (docs/objects.md).
+"""A static check for nondeterministic code, which makes replicas diverge (docs/objects.md).
 
 Names are resolved in their module, so aliases such as ``from time import time as t`` are seen.
-The findings are advice: a comment overrules them, and audits catch what they miss.
+Users can suppress a finding with a comment. Audits catch at run time what this check misses.
 
 Invariant: a class that an earlier release accepted has no finding.
 """
@@ -69,7 +69,7 @@ _MUTATORS: Final = frozenset(
 
 
 def findings(source: Source, queries: set[str]) -> list[str]:
-    """One line for each finding: file, line, code, and what to do instead; then ``ADVICE``."""
+    """Return one message per nondeterministic construct, then ``ADVICE``; empty if none."""
     found: dict[tuple[str, int, str], str] = {}
     sets = Sets(source)
     for unit in source.units:
@@ -85,7 +85,10 @@ def findings(source: Source, queries: set[str]) -> list[str]:
 
 
 def _allowed_lines(unit: Unit) -> set[int]:
-    """A comment covers its statement, the head of a block, or all of a def or class."""
+    """Return the numbers of the lines that ``# quorate: allow`` comments exempt from the check.
+
+    A comment covers its statement, the header of its block, or a whole def or class.
+    """
     marked = {number for number, line in unit.lines.items() if _ALLOW.search(line)}
     allowed = set(marked)
     for node in ast.walk(unit.tree) if marked else ():
@@ -116,7 +119,7 @@ def _imports(node: ast.AST) -> Iterator[tuple[str, str, str]]:
 
 
 def _with_imports(unit: Unit) -> Unit:
-    """The unit, which also resolves what its functions import from the standard library."""
+    """Copy a unit, adding to its namespace the names that its functions import locally."""
     wider = copy.copy(unit)
     wider.namespace = dict(unit.namespace)
     for node in ast.walk(unit.tree):
@@ -154,7 +157,7 @@ def _why_forbidden(name: str) -> str:
 
 
 def _harmless(unit: Unit) -> Iterator[ast.AST]:
-    """The names that do no harm where they stand, whatever they are."""
+    """Yield the syntax nodes that are exempt from the ban on names, such as annotations."""
     methods = unit.functions() if isinstance(unit.tree, ast.ClassDef) else []
     for node in ast.walk(unit.tree):
         for field in ("annotation", "returns"):
@@ -175,14 +178,14 @@ def _harmless(unit: Unit) -> Iterator[ast.AST]:
 
 
 def _bound_otherwise(function: ast.FunctionDef) -> set[str]:
-    """The local names that no assignment or parameter shows."""
+    """Return the local names that ``match``, ``except ... as`` or a nested ``def`` binds."""
     binders = (ast.MatchAs, ast.MatchStar, ast.ExceptHandler, ast.FunctionDef)
     nodes = (node for statement in function.body for node in ast.walk(statement))
     return {node.name for node in nodes if isinstance(node, binders) and node.name}
 
 
 def _full_name(found: Any, node: ast.AST, unit: Unit) -> str:
-    """Where a value comes from, whatever it is called here."""
+    """Return the qualified name of a value, such as ``time.time``, ignoring import aliases."""
     if inspect.isroutine(found) or isinstance(found, type):
         owner = getattr(found, "__self__", None)
         module = getattr(found, "__module__", None) or getattr(owner, "__module__", "")
@@ -193,7 +196,7 @@ def _full_name(found: Any, node: ast.AST, unit: Unit) -> str:
 
 
 def _writes(function: ast.FunctionDef, unit: Unit, cls: type, queries: set[str]) -> _Findings:
-    """Changes that would not be replicated."""
+    """Yield a finding for each write that is not replicated: to a non-field, or in a query."""
     is_own = unit.thing in cls.__mro__
     owner = cls if is_own else unit.thing
     is_method = isinstance(owner, type) and bool(function.args.args)
@@ -218,7 +221,7 @@ def _writes(function: ast.FunctionDef, unit: Unit, cls: type, queries: set[str])
         elif getattr(root, "id", None) != me:
             continue
         elif first is getattr(node, "func", None) and inspect.isfunction(getattr(owner, name, 0)):
-            continue  # its own method, which is only named like one of a list
+            continue  # a method of the user's class that is merely named like a mutator
         elif is_own and function.name in queries:
             yield node, "changes the object in a query; make the method a command"
         elif not _is_saved(owner, name, is_assigned=first is node):

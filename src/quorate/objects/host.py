@@ -1,4 +1,4 @@
-"""What one node knows about objects beyond the replicated state: code, timers, doubts, reports."""
+"""A node's local, unreplicated state for objects: code, timers, audit state and log events."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ if TYPE_CHECKING:
 
 REPORTS_MAX: Final = 60
 FAILURES_MAX: Final = 10
-"""Of the reports that wait for the log; formatting a traceback takes long."""
+"""The most ``call_failed`` events that may be queued; formatting a traceback is slow."""
 STEPS_PER_LOG_BYTE: Final = 4
 
 Running: TypeAlias = tuple[str, bytes, bytes, bytes]
 
 
 def call_id(path: bytes, call: bytes) -> str:
-    """Names one call, alike on every node and after every restart."""
+    """Return a short id of a call that is the same on every node and after a restart."""
     return blake2b(path + call, digest_size=6).hexdigest()
 
 
 def run_query(instance: Any, call: bytes) -> bytes:
-    """The answer of an object to a query."""
+    """Run a query on an object and return the encoded answer; the default ``Host.run_query``."""
     answer: bytes = instance.query(call)
     return answer
 
@@ -49,28 +49,29 @@ class Host:
     """Runs users' code for one replica.
 
     Args:
-        classes: what the node offers.
-        skipped: ids of commands that are not run.
-        find_kept: a class from the node's earlier offers, by name and fingerprint.
+        classes: the classes that the node was started with, which it *offers* to the cluster.
+        skipped: the ``call_id`` of each command that an operator has told the node not to run.
+        find_kept: loads an earlier version from the data directory, by name and fingerprint.
 
     Attributes:
         classes: the offered code, by name.
         instances: the objects as of the last whole transaction; other threads may read it.
         timers: when parked calls should be tried again.
-        query_rests: like ``State.rests``, for this node's queries.
+        query_throttle: delays expensive queries on this node.
         unsealed: by path, the zxid of the last call that no audit has confirmed.
         outdated: paths of the objects that await their conversion.
         doubts: by path, since which zxid this node's copy may be wrong.
-        foreign_until_ms: calls up to this log time first ran under another Python or library.
-        marked: the audit that is not sealed yet.
+        foreign_until_ms: calls up to this log time first ran under other Python or library
+            versions.
+        marked: this node's hashes for the audit in progress.
         running: what runs now (command, query or upgrade), class, path and call; for a watchdog.
-        label: runs a command for the node, given ``running``, the function and its arguments.
-        run_query: a recording replaces it, because a node may end a query by the clock.
+        label: if set, wraps each command; it is given ``running``, the function and its arguments.
+        run_query: a hook for recordings, since a query's timeout is not reproducible.
         reports: events and their fields, for the node's log.
         waiting_for: by class, why it is not active, or not at the offered code.
         time_ms, date_ms: this node's estimate of the log's clock, for queries.
         wants_snapshot: neither a restart nor a new member should replay what was just applied.
-        replay_bytes: the work since this was last reset, as bytes of log that take as long.
+        replay_bytes: the cost of replaying recent calls, as an equivalent number of log bytes.
         observer: gets path, call, answer, session and token of every command; for tests.
         tick_observer: gets the runs that the node proposes at each tick; for tests.
     """
@@ -109,7 +110,7 @@ class Host:
 
     @property
     def has_code(self) -> bool:
-        """Whether this node offers or keeps any class."""
+        """Whether this node was started with any class, or can load one from its disk."""
         return bool(self.classes) or self.find_kept is not None
 
     def forget_objects(self) -> None:
@@ -120,7 +121,7 @@ class Host:
     # ---- code ----------------------------------------------------------------------------------
 
     def _find(self, name: bytes, fingerprint: int, pick: Callable[[ObjectClass], Any]) -> Any:
-        """What ``pick`` makes of a version, if that has the fingerprint; offered code first."""
+        """Return the first ``pick(version)`` with this fingerprint; try code on disk last."""
 
         def among(newest: ObjectClass | None) -> Any:
             kinds = map(pick, newest.versions() if newest else ())
@@ -132,10 +133,13 @@ class Host:
         return found
 
     def bind(self, active: ActiveClass) -> None:
-        """Give a class its code. At level 2 a node can wait for a switch to code that it has.
+        """Set ``active.kind`` to this node's copy of the code that the cluster runs.
+
+        At feature level 2 it is None if the node has only another version of the class: the node
+        then waits for the cluster to switch to that version.
 
         Raises:
-            ClassMissing: it cannot.
+            ClassMissing: the node lacks the code and cannot wait for a switch.
         """
         if not active.lineage:
             active.kind = self.level1(active.name, active.version, active.fingerprint).owner
@@ -147,7 +151,7 @@ class Host:
     def level1(
         self, name: bytes, version: int, fingerprint: int, conversion: int = 0
     ) -> Level1Class:
-        """The code that a cluster runs at feature level 1.
+        """Return the given version of a class, adapted to run at feature level 1.
 
         Raises:
             ClassMissing: this node does not have it, and must stop.
@@ -208,7 +212,7 @@ class Host:
             self.report("call_failed", instance, path, call, error=text[-4_000:].rstrip())
 
     def report(self, event: str, instance: Any, path: bytes, call: bytes, **more: str) -> None:
-        """Have an event about a call logged."""
+        """Queue an event about a call for the node to log."""
         method = f"{instance.name.decode()}.{method_of(call)}"
         self.reports.append((event, {"method": method, "path": path.decode(), **more}))
 

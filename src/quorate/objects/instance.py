@@ -1,16 +1,17 @@
 """One replicated object on one node.
 
-Its state is the living object. Saving that takes time, so it is done when a snapshot, an audit or
-a limit needs it, and the calls since the last *base* are kept for a rebuild. When a node saves is
-its own affair, because a base is exact.
+The state is a *live object*: an instance of the user's class in memory. Encoding it is slow, so the
+node saves it only when a snapshot, an audit or a size limit requires that. The last saved state is
+the *base*; the calls since then are kept, so that the live object can be rebuilt. Nodes may save at
+different times, because a base loses no information.
 
     record   RECORD_MARK | shape i64 | version u32 | counted u32 | flags u8 | name size u16 |
              name | clock offset i64, if a flag says so | base
 
 Invariants:
-    * the living object equals the base after the calls, and can be saved
+    * the live object equals the base with the calls applied, and can be saved
     * a call that does not answer RESULT, and any query, leaves the state as it was
-    * every way out of a user's code is an answer
+    * whatever the user's code returns or raises becomes an answer
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ CONVERSION_STEPS: Final = 4 * STEPS_MAX
 QUERY_BYTES_MAX: Final = 16 << 20
 
 CALL_STEPS: Final = 80
-"""What a call costs beside its own steps, as steps."""
+"""The fixed overhead, in steps, that each call is charged on top of its metered work."""
 
 BYTES_PER_STEP: Final = 4
 """Saving or loading this many bytes takes about as long as a step."""
@@ -63,17 +64,17 @@ _ASKED_AT: Final = CALL_HEAD.size
 
 
 class Instance:
-    """An object of a class that runs at feature level 2.
+    """A node's copy of one replicated object, at feature level 2.
 
     Attributes:
-        counted: the size that quotas count: that of the base at the last ``recount``.
+        counted: the size that quotas are charged: the encoded size at the last ``recount``.
         clock_offset_ms: its ``monotonic_ms()`` less the log's time. Each group has its own time,
             so a move changes this.
-        is_lost: the living object could not be saved or rebuilt, so this copy is wrong.
+        is_lost: the live object could not be saved or rebuilt, so this copy is wrong.
         error: the exception behind the latest answer that had one.
         retry_ms: after PARKED, when to try again without a change; None: never.
         refused_bytes: the size for which the latest command was refused; else 0.
-        steps, making_steps: what the latest call and ``made`` have cost; equal on all nodes.
+        steps, creation_steps: the cost of the latest call and of ``create``; equal on all nodes.
         has_changed: whether the latest command may have changed anything.
     """
 
@@ -93,7 +94,7 @@ class Instance:
         self._tracker: Any = None
         self._size_bound = self._replay_steps_left = 0
         self._shown: bytes | None = None
-        self._next: tuple[bytes, Instance | str] | None = None  # by the switch that it follows
+        self._next: tuple[bytes, Instance | str] | None = None  # cached conversion, by ``since``
 
     @classmethod
     def made(
@@ -104,10 +105,10 @@ class Instance:
         make: Callable[[], Any],
         size_max: int = STATE_BYTES_MAX,
     ) -> Instance:
-        """The object that ``make`` returns within a call.
+        """Run ``make`` with the time and seed of ``call``; wrap its result as a replicated object.
 
         Raises:
-            Unusable: that failed, or its result cannot be saved.
+            Unusable: ``make`` failed, or its result cannot be saved.
         """
         kind: ObjectClass = active.code()
         meter = Meter(CONVERSION_STEPS)
@@ -129,39 +130,39 @@ class Instance:
 
     @classmethod
     def new(cls, active: ActiveClass, path: bytes, call: bytes) -> Instance:
-        """The object before its first call; raises ``Unusable``."""
+        """Create an object with default state for its first call; raises ``Unusable``."""
         _, time_ms, date_ms, seed = unpack_call(call)
         call = pack_call(b"", time_ms, date_ms, seed ^ 1 << 63)
         return cls.made(active, path, call, active.code().cls)
 
     @classmethod
     def of_data(cls, active: ActiveClass, path: bytes, data: bytes, call: bytes) -> Instance:
-        """The object that setData makes; raises ``Unusable``."""
+        """Create an object from the plain msgpack of a setData request; raises ``Unusable``."""
         layout = active.code().layout
         return cls.made(active, path, call, lambda: layout.from_shown(data))
 
     # ---- bytes ---------------------------------------------------------------------------------
 
     def base(self) -> bytes:
-        """The present state, saved."""
+        """Return the encoded current state, saving it first if commands have changed it."""
         history = self.history
         if history.calls:
             it = self._it if self._it is not None else self._rebuild()
             try:
                 base, tracker = history.kind.layout.save(it, BASE_BYTES_MAX)
                 self._keep_base(base, tracker)
-            except BaseException:  # changed behind the journal, as through a global variable
+            except BaseException:  # a change bypassed the journal, such as through a global
                 self._lose()
         return self.history.base
 
     def recount(self) -> bytes:
-        """Set ``counted``; return the base."""
+        """Update the size that quotas are charged for this object; return its encoded state."""
         base = self.base()
         self.counted, self._was_blind = len(base), self._is_blind
         return base
 
     def record(self) -> bytes:
-        """All replicated state, for snapshots and audits."""
+        """Serialize all replicated state of this object, for snapshots and audits."""
         base, history = self.base(), self.history
         offset = _OFFSET.pack(self.clock_offset_ms) if self.clock_offset_ms else b""
         flags = self._is_blind | self._was_blind << 1 | (_HAS_OFFSET if offset else 0)
@@ -170,7 +171,7 @@ class Instance:
 
     @classmethod
     def load(cls, record: bytes, path: bytes, classes: dict[bytes, ActiveClass]) -> Instance:
-        """Inverse of ``record``.
+        """Restore an object from the bytes that ``record`` returned.
 
         Raises:
             struct.error, KeyError: the record is malformed, or its class is not active.
@@ -186,7 +187,7 @@ class Instance:
         return instance
 
     def data(self) -> bytes | None:
-        """The present state as clients read it."""
+        """Return the current state as plain msgpack, which clients read with getData."""
         try:
             current = self.current()
             if current is not self:
@@ -201,14 +202,14 @@ class Instance:
 
     @property
     def is_outdated(self) -> bool:
-        """Whether the state has another shape than the active code saves."""
+        """Whether the state was saved with another schema and must be converted before use."""
         return self.history.shape != self.active.shape
 
     def current(self) -> Instance:
-        """This object, or what it is converted to; the same whenever it is asked for.
+        """Return this object or, if it is outdated, a cached copy converted to the active code.
 
         Raises:
-            Unusable: it cannot be converted.
+            Unusable: the conversion failed.
         """
         if not self.is_outdated:
             return self
@@ -222,7 +223,10 @@ class Instance:
         return self._next[1]
 
     def converted(self, active: ActiveClass) -> Instance:
-        """A copy for other code. Time and seed are those of its switch; raises ``Unusable``."""
+        """Return a copy of this object converted to the code of ``active``; raises ``Unusable``.
+
+        Time and seed come from the activation, so the result does not depend on when this runs.
+        """
         layout, base = active.code().layout, self.base()
         *_, shape, version = self.history
         _, time_ms, date_ms, seed = unpack_call(active.since)
@@ -239,10 +243,12 @@ class Instance:
         return new
 
     def living(self) -> Any:
-        """The object itself, unless it is outdated; do not change it.
+        """Return the instance of the user's class, loading it if necessary. Do not modify it.
+
+        The object must not be outdated; call ``current`` first.
 
         Raises:
-            Unusable: the active code cannot load it.
+            Unusable: the active code cannot load the state.
         """
         if self.history.kind is not self.active.kind or self.history.kind is None:
             base, kind = self.base(), self.active.code()
@@ -262,7 +268,7 @@ class Instance:
                 kind.replay(it, call)
             if calls:
                 base, tracker = kind.layout.save(it, BASE_BYTES_MAX)
-        except BaseException:  # it has succeeded before, so the class is not deterministic
+        except BaseException:  # these calls succeeded before, so the class is not deterministic
             self._lose()
             return self._rebuild()
         self._keep_base(base, tracker, is_saved=bool(calls))
@@ -283,7 +289,10 @@ class Instance:
     # ---- calls ---------------------------------------------------------------------------------
 
     def command(self, call: bytes, size_max: int = STATE_BYTES_MAX, steps_used: int = 0) -> bytes:
-        """Run a command with the rest of a budget; the state may not grow beyond ``size_max``."""
+        """Run a command and return its encoded answer; undo its changes unless it succeeds.
+
+        ``size_max`` limits the state's size in bytes; ``steps_used`` is deducted from the budget.
+        """
         self.refused_bytes = 0
         if self.clock_offset_ms:
             call = self._in_own_time(call)
@@ -355,7 +364,7 @@ class Instance:
         return answer
 
     def _perform(self, method: Method, it: Any, body: bytes, meter: Meter) -> tuple[Any, bytes]:
-        """The method's result; else an answer, or ``error`` is set."""
+        """Call the method; return ``(result, b"")`` or ``(None, answer)``, or set ``error``."""
         self.error = None
         try:
             arguments = method.take(body)
@@ -383,16 +392,16 @@ class Instance:
             self.steps += 2 * self.counted // BYTES_PER_STEP
 
     def _keep(self, call: bytes, meter: Meter, size_max: int) -> str:
-        """Make a command part of the state; return why that is impossible, if it is."""
+        """Accept a command's changes and return "", or return why the new state is invalid."""
         self._shown = None
-        # When a node saves is its own affair, so the price is that of the saves to be expected.
+        # Nodes save at different times but must count equal steps, so charge the amortized cost.
         added, free = _GROWTH_BYTES + len(call), size_max - self.counted
         if self._was_blind or free < added:
             free = added
         self.steps += self.counted * added // free // BYTES_PER_STEP
         growth = -1 if meter.is_opaque else self._tracker.growth(meter.touched)
         if growth < 0 or self._size_bound + growth > size_max:
-            self._tracker.forget()  # it has seen a change that may be undone
+            self._tracker.forget()  # the tracker has seen a change that may be undone
             return self._save(size_max)
         self.history.calls.append(call)
         self._size_bound += growth

@@ -1,6 +1,6 @@
-"""What callers and nodes both know of a class: its methods, and the codecs of their values.
+"""The methods of a class and the codecs of their values, shared by callers and nodes.
 
-It needs annotations but no source code. ``carrier.py`` describes the two forms of a value.
+It needs annotations but no source code. ``value_codec.py`` describes the two forms of a value.
 
     arguments   a msgpack map or array of plain forms; or EXACT and a map of each one's bytes
     result      either form; exact only if the arguments begin with EXACT or with msgpack's widest
@@ -32,24 +32,24 @@ from quorate.objects.values import Unfit
 from quorate.objects.wire import FAILED, RESULT
 
 ARGUMENTS_BYTES_MAX: Final = 1 << 26
-"""Bounds the caller's work; the nodes have a lower limit of their own."""
+"""Bounds a client's work to encode one argument; nodes enforce a lower limit."""
 
 _MAP_32: Final = b"\xdf"
 _MAP_HEADS: Final = frozenset({_MAP_32, *(bytes([head]) for head in range(0x80, 0x90))})
-_KNOWS_EXACT: Final = (_MAP_32, EXACT)  # how the arguments of such a caller begin
+_KNOWS_EXACT: Final = (_MAP_32, EXACT)  # first bytes that show a caller can read the exact form
 _ORDINARY: Final = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _marked: Final = codec.decoder(dict[str, bytes]).decode
 _unmarked: Final = codec.decoder(dict[str, Raw] | list[Raw]).decode
 
 
 class Method:
-    """A command or query.
+    """One command or query of a class; encodes and decodes its arguments and results.
 
     Attributes:
         title: ``Stock.take``, for messages.
-        signature: without ``self``.
-        hints: the annotations that it has.
-        error_parts: carries the arguments and attributes of its exceptions.
+        signature: the parameters, without ``self``.
+        hints: the type annotations, by parameter name.
+        error_parts: the codec for the arguments and attributes of the exceptions that it raises.
         fits_level_1: whether feature level 1 can run it.
     """
 
@@ -115,16 +115,16 @@ class Method:
 
     @property
     def usage(self) -> str:
-        """``Stock.take(item, count)``."""
+        """The method and its parameters for error messages: ``Stock.take(item, count)``."""
         return f"{self.title}({', '.join(self.signature.parameters)})"
 
     # ---- the caller ----------------------------------------------------------------------------
 
     def encode(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
-        """The method's name and these arguments, as they are sent.
+        """Encode a call for the wire: the method's name, a space, and the arguments.
 
         Raises:
-            UsageError: they do not fit the signature.
+            UsageError: the arguments do not match the signature.
         """
         if self._without_arguments and not args and not kwargs:
             return self._without_arguments
@@ -155,7 +155,8 @@ class Method:
         body = self._joined(parts)
         is_plain = self._is_plain and body[:1] != EXACT
         taken = asdict(self._by_name(body)) if is_plain else self._take_each(body)
-        for key in self._with_hooks:  # running it again on the node must change nothing
+        # ``__post_init__`` runs again on the node; if that would change the value, send it exactly.
+        for key in self._with_hooks:
             if key in parts and carriers[key].pack(taken[key], size_max) != parts[key]:
                 parts[key] = carriers[key].pack(given[key], size_max, prefers_exact=True)
                 body = self._joined(parts)
@@ -172,7 +173,7 @@ class Method:
     def second_try(
         self, asked: bytes, answer: bytes, args: Sequence[Any], kwargs: Mapping[str, Any]
     ) -> bytes:
-        """The call in plain form, if a node has refused its exact form; else empty."""
+        """Re-encode a call as plain msgpack if a node refused its exact form; else ``b""``."""
         is_exact = asked.startswith(self._prefix + EXACT)
         if is_exact and self._is_plain and answer.startswith(FAILED + b"the arguments do not fit"):
             given = self.signature.bind(*args, **kwargs).arguments
@@ -194,7 +195,7 @@ class Method:
     # ---- a node at level 1 ---------------------------------------------------------------------
 
     def prepare(self, name: str, value: Any) -> Any:
-        """An argument, or with the name ``return`` the result, ready to be encoded."""
+        """Prepare the argument ``name`` for ``codec.encode``; "return" names the result."""
         if type(value) in codec.SCALARS:
             return value
         return codec.tagged(value) if self.hints.get(name, Any) is Any else codec.ordered(value)
@@ -238,7 +239,8 @@ class Method:
                 arguments[key] = () if each.kind is each.VAR_POSITIONAL else {}
             elif each.default is each.empty:
                 raise TypeError(f"missing required argument `{key}`")
-            else:  # a change of the default itself would stay, and would not be saved
+            # Copy a mutable default: a change to it would outlive the call and not be replicated.
+            else:
                 arguments[key] = (
                     deepcopy(each.default) if _is_mutable(each.default) else each.default
                 )
@@ -247,7 +249,7 @@ class Method:
         return arguments
 
     def _parts_of(self, body: bytes) -> dict[str, bytes]:
-        """The bytes for each parameter, of a map or an array from a caller without this text."""
+        """Split arguments sent as a plain msgpack map or array into each parameter's bytes."""
         codec.check_depth(body)
         raw, parameters = _unmarked(body), self.signature.parameters
         if type(raw) is list:
@@ -258,17 +260,17 @@ class Method:
         return {key: codec.encode(each) for key, each in raw.items()}
 
     def run(self, function: Callable[..., Any], it: Any, arguments: dict[str, Any]) -> Any:
-        """Call ``function``, which stands for the method, with what ``take`` has decoded."""
+        """Call ``function`` (the method or its wrapper) on ``it`` with decoded arguments."""
         if self._is_ordinary:
             return function(it, **arguments)
         bound = inspect.BoundArguments(self.signature, arguments)
         return function(it, *bound.args, **bound.kwargs)
 
     def answer(self, value: Any, size_max: int, body: bytes = EXACT) -> bytes:
-        """The answer for a result, in a form that the sender of these arguments can read.
+        """Encode a result in a form that the caller, who sent the arguments ``body``, can read.
 
         Raises:
-            Unfit: it cannot be sent, or the answer would be larger than ``size_max``.
+            Unfit: the value cannot be encoded, or the answer would be larger than ``size_max``.
         """
         result = self._result
         if type(value) in codec.SCALARS and result.is_plain:
@@ -276,7 +278,7 @@ class Method:
                 if len(answer := RESULT + codec.encode(value)) <= size_max:
                     return answer
             except codec.UNFIT:
-                pass  # the carrier says why
+                pass  # the slower path below raises a better error
         elif type(value) is result.flat_record and (data := result.pack_flat(value, size_max - 1)):
             return RESULT + data
         if body[:1] not in _KNOWS_EXACT:
@@ -289,7 +291,7 @@ def _is_mutable(default: Any) -> bool:
 
 
 def raised(error: BaseException, is_deliberate: bool, method: Method | None = None) -> bytes:
-    """Level 2: the answer for an exception, which may hold instances of the method's classes."""
+    """Encode an exception as an answer; ``method`` lets it hold instances of user classes."""
     return answer_for(error, is_deliberate, method.error_parts if method else None)
 
 
@@ -325,14 +327,14 @@ class Interface:
             raise InvalidClass(f"{cls.__name__} has no public method, so nothing could call it")
 
     def method_for(self, function: object) -> Method:
-        """The method that ``Stock.take`` names, also through a base. Raises UsageError."""
+        """Return the ``Method`` for a function such as ``Stock.take``. Raises UsageError."""
         for name, method in self.methods.items():
             if any(vars(base).get(name) is function for base in self.cls.__mro__):
                 return method
         raise UsageError(f"{function!r} is not a command or query of {self.name}")
 
     def describe(self, asked: bytes) -> str:
-        """An encoded call as Python: ``take(item='apple', count=1)``."""
+        """Format an encoded call as Python: ``take(item='apple', count=1)``."""
         name, _, body = asked.partition(b" ")
         arguments = self.methods[name.decode()].take(body)
         return f"{name.decode()}({', '.join(f'{k}={v!r}' for k, v in arguments.items())})"

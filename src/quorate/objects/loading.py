@@ -20,7 +20,7 @@ _FILE_BYTES_MAX = 16 << 20
 def load_classes(text: str) -> tuple[ObjectClass, ...]:
     """Import and register a list like ``shop.py:Stock,Orders,mail.queues:Outbox``.
 
-    The caller decides on the findings of the source check.
+    The determinism check does not refuse a class here; the caller must inspect ``findings``.
 
     Raises:
         SettingsError: a class cannot be found or replicated.
@@ -31,7 +31,7 @@ def load_classes(text: str) -> tuple[ObjectClass, ...]:
 
 
 def import_classes(text: str) -> Iterator[type]:
-    """Only import such a list.
+    """Import the classes in a list like ``shop.py:Stock,Orders``, without registering them.
 
     Raises:
         SettingsError: a class cannot be found.

@@ -1,4 +1,4 @@
-"""The own files of a replicated class, and their fingerprint.
+"""Finds and fingerprints the *own files* of a replicated class: the user's source that it uses.
 
 They are the module of the class and whatever its import statements lead to, in the same top-level
 package or under the same directory. The standard library and installed libraries are not own; nor
@@ -34,7 +34,7 @@ _TEXTS: Final[WeakKeyDictionary[ModuleType, tuple[object, bytes]]] = WeakKeyDict
 
 
 class OwnFile(NamedTuple):
-    """One module: the name by which it is imported, its ``co_filename`` and its bytes."""
+    """One source file of the user: its module name, its ``co_filename`` and its contents."""
 
     name: str
     path: str
@@ -43,13 +43,13 @@ class OwnFile(NamedTuple):
 
 
 class Code(NamedTuple):
-    """The own files of a class.
+    """The user's source files that a replicated class depends on (its *own files*).
 
     Attributes:
-        fingerprint: 63 bits, of the name of the class and of the names and bytes of the files.
-        files: that of the class first, the others by name.
-        texts: the bytes by ``co_filename``.
-        modules: those of the files that are imported.
+        fingerprint: a 63-bit hash of the class's name and of the names and contents of the files.
+        files: the file that defines the class, then the others sorted by name.
+        texts: the contents of the files, by ``co_filename``.
+        modules: the module of each file that has been imported.
         libraries: the top-level names that the files import from elsewhere.
         constants: the encoded values that the class names. Registration adds them, also to the
             fingerprint (``kept/constants.py``).
@@ -65,13 +65,15 @@ class Code(NamedTuple):
 
 @lru_cache(maxsize=1024)
 def code_of(cls: type) -> Code:
-    """The own files of a class; a class from a kept copy has the fingerprint of its original.
+    """Collect and fingerprint the source files of the user that a class depends on.
+
+    A class that was imported from a node's stored copy gets the fingerprint of its original.
 
     Raises:
         InvalidClass: the class has no source.
     """
     module = sys.modules.get(cls.__module__) or ModuleType(cls.__module__)
-    # A kept module knows its copy, which answers the same three questions.
+    # A module from ``kept/importing.py`` refers to an object with the interface of ``_Project``.
     project = getattr(module, "__quorate_copy__", None) or _Project(module)
     first = project.file_of(module)
     if first is None:
@@ -87,7 +89,7 @@ def code_of(cls: type) -> Code:
 
 
 def fingerprint_of(qualname: str, files: Iterable[OwnFile], constants: Mapping[str, bytes]) -> int:
-    """The fingerprint of the class of this name in the first of these files."""
+    """Return a 63-bit hash of a class's name, source files and encoded constants."""
     digest = blake2b(qualname.encode(), digest_size=8)
     for file in files:
         digest.update(f"\0{file.name} {len(file.text)}\0".encode() + file.text)
@@ -114,7 +116,7 @@ def _closure(
 
 
 def with_parents(name: str) -> Iterator[str]:
-    """``a``, ``a.b`` and ``a.b.c`` for ``a.b.c``."""
+    """Yield a module name and its parents: ``a``, ``a.b`` and ``a.b.c`` for ``a.b.c``."""
     parts = name.split(".")
     return (".".join(parts[: count + 1]) for count in range(len(parts)))
 
@@ -156,7 +158,7 @@ def _is_all(target: ast.expr) -> bool:
 
 
 def _shipped_homes(name: str) -> list[str]:
-    """The modules that define what is imported from the package of the shipped classes."""
+    """Return the modules that define ``name``, if it is exported by ``objects.shipped``."""
     package, _, attribute = name.rpartition(".")
     if package != SHIPPED:
         return []
@@ -165,7 +167,7 @@ def _shipped_homes(name: str) -> list[str]:
 
 
 class _Project:
-    """The files around an imported module."""
+    """Finds the source files in the same project as a given module, without importing them."""
 
     def __init__(self, module: ModuleType) -> None:
         name = _name_of(module)
@@ -176,7 +178,7 @@ class _Project:
         self._specs: dict[str, ModuleSpec | None] = {}
 
     def file_of(self, module: ModuleType) -> OwnFile | None:
-        """The file of an imported module, as it was when it was first asked for."""
+        """Return a module's source file, cached so that later edits on disk are not seen."""
         path, spec = getattr(module, "__file__", None), getattr(module, "__spec__", None)
         known = _TEXTS.get(module)
         if known is None or known[0] is not spec:  # a reload makes a new spec
@@ -192,7 +194,7 @@ class _Project:
         return module if getattr(module, "__file__", None) == file.path else None
 
     def find(self, name: str) -> OwnFile | None:
-        """The file of a module, if it is an own one."""
+        """Return the source file of the module ``name``; None unless it is in this project."""
         if name.partition(".")[0] == "quorate" and not is_shipped(name):
             return None
         spec = self._spec(name)
@@ -244,7 +246,7 @@ class _Project:
 
 
 class _PinnedLoader(SourceFileLoader):
-    """Imports a file as it was when it was read."""
+    """A loader that imports previously read source, even if the file has changed since."""
 
     def __init__(self, name: str, path: str, text: bytes) -> None:
         super().__init__(name, path)
@@ -258,7 +260,7 @@ class _PinnedLoader(SourceFileLoader):
 
 
 class _Pinned:
-    """Finds the own files that a function imports later, so that an edit meanwhile is not run."""
+    """An import hook that makes lazy imports run the fingerprinted source, not a later edit."""
 
     def __init__(self) -> None:
         self._loaders: dict[str, dict[str | None, _PinnedLoader]] = {}
@@ -273,7 +275,7 @@ class _Pinned:
         return self._loaders.setdefault(name, {}).setdefault(spec.origin, loader).text
 
     def find_spec(self, name: str, path: Any, target: Any = None) -> ModuleSpec | None:
-        is_first = name in self._loaders and target is None  # a reload asks for the edit
+        is_first = name in self._loaders and target is None  # an explicit reload must see edits
         spec = PathFinder.find_spec(name, path) if is_first else None
         if spec is None or spec.origin not in self._loaders[name]:
             return None
@@ -285,13 +287,13 @@ _PINNED: Final = _Pinned()
 
 
 def is_shipped(name: str) -> bool:
-    """Whether this module of quorate can be an own file."""
+    """Whether ``name`` is a module with replicated classes that come with quorate."""
     return name == _BLOCKING or name.startswith(SHIPPED + ".")
 
 
 @lru_cache(maxsize=64)
 def _installed_in(folder: Path) -> frozenset[str]:
-    """What ``pip install --target`` has put into a folder."""
+    """Return the top-level names that ``pip install --target`` has put into a folder."""
     names: set[str] = set()
     for record in folder.glob("*.dist-info/RECORD"):
         with suppress(OSError):
@@ -301,7 +303,7 @@ def _installed_in(folder: Path) -> frozenset[str]:
 
 
 def _name_of(module: ModuleType) -> str:
-    """The name by which a module is imported, also if it runs as the program."""
+    """Return a module's importable name, even if it runs as ``__main__``."""
     if module.__name__ not in MAIN_NAMES:
         return module.__name__
     spec = getattr(module, "__spec__", None)
@@ -309,7 +311,7 @@ def _name_of(module: ModuleType) -> str:
 
 
 def _read(path: str | None, loader: Any) -> bytes | None:
-    """The source in a file or an archive, with the line ends of Unix."""
+    """Read source from a file or an archive, converting CRLF to LF; None if there is none."""
     if not path or Path(path).suffix in (".pyc", ".so", ".pyd"):
         return None
     try:

@@ -37,21 +37,21 @@ _ARRAYS: Final[dict[type, type]] = {
 
 
 class TooLarge(Exception):
-    """The value has more bytes than its ``Writer`` may make."""
+    """The encoded value would exceed the size limit of its ``Writer``."""
 
 
 class Shape:
-    """What an annotation makes of a msgpack array and of a map; a union has one of each at most.
+    """Describes the Python types to which an annotation decodes msgpack arrays and maps.
 
     Attributes:
-        array, mapping: the class that it is decoded to; None if it is refused.
+        array, mapping: the class that an array or a map is decoded to; None if it is refused.
         fitting: the classes whose instances fit the annotation as they are.
-        places: the items of a tuple of fixed length.
-        fields: of a dataclass, an attrs class or a TypedDict.
+        places: the shape of each item of a fixed-length tuple.
+        fields: the shape of each field of a dataclass, an attrs class or a TypedDict.
         has_fields: there are fields at some depth.
-        is_repeated: it occurs more than once, perhaps inside itself.
-        is_flat: it has fields, and they have none.
-        is_closed: it bounds the depth of its values; set for a whole annotation only.
+        is_repeated: the type occurs more than once in the annotation, perhaps recursively.
+        is_flat: the type has fields, but their types have none.
+        is_closed: the annotation bounds the nesting depth; set for a whole annotation only.
         has_hook: decoding runs a ``__post_init__`` at some depth; set for a whole annotation only.
     """
 
@@ -66,14 +66,14 @@ class Shape:
 
 
 UNKNOWN: Final = Shape()
-"""No annotation says what is here, at any depth."""
+"""The shape of a value that no annotation describes; its parts have this shape too."""
 
 ANY: Final = Shape()
 ANY.array, ANY.mapping = list, dict
 
 
 def shape_of(hint: Any) -> Shape:
-    """The shape of an annotation that msgspec can decode."""
+    """Build the ``Shape`` (the expected containers and fields) of a msgspec annotation."""
     known: dict[int, Shape] = {}
     root = _shape(info.type_info(hint), known)
     # msgspec does not tell a Sequence from a list.
@@ -129,7 +129,7 @@ def _options(found: info.Type) -> list[info.Type]:
 
 
 def unknown_field(decoded: Any, shape: Shape) -> str:
-    """The way to a field that the annotation would drop, such as ``[].price``; else empty."""
+    """Return the path, such as ``[].price``, of a field that the annotation lacks; else ""."""
     if type(decoded) is not dict:
         for at, each in enumerate(decoded if type(decoded) is list else ()):
             inner = shape.item if shape.places is None else shape.places[at]
@@ -154,12 +154,12 @@ class Writer:
     """Prepares values for ``codec.encode``; raises ``TooLarge``, or one of ``codec.UNFIT``.
 
     Args:
-        size_max: of all its values. It counts one byte for a number, so the caller has to check
-            the real size too.
+        size_max: the limit in bytes for all values together. The count is a lower bound, so the
+            caller has to check the encoded size too.
 
     Attributes:
         is_exact: the receiver will get values of the same types.
-        is_coerced: a value is not of its annotated class, and decoding will make it so.
+        is_coerced: a value is not of its annotated class, and decoding will convert it.
     """
 
     __slots__ = ("_left", "is_coerced", "is_exact")
@@ -169,7 +169,7 @@ class Writer:
         self.is_exact, self.is_coerced = True, False
 
     def typed(self, value: Any, shape: Shape, depth: int = 0) -> Any:
-        """A value that is decoded with an annotation."""
+        """Prepare a value for a receiver that decodes it with the annotation ``shape``."""
         kind = type(value)
         if kind in _NUMBERS:
             return value
@@ -209,7 +209,7 @@ class Writer:
         return found
 
     def _are_scalars(self, values: Iterable[Any]) -> bool:
-        """Whether they need no preparation; if so, counts them."""
+        """Whether all values are scalars; if so, also count their size against the limit."""
         size_bytes = 0
         for each in values:
             if type(each) in TEXTS:
@@ -254,7 +254,7 @@ class Writer:
         return value
 
     def untyped(self, value: Any, depth: int = 0) -> Any:
-        """A value without an annotation, as ``codec.tagged`` prepares it."""
+        """Prepare an unannotated value like ``codec.tagged``, but within the size limit."""
         kind = type(value)
         if kind in SCALARS or (kind is datetime and value.tzinfo):
             return self.typed(value, ANY)

@@ -1,4 +1,4 @@
-"""Exceptions on their way from a method to its caller.
+"""Encodes the exception that a method raises, and rebuilds it in the caller's process.
 
 An answer has the name of the class, the arguments and the attributes in plain form. If that is not
 exact, one more attribute has the exact form, so callers that do not know it still get their error.
@@ -26,11 +26,11 @@ _EXACT_PARTS: Final = "__quorate_exact__"
 _OF_MERGING: Final = "__quorate_merging__"
 _MERGING: Final = "quorate.merging."
 _LAST_CHOICE: Final = (_MERGING, "quorate.service.")
-"""Their exceptions have names, such as ``Full``, by which a method most likely means another."""
+"""Packages searched last for an exception class: names such as ``Full`` usually mean another."""
 
 
 def is_deliberate(error: BaseException, files: Container[str]) -> bool:
-    """Whether the error is a refusal, or comes from a ``raise`` in one of these files."""
+    """Whether the error is a ``Refused``, or comes from a ``raise`` in one of these files."""
     last = error.__traceback__
     if isinstance(error, Refused) or last is None:
         return True
@@ -41,7 +41,7 @@ def is_deliberate(error: BaseException, files: Container[str]) -> bool:
 
 
 def answer_for(error: BaseException, with_arguments: bool, carrier: Carrier | None) -> bytes:
-    """The answer for an exception. Python's own messages are left out: they vary by version."""
+    """Encode an exception as an answer. Omit Python's own messages: they vary by version."""
     name = type(error).__name__
     if with_arguments or type(error) is KeyError:
         mark = {_OF_MERGING: True} if type(error).__module__.startswith(_MERGING) else {}
@@ -60,7 +60,7 @@ def answer_for(error: BaseException, with_arguments: bool, carrier: Carrier | No
 
 
 def _plain_parts(parts: list[Any]) -> tuple[Any, bool]:
-    """The arguments and attributes of an exception in plain form, or None; and if that is exact."""
+    """Return an exception's parts as plain values (or None), and whether no type was lost."""
     for is_untyped in (True, False):
         writer = Writer(ANSWER_BYTES_MAX)
         with suppress(TooLarge, AttributeError, *codec.UNFIT):
@@ -73,7 +73,7 @@ def _plain_parts(parts: list[Any]) -> tuple[Any, bool]:
 def error_in(
     answer: bytes, title: str, namespace: Mapping[str, Any], carrier: Carrier, runner: str = "node"
 ) -> Exception:
-    """The exception for an answer; its class is first looked for in ``namespace``."""
+    """Rebuild the exception in an error answer; look for its class in ``namespace`` first."""
     if answer[:1] != RAISED:
         return CallFailed(f"{title}: {answer[1:].decode(errors='replace')}")
     name, args, attributes = codec.decode(answer[1:])
@@ -104,7 +104,8 @@ def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:
         kind = pending.pop()
         found += [kind] * (kind.__name__ == name)
         pending += type.__subclasses__(kind)
-    # A process that is a member also has the classes of kept code, which its program cannot catch.
+    # An embedded node also imports earlier versions of the code. The program cannot catch their
+    # exception classes, so they rank last.
     own = str(namespace.get("__name__")).partition(".")[0]
     tops = {kind: kind.__module__.partition(".")[0] for kind in found}
     tops |= {kind: "" for kind in found if kind.__module__.startswith(_LAST_CHOICE)}

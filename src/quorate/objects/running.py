@@ -1,4 +1,4 @@
-"""The surroundings in which users' code runs, and a reader's own copy of an object."""
+"""Runs users' code in the context of a call, and rebuilds objects by replaying calls."""
 
 from __future__ import annotations
 
@@ -12,15 +12,17 @@ from quorate.objects.context import HERE
 T = TypeVar("T")
 
 CLOCK_RETRY_MS: Final = 1_000
-"""For a parked call that has read the time, but has not said when to try again."""
+"""The retry interval of a waiting command that has read the clock but gave no ``retry_ms``."""
 
 
 class Unusable(Exception):
-    """This code cannot run an object; the text is for its callers."""
+    """An object cannot be created, loaded or converted; the message is sent to its callers."""
 
 
 class History(NamedTuple):
-    """All that is needed to build an object again. Other threads may read it: ``calls`` only grows.
+    """An object's last saved state (``base``) and the commands since, enough to rebuild it.
+
+    Other threads may read it, because ``calls`` is only appended to.
 
     Attributes:
         kind: the class that ran the calls; None until a restored object is used.
@@ -35,8 +37,8 @@ class History(NamedTuple):
 
 
 def within(call: bytes, meter: Any, function: Callable[..., T], *arguments: Any) -> T:
-    """Run code with the time, the seed and the meter of a call, and no context variable."""
-    here = HERE.__dict__  # this thread's; each attribute of HERE would look it up again
+    """Call ``function`` with the time and seed of ``call``, a meter, and empty contextvars."""
+    here = HERE.__dict__  # one thread-local lookup instead of one per attribute
     here["call"], here["meter"] = call, meter
     here["generator"], here["has_read_time"] = None, False
     try:
@@ -46,7 +48,7 @@ def within(call: bytes, meter: Any, function: Callable[..., T], *arguments: Any)
 
 
 def retry_ms_of(error: NotYet) -> int | None:
-    """When the call that has just raised this is tried again without a change; None: never."""
+    """Return the delay before a waiting command is retried; None: only after a state change."""
     if type(error.retry_ms) is int:
         return error.retry_ms
     return CLOCK_RETRY_MS if HERE.has_read_time else None
@@ -61,14 +63,14 @@ class Copy:
         self.it: Any = None
 
     def begin(self, history: History) -> None:
-        """Stand at the base, which is loaded when a call has to be replayed."""
+        """Reset the copy to the saved state of ``history``, without decoding that state yet."""
         self.history, self.at, self.it = history, 0, None
 
     def of(self, history: History) -> Any:
         """Bring the copy up to date and return it; raises what a replayed call raises."""
         if history is not self.history or self.it is None:
             self.at, self.it = 0, history.kind.load(history.base)
-        self.history = None  # until it is whole
+        self.history = None  # so that a failed replay forces a reload
         for call in history.calls[self.at :]:
             history.kind.replay(self.it, call)
             self.at += 1

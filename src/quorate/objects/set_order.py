@@ -48,7 +48,7 @@ class Sets:
                 self._annotate("." + _key(node.target), node.annotation)
 
     def _no_sets(self, cls: type) -> set[str]:
-        """The attributes that hold sets elsewhere, and something else in this class."""
+        """Return the attribute names that hold sets in other classes but not in ``cls``."""
         bases = self._cls.__mro__ if cls in self._cls.__mro__ else cls.__mro__
         family = [self._own[base] for base in bases if base in self._own]
         return {
@@ -59,7 +59,7 @@ class Sets:
         }
 
     def _doubted(self, function: ast.FunctionDef, unit: Unit) -> set[str]:
-        """The attributes that may be no sets where this function uses them."""
+        """Return the attribute names that hold sets somewhere, but perhaps not in ``function``."""
         if unit.thing not in self._own:
             return self._ambiguous
         of_others = {
@@ -108,7 +108,7 @@ class Sets:
         return is_global or isinstance(node, (ast.Set, ast.SetComp)) or _key(node) in self._known
 
     def leaks(self, function: ast.FunctionDef, unit: Unit) -> Iterator[tuple[Any, str]]:
-        """The sets whose order this function observes."""
+        """Yield a finding for each place where ``function`` depends on the order of a set."""
         self._unit, self._known = unit, self._attributes - self._doubted(function, unit)
         self._learn(function)
         for node in ast.walk(function):  # names = sorted(names)
@@ -157,7 +157,7 @@ def _is_of_self(node: ast.Attribute, method: ast.FunctionDef) -> bool:
 
 
 def _declared(unit: Unit) -> set[str]:
-    """The keys of the attributes that a class annotates or assigns."""
+    """Return the attributes that a class annotates or assigns, each as ``.name``."""
     fields = {"." + _key(node.target) for node in unit.tree.body if isinstance(node, ast.AnnAssign)}
     return fields | {
         _key(node)

@@ -23,7 +23,7 @@ from quorate.objects import codec, context, declare
 
 UNKNOWN: Final = object()
 CONVERSION: Final = "upgrade"
-_MARKS: Final = (declare.upgrades, declare.version, declare.drops)  # they change no call
+_MARKS: Final = (declare.upgrades, declare.version, declare.drops)  # irrelevant to calls
 
 _lines_of: Final = lru_cache(maxsize=256)(inspect.getsourcelines)  # it may parse the whole file
 
@@ -73,13 +73,13 @@ class Unit:
         return UNKNOWN
 
     def functions(self) -> list[ast.FunctionDef]:
-        """The function itself, or the methods of the class."""
+        """Return the syntax trees of this unit's methods, or its own tree if it is a function."""
         nodes = self.tree.body if isinstance(self.tree, ast.ClassDef) else [self.tree]
         return [node for node in nodes if isinstance(node, ast.FunctionDef)]
 
 
 class Source:
-    """All units of a class.
+    """The parsed source of a class, its bases, and the user's code that they refer to.
 
     Args:
         cls: the class.
@@ -108,13 +108,13 @@ class Source:
                     self._constants.append(constant_of(found))
 
     def fingerprint(self) -> int:
-        """63 bits that ignore layout, comments, docstrings and version suffixes of names."""
+        """Return a 63-bit hash of the code, ignoring formatting, comments and version suffixes."""
         tokens = [word for unit in self.units for word in self._tokens(unit.tree, unit)]
         text = " ".join([*tokens, *filter(None, self._constants)])
         return int.from_bytes(blake2b(text.encode(), digest_size=8).digest()) >> 1
 
     def _tokens(self, node: Any, unit: Unit) -> Iterator[str]:
-        """Unlike ``ast.dump`` and ``ast.unparse``, the same in every version of Python."""
+        """Serialize a syntax tree; unlike ``ast.dump``, identically in every Python version."""
         if isinstance(node, list):
             for each in node:
                 yield from self._tokens(each, unit)
@@ -176,7 +176,7 @@ def _is_followed(found: Any, module: str) -> bool:
 
 
 def constant_of(value: Any) -> str:
-    """What a value adds to the fingerprint of level 1; empty if it is no data."""
+    """Encode a constant for the code fingerprint of feature level 1; "" if it is not data."""
     try:
         return codec.encode(codec.ordered(value)).hex() if not callable(value) else ""
     except (*codec.UNFIT, AttributeError):  # a table may hold a dataclass itself

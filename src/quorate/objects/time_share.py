@@ -1,7 +1,8 @@
-"""Bounds the share of a node's time that one method can take.
+"""Throttles expensive methods, so that none can take all of a node's time.
 
-A budget bounds one call, but callers can send thousands at once. So steps also cost log time, and a
-method that is too far in debt *rests*: its calls are answered LATER without being run.
+The step budget bounds one call, but callers can send thousands at once. So each call's steps are
+converted to a debt of time, which is paid off as log time passes. While a method's debt is too
+high, its calls are answered LATER without being run.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 FREE_STEPS: Final = 300
-"""A call of this size costs little more than any other write."""
+"""Calls of up to this many steps add no debt: they cost little more than any other write."""
 
 HEAVY_STEPS: Final = 50_000
 STEPS_PER_US: Final = 10
@@ -18,19 +19,19 @@ HEAVY_FACTOR: Final = 6
 
 DEBT_US_MAX: Final = 50_000
 ALL_DEBT_US_MAX: Final = 200_000
-"""Of all methods together, so that many of them cannot fill one entry with heavy calls."""
+"""The limit on the total debt, so that many methods cannot fill one entry with heavy calls."""
 
 _ALL: Final = b""
 
 
 class Rests:
-    """By method, the log time in microseconds at which its debt is paid."""
+    """A leaky bucket per method: ``until_us`` is the log time at which its debt is paid off."""
 
     def __init__(self) -> None:
         self.until_us: dict[bytes, int] = {}
 
     def left_ms(self, method: bytes, time_ms: int) -> int:
-        """How long this method still rests; 0 if it may run."""
+        """Return how long calls of this method remain throttled; 0 if they may run now."""
         own_us = self._debt_us(method, time_ms) - DEBT_US_MAX
         return (max(0, own_us, self._debt_us(_ALL, time_ms) - ALL_DEBT_US_MAX) + 999) // 1000
 
@@ -41,7 +42,7 @@ class Rests:
         return debt_us
 
     def charge(self, method: bytes, steps: int, time_ms: int) -> None:
-        """Count the steps of a call."""
+        """Add the cost of a call to the debt of its method and to the total debt."""
         if steps > FREE_STEPS:
             factor = HEAVY_FACTOR if steps > HEAVY_STEPS else 1
             for key, cost in ((method, steps * factor), (_ALL, steps)):

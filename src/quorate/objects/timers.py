@@ -1,4 +1,4 @@
-"""When the parked calls of each object are due. Soft state: the leader proposes each retry."""
+"""Retry timers for objects' waiting commands. Not replicated: the leader proposes each retry."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from heapq import heapify, heappop, heappush
 
 
 class Timers:
-    """At most one log time per path; finding those that are due does not visit the others."""
+    """A heap of timers in log time, with at most one timer per object path."""
 
     def __init__(self) -> None:
         self.due_ms: dict[bytes, int] = {}

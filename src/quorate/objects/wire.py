@@ -24,7 +24,7 @@ FAILED: Final = b"f"  # text: why the call had no effect
 INACTIVE: Final = b"i"  # the cluster does not run the class; text, if the node knows why
 WITHDRAWN: Final = b"w"
 LATER: Final = INACTIVE + b"~"  # text: why nothing happened; send the call again after a pause
-UNSURE: Final = b"u"  # padding: the command was applied, but to a copy that the node doubts
+UNSURE: Final = b"u"  # padding: the command was applied, but this node's copy may be wrong
 
 OUT_OF_STEPS: Final = (
     FAILED + b"it needs more steps or memory than a call may have, or recurses too deeply; "
@@ -32,18 +32,18 @@ OUT_OF_STEPS: Final = (
 )
 
 WITHDRAW: Final = b".withdraw"
-"""In place of ``asked``: remove the token's call if it is still parked, else return its answer."""
+"""A pseudo-method: cancel the token's call if it is still waiting, else return its answer."""
 FORGET: Final = b".forget"
 """Like ``WITHDRAW``, but remove a finished call too."""
 DESCRIBE: Final = b".describe"
-"""An ASK for whether the class is active; with no class, for the class of the object."""
+"""A pseudo-query: is the named class active? Without a name: which class has the object?"""
 
 RECORD_MARK: Final = b"\xff\xff\xff\xff\0\0\0\0"
-"""Begins the record of an object at feature level 2; none of level 1 can."""
+"""The prefix that distinguishes an object serialized at feature level 2 from one of level 1."""
 
 STATE_BYTES_MAX: Final = 1 << 20
 BASE_BYTES_MAX: Final = 8 * STATE_BYTES_MAX
-"""At level 1 an object can pass its limit between two bases; it may shrink from this size."""
+"""The hard size limit: at level 1 an object can exceed ``STATE_BYTES_MAX`` between saves."""
 ANSWER_BYTES_MAX: Final = 64 << 10
 PARKED_BYTES_MAX: Final = 64 << 10
 PARKED_CALLS_MAX: Final = 1_000
@@ -56,7 +56,7 @@ def failed(reason: str) -> bytes:
 
 
 def pack_call(asked: bytes, time_ms: int, date_ms: int, seed: int) -> bytes:
-    """A call with everything that it needs to be repeated exactly."""
+    """Prefix an encoded method call with the times and seed that make it repeatable."""
     return CALL_HEAD.pack(time_ms, date_ms, seed) + asked
 
 
@@ -64,7 +64,7 @@ NO_CALL: Final = pack_call(b"", 0, 0, 0)
 
 
 def unpack_call(call: bytes) -> tuple[bytes, int, int, int]:
-    """The arguments of ``pack_call``."""
+    """Inverse of ``pack_call``: return ``(asked, time_ms, date_ms, seed)``."""
     time_ms, date_ms, seed = CALL_HEAD.unpack_from(call)
     return call[CALL_HEAD.size :], time_ms, date_ms, seed
 

@@ -1,1 +1,1 @@
-"""Imports an earlier version of a class from its kept texts, beside the program's own modules."""
+"""Imports an earlier version of a class from the source that a node has kept on its disk."""

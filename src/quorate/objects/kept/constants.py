@@ -1,8 +1,8 @@
-"""The constants that the code of a class names: a module may read them from a file or elsewhere.
+"""Captures the values of the constants that a class uses, which its source may not determine.
 
-The code is the class, and the functions and classes of its own files that it leads to. Its
-constants are the globals that it names, and the class attributes and defaults that it computes.
-How a global was computed does not matter, so the other settings of a program stay out.
+A module may read a constant from a file or the environment. The search covers the class and the
+user's functions and classes that it reaches: the globals that they name, and their computed class
+attributes and defaults. It ignores how a global was computed, so unrelated settings stay out.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ from quorate.objects.values.records import Catalog, is_standard, kind_of
 from quorate.objects.values.writer import Writer
 
 VALUE_BYTES_MAX: Final = 1 << 22
-"""Of a larger value only a hash is kept."""
+"""The largest constant that is stored in full; only a hash is stored of a larger one."""
 
 _COLLECTIONS: Final = (list, tuple, set, frozenset, deque)
 
 
 def with_constants(cls: type, code: Code) -> Code:
-    """The code of a class with the present values of its constants, also in the fingerprint."""
+    """Return ``code`` with the current values of the class's constants, and a new fingerprint."""
     copy = getattr(code.modules[0], "__quorate_copy__", None)
     if copy is not None and copy.constants is not None and copy.qualname == cls.__qualname__:
         constants = copy.constants  # checked when the copy was imported
@@ -46,7 +46,7 @@ def with_constants(cls: type, code: Code) -> Code:
 
 
 def constants_of(cls: type, code: Code) -> dict[str, bytes]:
-    """The encoded values, by ``module:NAME``, ``module:Class.name`` or ``module:function()``."""
+    """Encode the constants a class uses, by ``module:NAME``, ``module:A.x`` or ``module:f()``."""
     by_path = {file.path: file for file in code.files}
     values = Values({it.__name__: by_path[str(it.__file__)] for it in code.modules})
     search = _Search(code, values)
@@ -56,10 +56,10 @@ def constants_of(cls: type, code: Code) -> dict[str, bytes]:
 
 
 class Values:
-    """Encodes constants, with the same bytes in every process and in a kept copy.
+    """Encodes constants, with the same bytes in every process and for re-imported old code.
 
     Args:
-        files: the own ones, by the ``__name__`` of their modules.
+        files: the user's source files, by the ``__name__`` of their modules.
     """
 
     def __init__(self, files: Mapping[str, OwnFile]) -> None:
@@ -67,7 +67,7 @@ class Values:
         self._catalog = Catalog(())
 
     def parts(self, value: Any) -> Iterator[Any]:
-        """A value and all that it holds, without scalars."""
+        """Yield a value and every object nested in it, once each, except scalars."""
         pending, seen = [value], {}
         while pending:
             it = pending.pop()
@@ -92,7 +92,7 @@ class Values:
         return (is_data or kind.__module__ in self.files) and kind_of(kind) is not None
 
     def encoded(self, value: Any) -> bytes:
-        """Its classes and the value; a hash if it can only be compared; else nothing."""
+        """Encode a constant with the names of its classes; fall back to a hash, then ``b""``."""
         if callable(value):
             return b""
         with suppress(Exception):
@@ -116,7 +116,7 @@ class Values:
 
 
 def decoded(data: bytes, find: Callable[[str, str], type]) -> Any:
-    """Inverse of ``Values.encoded``, given the class for a module and a name. Raises for a hash."""
+    """Decode a constant; ``find(module, name)`` gives its classes. Raises if it is only a hash."""
     names, packed = decode(data)
     return Reader(_catalog([find(*name) for name in names])).packed(packed)
 
@@ -129,7 +129,7 @@ def _catalog(kinds: list[type]) -> Catalog:
 
 
 def _without_names(packed: bytes, catalog: Catalog) -> bytes:
-    """Python renames the members of its own enums, so these are known by their values alone."""
+    """Strip the member names of standard-library enums, which vary by Python version."""
     tree, *forms = decode(packed)
     for form in forms:
         kind = catalog.by_name[form[1]].cls
@@ -147,10 +147,10 @@ def _definitions(text: bytes) -> dict[str, list[Any]]:
 
 
 class _Search:
-    """Follows names through the own files.
+    """Collects the globals that a class refers to, transitively through the user's files.
 
     Attributes:
-        found: by key, all that may be a constant.
+        found: the candidate constants, by keys such as ``module:NAME``.
     """
 
     def __init__(self, code: Code, values: Values) -> None:
@@ -211,7 +211,7 @@ class _Search:
                 self._pending += [(module, it) for it in sorted(uses.now.reads | uses.later.reads)]
 
     def _computed(self, module: ModuleType, qualname: str, node: Any, thing: Any) -> None:
-        """Note what a definition has computed once: its class attributes and its defaults."""
+        """Collect the non-literal class attributes and parameter defaults of a definition."""
         if isinstance(node, ast.FunctionDef):
             function = inspect.unwrap(getattr(thing, "__func__", thing))
             is_computed = any(isinstance(it, ast.Name) for it in _defaults(node))

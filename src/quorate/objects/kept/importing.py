@@ -1,4 +1,4 @@
-"""A private copy of the own files of a class.
+"""Imports the stored source files of a class as a private copy, isolated from current modules.
 
 Its modules are in ``sys.modules`` under names of their own, where ``dataclasses``, ``typing`` and
 ``inspect`` look for them. Their import statements find each other, and everything else as usual.
@@ -40,7 +40,7 @@ _NUMBERS: Final = itertools.count(1)
 
 
 class ConstantDiffers(Exception):
-    """A constant cannot be given its kept value; the text is its name."""
+    """A constant of old code cannot be restored to its stored value; the message is its name."""
 
 
 def import_class(
@@ -54,18 +54,18 @@ def import_class(
     """Import a class from the first of these files; raises whatever their code raises.
 
     Args:
-        qualname: of the class.
-        files: its own files.
-        constants: the kept values; None takes them as they come.
+        qualname: the ``__qualname__`` of the class.
+        files: the stored source files.
+        constants: the stored values to restore; None accepts whatever the import computes.
         is_program: run only the statements that the class needs.
         was_main: the first file ran as ``__main__``; implies ``is_program``.
 
     Raises:
-        ConstantDiffers: a value cannot be put back.
+        ConstantDiffers: a constant cannot be restored.
     """
     name, is_whole = qualname.partition(".")[0], not (is_program or was_main)
     try:
-        # If nothing has changed, the text runs exactly as it did.
+        # First try without restoring constants: the import usually computes the same values.
         trees = {} if is_whole else needed_parts(files, name)
         return _Copy(qualname, files, constants, trees, was_main=was_main).load_class()
     except (Exception, SystemExit) as error:
@@ -88,7 +88,7 @@ def import_class(
 
 
 class _Module(ModuleType):
-    """Its attribute ``__name__`` is its key in ``sys.modules``; its global is the original's."""
+    """A module whose ``__name__`` is its private ``sys.modules`` key, except to its own code."""
 
     __slots__ = ("__quorate_copy__",)
 
@@ -102,7 +102,7 @@ class _Module(ModuleType):
 
 
 class _Loader:
-    """Gives ``linecache`` the text again, if it was cleared."""
+    """Supplies a module's stored source to ``linecache`` after that cache was cleared."""
 
     def __init__(self, text: bytes) -> None:
         self._text = text
@@ -112,7 +112,10 @@ class _Loader:
 
 
 class _OriginalName(ast.NodeTransformer):
-    """While a module is imported, its global ``__name__`` labels its classes and functions."""
+    """Replaces reads of ``__name__`` in a syntax tree by the module's original name.
+
+    During the import the global holds the private name, from which classes get ``__module__``.
+    """
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -128,7 +131,7 @@ class _OriginalName(ast.NodeTransformer):
 
 
 class _Copy:
-    """The modules of one kept version. ``code_of`` asks it for their files."""
+    """Imports and holds the private modules of one stored version of a class."""
 
     def __init__(
         self,
@@ -151,7 +154,7 @@ class _Copy:
         self._values = Values({self._prefix + name: it for name, it in self._files.items()})
 
     def load_class(self, given: Sequence[tuple[str, str]] = ()) -> Any:
-        """The class, once its constants have the kept values; ``given``: globals to put back."""
+        """Import the class, restore the globals in ``given``, and verify all its constants."""
         try:
             cls = self._attribute(self._first, self.qualname)
             for module, name in given:  # the program, or another module, may have set it
@@ -171,7 +174,7 @@ class _Copy:
         return reduce(getattr, qualname.split("."), home)
 
     def _put_back(self, module: str, name: str) -> None:
-        """Give a global its kept value, or an attribute in the class body that calls this."""
+        """Restore the stored value of a global, or of an attribute in the calling class body."""
         if self.constants is None or module not in self._modules:
             return
         data, (owner, _, last) = self.constants[f"{module}:{name}"], name.rpartition(".")
@@ -197,7 +200,7 @@ class _Copy:
             sys.modules.pop(self._prefix + name, None)
 
     def load(self, name: str) -> ModuleType:
-        """The module of this name, after its parents."""
+        """Import a module of this copy, and its parent packages first; return the module."""
         parent, _, last = name.rpartition(".")
         package = self.load(parent) if parent else None
         if name not in self._modules:
@@ -229,7 +232,7 @@ class _Copy:
         return module
 
     def _inherited(self, package: str, attribute: str) -> Any:
-        """An attribute of a package whose own file is not in the copy."""
+        """Resolve an attribute of a package whose ``__init__.py`` is not among the stored files."""
         if f"{package}.{attribute}" in self._names:
             return self.load(f"{package}.{attribute}")
         if package == SHIPPED and not attribute.startswith("_"):
@@ -291,7 +294,7 @@ class _Copy:
                 setattr(package, member, importlib.import_module(whole))
 
     def _may_be_outside(self, name: str) -> bool:
-        """Whether a module below a package of the copy is no own file: of quorate, or compiled."""
+        """Whether a submodule that is not stored may be imported normally: quorate's, or binary."""
         if name.partition(".")[0] == "quorate":
             return True
         origin = getattr(sys.modules.get(name), "__file__", None) or ".py"

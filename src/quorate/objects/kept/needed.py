@@ -1,8 +1,8 @@
 """Cuts the files of a program down to the top-level statements that a class needs.
 
-Those are the statements that bind or fill a name which the class reads, and so on for what they
-read. A statement that leads to a member or a client of quorate is the program, and is never needed.
-After it, a statement counts only if it is the first to bind its name.
+Those are the statements that bind or modify a global which the class reads, and transitively what
+they read. A statement that starts or uses a node or client of quorate is never needed: it would run
+the application. After it, a statement counts only if it is the first to bind its name.
 """
 
 from __future__ import annotations
@@ -32,15 +32,15 @@ _DEFINITIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef)
 def needed_parts(
     files: Sequence[OwnFile], name: str, given: Collection[_Key] = (), *, is_whole: bool = False
 ) -> dict[str, ast.Module]:
-    """By module, what has to run for the global ``name`` of the first file.
+    """Return, by module, only the statements needed to define the class ``name`` of ``files[0]``.
 
     The shipped classes are left out; they run whole.
 
     Args:
-        files: the own files of a class.
-        name: of the class.
-        given: globals whose values are kept. ``PUT_BACK`` is called after the last statement that
-            makes one, and the statements that are needed only for them may fail.
+        files: the user's source files that the class depends on.
+        name: the global name of the class.
+        given: the globals with stored values. ``PUT_BACK`` restores each after its last write, and
+            the statements that are needed only to compute them may fail.
         is_whole: nothing is cut, and nothing may fail.
     """
     files = [each for each in files if not is_shipped(each.name)]
@@ -59,7 +59,7 @@ def needed_parts(
 
 
 def put_back_call(module: str, name: str, place: ast.stmt) -> ast.stmt:
-    """The statement that gives a constant its kept value."""
+    """Build a statement, at the line of ``place``, that restores a constant's stored value."""
     call = ast.parse(f"{PUT_BACK}({module!r}, {name!r})")
     return ast.increment_lineno(call, place.lineno - 1).body[0]
 
@@ -83,7 +83,7 @@ def _putting_back(
 def _flatten(
     file: OwnFile, body: list[ast.stmt], conditions: tuple[ast.expr, ...]
 ) -> Iterator[Statement]:
-    """The statements of a body; an import of several names is first made several statements."""
+    """Yield a body's statements, entering ``if`` blocks; split multi-name imports in place."""
     body[:] = [each for node in body for each in _split(node)]
     for node in body:
         if isinstance(node, ast.If):
@@ -108,7 +108,7 @@ def _split(node: ast.stmt) -> Iterator[ast.stmt]:
 
 
 class _Graph:
-    """The statements of all files, by the globals that they bind and fill."""
+    """The dependency graph of top-level statements, through the globals they read and write."""
 
     def __init__(self, files: Sequence[OwnFile]) -> None:
         self.bodies: dict[str, list[ast.stmt]] = {}
@@ -137,7 +137,7 @@ class _Graph:
         return {key for name in names for key in self._resolve(statement.file.name, name)}
 
     def _resolve(self, module: str, name: Dotted) -> frozenset[_Key]:
-        """The globals through which a name leads, across imports."""
+        """Return every global that a dotted name passes through, following imports."""
         if (module, name) not in self._resolved:
             found: set[_Key] = set()
             steps = [(module, name)]
@@ -167,13 +167,13 @@ class _Graph:
                 yield module, (*target, *name)
 
     def _defined(self, keys: Iterable[_Key]) -> list[Statement]:
-        """The statements that bind these, other than imports."""
+        """Return the statements, other than imports, that bind these globals."""
         return [each for key in keys for each in self._binders.get(key, ()) if not each.aliases]
 
     # ---- statements ----------------------------------------------------------------------------
 
     def _program(self) -> set[Statement]:
-        """The statements that start or use a member or a client."""
+        """Return the statements that start or use an embedded node or a client of quorate."""
         program: set[Statement] = set()
         keys, count = {_START}, 0
         while count != len(keys):
@@ -218,7 +218,7 @@ class _Graph:
         return set(filter(self._is_value, keys))
 
     def _is_value(self, key: _Key) -> bool:
-        """Whether it is no module and no import; the state of a library is the program's affair."""
+        """Whether a global is defined by the user's code, and not an import, module or built-in."""
         if key in self._binders:
             return bool(self._defined([key]))
         return (
@@ -235,11 +235,11 @@ class _Graph:
         return self._keys(statement, names)
 
     def needed(self, first: _Key) -> set[Statement]:
-        """The statements that this global needs."""
+        """Return the statements that must run, transitively, to define the global ``first``."""
         return self._closure(list(self._makers[first]), set())
 
     def essential(self, needed: set[Statement], given: Collection[_Key]) -> set[Statement]:
-        """The statements that are still needed if these globals have their values."""
+        """Return the statements still needed if ``given`` globals are restored, not computed."""
         keys = {key for module, name in given for key in self._resolve(module, (name,))}
         classes = [it for it in needed if not it.aliases and _has_class(it.node)]
         if not (given and classes):
@@ -247,7 +247,7 @@ class _Graph:
         return self._closure(classes, {key for key in keys if key[1] != "*"})
 
     def last_makers(self, given: Collection[_Key]) -> dict[ast.stmt, list[_Key]]:
-        """By statement, the globals that nothing after it makes under the same conditions."""
+        """Map statements to the ``given`` globals that they write last in their ``if`` branch."""
         after = defaultdict(list)
         for key in given:
             makers = [*self._makers.get((key[0], "*"), ()), *self._makers.get(key, ())]
@@ -268,7 +268,7 @@ class _Graph:
             for key in (now | later) - given:
                 for each in self._makers.get(key, ()):
                     is_after = each.file is user.file and self._order[each] > self._order[user]
-                    # What is filled later may be held by then; what is bound later is not.
+                    # A later mutation affects a value that was already read; a rebinding does not.
                     is_idle = is_after and key not in later and key[1] in each.binds
                     if each not in found and not (is_idle and type(each.node) is not ast.AugAssign):
                         found.add(each)
@@ -276,12 +276,12 @@ class _Graph:
         return found
 
     def _imported(self, module: str, target: Dotted) -> frozenset[_Key]:
-        """What an import statement needs in order to succeed; nothing of a module as such."""
+        """Return the globals that must exist for an import of ``target``; none for a module."""
         is_module = ".".join(target[1:]) in self._modules
         return frozenset() if is_module else self._resolve(module, target)
 
     def cut(self, file: OwnFile, body: list[ast.stmt], needed: set[ast.stmt]) -> list[ast.stmt]:
-        """The needed statements of a body."""
+        """Reduce a body to the ``needed`` statements, keeping the ``if`` blocks around them."""
         kept: list[ast.stmt] = []
         is_top = body is self.bodies[file.name]
         for node in body:
@@ -302,7 +302,7 @@ class _Graph:
         return kept
 
     def _bare_import(self, file: OwnFile, node: ast.Import | ast.ImportFrom) -> list[ast.stmt]:
-        """Import an own module without binding it: it may have needed statements."""
+        """Replace an unused import of a user's module by one that runs it but binds no name."""
         ((_, target),) = imported(file, node)
         whole = node.names[0].name if isinstance(node, ast.Import) else ".".join(target[1:])
         own = [name for name in with_parents(whole) if name in self.bodies]

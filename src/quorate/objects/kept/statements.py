@@ -29,12 +29,12 @@ class Access:
     """The globals that some code uses.
 
     Attributes:
-        reads: all of them.
+        reads: all globals that the code reads.
         calls: those that it calls, decorates with or derives from.
-        changes: those that it assigns to or fills.
+        changes: those that it assigns to or mutates.
         methods: receivers and names of the other methods that it calls.
         passes: functions, and the globals that they are given.
-        changes_local: it fills something through a name that is not global.
+        changes_local: it mutates a value through a local name or a parameter.
     """
 
     def __init__(self) -> None:
@@ -47,7 +47,7 @@ class Access:
 
 
 class Statement:
-    """A statement of a module, or of an ``if`` in it.
+    """The names that one top-level statement, possibly inside an ``if``, binds and uses.
 
     Attributes:
         binds: the globals that it sets.
@@ -108,7 +108,7 @@ class Statement:
         self.later.changes_local |= before
 
     def _visit_quoted(self, node: ast.AST, *, is_hint: bool) -> None:
-        """Types in quotes. In a subscript, a string may also be a key; types have capitals."""
+        """Visit forward references. In a subscript, only capitalized strings count as types."""
         for each in ast.walk(node):
             text = each.value if isinstance(each, ast.Constant) else None
             if isinstance(text, str) and (is_hint or text.lstrip("_")[:1].isupper()):
@@ -116,7 +116,7 @@ class Statement:
                     self._visit(ast.parse(text, mode="eval"), self.later, frozenset())
 
     def _note(self, node: ast.AST, access: Access, hidden: frozenset[str]) -> None:
-        """Note calls and changes."""
+        """Add to ``access`` the globals that ``node`` calls or mutates; ``hidden`` are locals."""
 
         def change(target: ast.AST) -> None:
             root = _root(target)
@@ -177,7 +177,7 @@ def definitions(scope: ast.AST, prefix: str = "") -> Iterator[tuple[str, ast.AST
 
 
 def computed(node: ast.stmt) -> str:
-    """The attribute to which a statement of a class assigns more than a literal; else empty."""
+    """Return the name that a class-body statement assigns a non-literal value to; else ""."""
     if not isinstance(node, (ast.Assign, ast.AnnAssign)) or node.value is None:
         return ""
     name = getattr(node.targets[0] if isinstance(node, ast.Assign) else node.target, "id", "")
@@ -210,7 +210,7 @@ def _dotted(node: ast.AST) -> Dotted:
 
 
 def _root(node: ast.AST) -> Dotted:
-    """``a.b`` for ``a.b[0].c()``."""
+    """Return the dotted name that an expression starts with: ``a.b`` for ``a.b[0].c()``."""
     while not _dotted(node) and isinstance(node, (ast.Attribute, ast.Subscript, ast.Call)):
         node = node.func if isinstance(node, ast.Call) else node.value
     return _dotted(node)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Level1Meter(Meter):
-    """Keeps the journal, but changes no result: it has no budget, and does not sort sets."""
+    """A meter that only journals changes for undo: level 1 has no budget and sorts no sets."""
 
     __slots__ = ()
 
@@ -29,15 +29,15 @@ class Level1Meter(Meter):
         super().__init__(1 << 40, is_replay)
 
     def ordered(self, items: Any, *, is_lazy: bool = True) -> Any:  # noqa: ARG002
-        """The items as they are."""
+        """Return ``items`` unchanged: feature level 1 does not sort sets for loops."""
         return items
 
 
 class Level1Class:
-    """One version of a class; raises ``InvalidClass`` if it needs level 2.
+    """Runs one version of a class at feature level 1; raises ``InvalidClass`` if it needs level 2.
 
     Attributes:
-        fingerprint: of the syntax trees that calls run.
+        fingerprint: a hash of the syntax trees of the code that calls can run.
         conversion: fingerprint that also covers ``upgrade``; 0 without a previous version.
     """
 
@@ -67,7 +67,7 @@ class Level1Class:
         return f"{self.name} version {self.version}"
 
     def _check_fields(self) -> list[type]:
-        """Return the classes of all values in the fields."""
+        """Raise unless level 1 can encode all fields; return the classes in their annotations."""
         if not self._is_typed:
             bases = self.cls.__mro__[:-1]
             if any(vars(base).get("__slots__") or base.__module__ == "builtins" for base in bases):
@@ -87,7 +87,7 @@ class Level1Class:
         return codec.encode(codec.ordered(it) if self._has_sets else it)
 
     def load(self, data: bytes) -> Any:
-        """A new object; raises if a field does not match its annotation."""
+        """Decode a state into a new object; raise if a field does not match its annotation."""
         if self._is_typed:
             return self._decode(data)
         it = object.__new__(self.cls)
@@ -95,7 +95,7 @@ class Level1Class:
         return it
 
     def check_depth(self, data: bytes, *, is_foreign: bool = False) -> None:
-        """Raise if a state is nested too deeply; ``is_foreign``: a client has encoded it."""
+        """Raise if a state is nested too deeply; ``is_untrusted``: a client has encoded it."""
         if self._may_nest or is_foreign:
             codec.check_depth(data)
 
@@ -117,7 +117,7 @@ class Level1Class:
         return f"{self.name} cannot be encoded and decoded"
 
     def convert(self, old: Any) -> Any:
-        """The object of this version for one of the previous version."""
+        """Convert ``old``, an object of the previous version of the class, to this version."""
         assert self.previous is not None
         if isinstance(inspect.getattr_static(self.cls, CONVERSION, 0), (classmethod, staticmethod)):
             owner = next(base for base in self.cls.__mro__ if CONVERSION in vars(base))
@@ -154,11 +154,11 @@ class Level1Class:
             raise ValueError(f"the arguments do not fit {usage} of {self}") from error
 
     def returned(self, method: Method, value: Any) -> bytes:
-        """The answer for a result."""
+        """Encode a method's return value as the answer to its call."""
         return RESULT + codec.encode(method.prepare("return", value))
 
     def raised(self, error: BaseException) -> bytes:
-        """The answer for an exception. Python's own messages are left out: they vary by version."""
+        """Encode an exception as an answer. Omit Python's own messages: they vary by version."""
         name = type(error).__name__
         if self.is_deliberate(error) or type(error) is KeyError:
             for prepare in (codec.tagged, codec.ordered):
@@ -171,11 +171,11 @@ class Level1Class:
         return RAISED + codec.encode([name, None, {}])
 
     def is_deliberate(self, error: BaseException) -> bool:
-        """Whether the error is a refusal, or comes from a ``raise`` in the class's own source."""
+        """Whether the error is a ``Refused``, or comes from a ``raise`` in the user's source."""
         return is_deliberate(error, self._files)
 
     def replay(self, it: Any, call: bytes) -> None:
-        """Run a command again that has succeeded on an equal object."""
+        """Reapply to the object ``it`` a command that has already succeeded on an equal state."""
         method, arguments = self.parse(call)
         HERE.of(call).meter = Level1Meter(is_replay=True)
         try:

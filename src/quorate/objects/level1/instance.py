@@ -2,14 +2,14 @@
 
 The fields alone would not do as a snapshot: decoding separates shared references, so a restored
 replica would behave unlike one that never stopped. Instead every replica decodes the same base at
-the same call. The living object is only a cache.
+the same call. The live object in memory is only a cache.
 
     record   answers' CRC u32 | calls per base u32 | sized name | sized base | sized calls
 
 Invariants:
-    * the living object equals ``load(base)`` after the calls
+    * the live object equals ``load(base)`` with the calls applied
     * a command that does not answer RESULT leaves the record as it was
-    * every way out of a user's code is an answer, except MemoryError, which is local to a machine
+    * whatever user code returns or raises becomes an answer, except MemoryError, which is local
 """
 
 from __future__ import annotations
@@ -41,17 +41,17 @@ if TYPE_CHECKING:
     from quorate.objects.active import ActiveClass
 
 SMALL_BYTES: Final = 512
-"""A smaller object gets a new base after every command, so the one that spoils it is refused."""
+"""Smaller objects are encoded after every command, so an invalid change is refused at once."""
 
 BYTES_PER_CALL: Final = 64
-"""One call is kept for this many bytes of base; new bases then cost about 2 us a call."""
+"""An object of n bytes is encoded at least every n / 64 calls, which costs about 2 us a call."""
 
 _HEAD: Final = Struct(">II")
 _SIZE: Final = Struct(">I")
 
 
 class Level1Instance:
-    """An object on one replica; the attributes are those of ``Instance``."""
+    """A node's copy of one object at feature level 1; ``Instance`` explains the attributes."""
 
     is_audited: Final = False
 
@@ -68,7 +68,7 @@ class Level1Instance:
 
     @classmethod
     def new(cls, active: ActiveClass, path: bytes, call: bytes) -> Level1Instance:
-        """The object before its first call."""
+        """Create an object with default state for its first call."""
         asked, time_ms, date_ms, seed = unpack_call(call)
         kind = active.code().level1
         with HERE.of(pack_call(asked, time_ms, date_ms, seed ^ 1 << 63)):
@@ -86,14 +86,14 @@ class Level1Instance:
 
     @classmethod
     def of_data(cls, active: ActiveClass, path: bytes, data: bytes, call: bytes) -> Level1Instance:
-        """The object that setData makes. Missing fields get their defaults now."""
+        """Create an object from the data of a setData request; missing fields get defaults."""
         kind = active.code().level1
         kind.check_depth(data, is_foreign=True)
         with HERE.of(call):
             return cls._of(active, path, kind, kind.load(data))
 
     def upgraded(self, kind: Level1Class, call: bytes) -> Level1Instance:
-        """This object in the next version. The conversion gets a copy, since it may fail."""
+        """Return a copy converted to the next version; this object is unchanged if that fails."""
         old = self._replayed()
         with HERE.of(call):
             return self._of(self.active, self.path, kind, kind.convert(old))
@@ -102,15 +102,15 @@ class Level1Instance:
 
     @property
     def is_outdated(self) -> bool:
-        """Whether its class runs at level 2."""
+        """Whether the class has moved to feature level 2, so this object must be converted."""
         return bool(self.active.lineage)
 
     def current(self) -> Level1Instance | Instance:
-        """This object, or what it becomes at level 2; raises ``Unusable``."""
+        """Return this object, or a copy at level 2 if it is outdated; raises ``Unusable``."""
         return self.converted(self.active) if self.is_outdated else self
 
     def converted(self, active: ActiveClass) -> Instance:
-        """A copy for level 2; raises ``Unusable``."""
+        """Return a copy of this object for feature level 2; raises ``Unusable``."""
         it = self.living()
         for each in fields(it) if is_dataclass(it) and hasattr(it, "__dict__") else ():
             if hasattr(it, each.name):  # decoding leaves a plain default on the class
@@ -120,14 +120,14 @@ class Level1Instance:
     # ---- bytes ---------------------------------------------------------------------------------
 
     def record(self) -> bytes:
-        """All replicated state, for snapshots and digests; runs no user code."""
+        """Serialize the object for snapshots and digests, without running user code."""
         _, base, calls, *_ = self.history
         parts = [_SIZE.pack(len(part)) + part for part in (self.name, base, *calls)]
         return _HEAD.pack(self._checksum, self._calls_max) + b"".join(parts)
 
     @classmethod
     def load(cls, record: bytes, path: bytes, classes: dict[bytes, ActiveClass]) -> Level1Instance:
-        """Inverse of ``record``.
+        """Restore an object from the bytes that ``record`` returned.
 
         Raises:
             struct.error, RemoteProtocolError, KeyError: it is malformed, or has no active class.
@@ -150,7 +150,7 @@ class Level1Instance:
         self.history = self.history._replace(kind=self.active.code().level1)
 
     def living(self) -> Any:
-        """The object itself; do not change it."""
+        """Return the instance of the user's class, rebuilt if necessary. Do not modify it."""
         if self._it is None:
             self._it = self._replayed()
         return self._it
@@ -165,7 +165,7 @@ class Level1Instance:
             ) from error
 
     def data(self) -> bytes | None:
-        """The present state, encoded; None if a value in it cannot be."""
+        """Return the current state as msgpack; None if it cannot be encoded."""
         if self._data is None:
             it = self.living()
             try:
@@ -264,7 +264,7 @@ class Level1Instance:
         )
 
     def _rebase(self, size_max: int) -> str:
-        """Go on from the encoded state; return why that is impossible, if it is."""
+        """Encode and reload the state, clearing the call log; return an error message or ""."""
         kind, old, calls, *_ = self.history
         it = self._it
         try:

@@ -1,4 +1,4 @@
-"""Runs a class's own functions with a budget of steps and a journal of changes.
+"""Runs users' methods with a budget of *steps* (deterministic CPU cost) and an undo journal.
 
 ``instrument`` gives each function a second body, which runs while ``HERE.meter`` is set and reports
 to that ``Meter``. This guards against mistakes; it is not a sandbox.
@@ -13,7 +13,7 @@ to that ``Meter``. This guards against mistakes; it is not a sandbox.
 Invariants:
     * steps and verdicts depend on the source text and the values only: not on the version of
       Python, the hash seed, caches or the log level
-    * a change of the state is in the journal, or the call is opaque
+    * every change of the state is in the journal, or the call is marked *opaque*
 """
 
 from quorate.objects.metering.budget import STEPS_MAX, OutOfSteps

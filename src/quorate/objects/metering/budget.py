@@ -1,4 +1,4 @@
-"""The steps that a call may take, and the hooks that only count."""
+"""The step budget of a call, and the hooks through which instrumented code is charged."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from quorate.objects.metering.kinds import (
 )
 
 STEPS_MAX: Final = 1_500_000
-"""0.1 to 0.3 s, or 100 MB."""
+"""The budget of one call: about 0.1 to 0.3 s of CPU, or 100 MB of allocations."""
 
 _TEXTS: Final = (str, bytes, bytearray)
 
@@ -55,17 +55,17 @@ class Budget:
 
     @property
     def used(self) -> int:
-        """The steps so far; all of them if the meter is spent."""
+        """The number of steps charged so far; the whole budget once it has been exceeded."""
         return self.steps if self.is_spent else self.steps - self.left
 
     def charge(self, steps: int) -> None:
-        """Pay, or raise ``OutOfSteps``."""
+        """Deduct steps from the budget; raise ``OutOfSteps`` if it is exceeded."""
         self.left -= steps
         if self.left < 0:
             self.fail()
 
     def fail(self) -> NoReturn:
-        """End the call."""
+        """Mark the budget as exhausted, and abort the call with ``OutOfSteps``."""
         self.left, self.is_spent = -1, True
         raise OutOfSteps
 
@@ -74,12 +74,12 @@ class Budget:
         self.left, self.is_spent, self.is_opaque = -1, True, True
 
     def overflow(self) -> NoReturn:
-        """End a call that has filled the stack. The depth differs between nodes; this does not."""
+        """Treat a stack overflow as an exhausted budget, since its depth differs between nodes."""
         self.stop()
         raise OutOfSteps
 
     def resume(self) -> None:
-        """Begin a handler or a ``finally``, unless the call must not go on."""
+        """Run first in ``except`` and ``finally`` blocks, so user code cannot catch an abort."""
         error = sys.exception()
         if isinstance(error, GeneratorExit) and (self.is_spent or HERE.meter is not self):
             raise error  # a generator that outlived its call may not change the object any more
@@ -90,7 +90,7 @@ class Budget:
         self.charge(0)
 
     def refund(self, left: int) -> None:
-        """Move the steps since there were ``left`` to the spare budget."""
+        """Restore the budget to ``left``, and charge the difference to ``spare`` instead."""
         if not self.is_spent:
             self.spare -= left - self.left
             self.left = left
@@ -100,26 +100,26 @@ class Budget:
     # ---- values --------------------------------------------------------------------------------
 
     def made(self, value: Any) -> Any:
-        """Pay for a result that cannot be much larger than what it was made from."""
+        """Charge for the size of a value that has already been computed; return the value."""
         kind = type(value)
         if kind is not float and (kind is not int or value.bit_length() >= 512):
             self.charge(costs.size(value))
         return value
 
     def shown(self, value: Any) -> Any:
-        """Pay for turning a value into text."""
+        """Charge for converting a value to a string; return the value."""
         kind = type(value)
         if not (len(value) < 16 if kind is str else kind is int and value.bit_length() < 256):
             self.weigh(value, set(), is_copy=False)
         return value
 
     def padded(self, specification: str) -> str:
-        """Pay for the width in a format specification."""
+        """Charge for the width and precision in a format specification; return it unchanged."""
         self.charge(10 + costs.padding(specification))
         return specification
 
     def weigh(self, value: Any, around: set[int], *, is_copy: bool) -> None:
-        """Pay for printing or copying a value with all its parts, as often as they occur."""
+        """Charge recursively for printing or deep-copying a value; ``around`` detects cycles."""
         kind = type(value)
         base = family(kind)
         if kind in SCALARS or base in _TEXTS or isinstance(value, (Enum, type)):
@@ -148,7 +148,7 @@ class Budget:
     # ---- iterables -----------------------------------------------------------------------------
 
     def turns(self, items: Any, weight: int) -> Any:
-        """Pay for a comprehension, which takes every item."""
+        """Charge ``weight`` steps per item of a comprehension; return the iterable to use."""
         count = costs.length(items)
         if count < 0:
             return self.paced(items, weight)
@@ -156,7 +156,7 @@ class Budget:
         return items
 
     def lazy(self, items: Any, weight: int = 1) -> Any:
-        """Pay for items as they are taken, by something that may stop early."""
+        """Wrap an iterable to charge for items as they are consumed, as a loop may stop early."""
         count = costs.length(items)
         if count < 0:
             return self.paced(items, weight)
@@ -173,10 +173,10 @@ class Budget:
             yield islice(items, part)
             count, part = count - part, min(2 * part, 4096)
         self.charge(count * weight)
-        yield items  # whoever has made the container longer has paid for that
+        yield items  # any further items were charged when they were appended
 
     def paced(self, items: Any, weight: int) -> Iterator[Any]:
-        """An iterator that pays in advance for blocks of items, and otherwise runs in C."""
+        """Wrap an iterable to charge ahead for blocks of items, so that iteration stays in C."""
         self.charge(12)
         return compress(items, chain.from_iterable(self._blocks(weight)))
 
@@ -188,7 +188,7 @@ class Budget:
             count = min(2 * count, 256)
 
     def walked(self, items: Any, weight: int = 0) -> Any:
-        """Pay for an iterable that C code takes to its end, and ``weight`` more for each item."""
+        """Charge for an iterable that C code exhausts, plus ``weight`` per item; may wrap it."""
         count = costs.length(items)
         if count >= 0:
             self.charge(costs.walk(items, count) + count * weight)
@@ -199,7 +199,7 @@ class Budget:
         return items
 
     def delegated(self, items: Any) -> Any:
-        """The operand of ``yield from``."""
+        """Wrap the operand of ``yield from`` to charge per item, unless it is a generator."""
         return items if hasattr(type(items), "send") else self.lazy(items)
 
     def ordered(self, items: Any) -> Any:
@@ -212,7 +212,7 @@ class Budget:
 
 
 def _is_only_iterable(value: Any) -> bool:
-    """Whether an own class provides items, and nothing that ``dict`` or ``bytes`` would prefer."""
+    """Whether a value has a user-defined ``__iter__``, but no ``keys`` or ``__bytes__``."""
     kind = type(value)
     has_more = hasattr(kind, "keys") or hasattr(kind, "__bytes__")
     return not has_more and is_instrumented(getattr(kind, "__iter__", None))
@@ -226,7 +226,7 @@ def _while_unchanged(items: Any, in_order: list[Any]) -> Iterator[Any]:
 
 
 def _rank(value: Any) -> tuple[str, Any]:
-    """A key that orders all values that a set in the state can hold."""
+    """Return a deterministic sort key for a set member of any supported type."""
     name = type(value).__name__
     if isinstance(value, Enum):
         return name, repr(value.value)

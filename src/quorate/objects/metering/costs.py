@@ -30,7 +30,7 @@ def length(value: Any) -> int:
 
 
 def size(value: Any) -> int:
-    """To make a shallow copy."""
+    """Return the cost in steps of a shallow copy of ``value``."""
     base = family(type(value))
     if base is None or base is range:
         return 0
@@ -50,30 +50,30 @@ def size(value: Any) -> int:
 
 
 def walk(value: Any, count: int) -> int:
-    """To look at ``count`` items of a container; some containers make each item first."""
+    """Return the cost in steps of iterating over ``count`` items of the container ``value``."""
     return count >> 2 if type(value) in _SEQUENCES or type(value) is VALUES else count
 
 
 def search(items: Any, wanted: Any) -> int:
-    """To compare a value with each item of a sequence."""
+    """Return the cost in steps of a linear search for ``wanted`` in a sequence."""
     if family(type(items)) in (str, bytes, bytearray):
         return length(items) >> 7
     return length(items) >> 2 if type(wanted) in SCALARS else length(items) * 2
 
 
 def find(items: Any, wanted: Any, *_: Any) -> int:
-    """For ``index``, ``count`` and the like."""
+    """Return the cost in steps of search methods such as ``index`` and ``count``."""
     is_quick = isinstance(items, range) and type(wanted) in (int, bool)
     return 0 if is_quick else search(items, wanted)
 
 
 def sort(count: int) -> int:
-    """To sort this many items."""
+    """Return the cost in steps of sorting ``count`` items."""
     return count * count.bit_length() >> 1
 
 
 def bits(number: Any) -> int:
-    """The size of a number as an integer; 0 for other values."""
+    """Return the approximate bit length of an int, Fraction or Decimal; 0 for other values."""
     base = family(type(number))
     if base is int:
         return int.bit_length(number)
@@ -83,12 +83,12 @@ def bits(number: Any) -> int:
 
 
 def square(bit_count: int) -> int:
-    """To build a number of this size by multiplications, or to print it."""
+    """Return the cost in steps of quadratic work on a big number, such as printing it."""
     return (bit_count >> 6) ** 2 >> 4
 
 
 def product(left: Any, right: Any) -> int:
-    """For ``*``, and for a division of numbers."""
+    """Return the cost in steps of ``left * right``, or of dividing two numbers."""
     for items, count in ((left, right), (right, left)):
         if isinstance(count, int) and (have := length(items)) >= 0:
             is_narrow = isinstance(items, (bytes, bytearray)) or (
@@ -99,7 +99,7 @@ def product(left: Any, right: Any) -> int:
 
 
 def power(base: Any, exponent: Any, modulus: Any = None) -> int:
-    """For ``**`` and ``pow``."""
+    """Return the cost in steps of ``**`` and ``pow``."""
     if isinstance(base, Decimal):
         return 50  # the context limits the digits
     if modulus is not None:
@@ -110,18 +110,18 @@ def power(base: Any, exponent: Any, modulus: Any = None) -> int:
 
 
 def shift(number: Any, count: Any) -> int:
-    """For ``<<``."""
+    """Return the cost in steps of ``number << count``."""
     return max(0, bits(number) + count) >> 9 if isinstance(count, int) and bits(number) else 0
 
 
 def padding(specification: str) -> int:
-    """For the width and the precision in a format specification."""
+    """Return the cost in steps of the width and precision in a format specification."""
     found = _SPECIFICATION.match(specification)
     return sum(int(digits[:20]) for digits in found.groups() if digits) >> 4 if found else 0
 
 
 def percent(template: str, values: Any) -> tuple[int, int]:
-    """For the template of ``%``: the price, and how many of its fields name a key."""
+    """Return the cost in steps of ``template % values``, and the number of ``%(key)`` fields."""
     steps, named = len(template) >> 4, 0
     given = iter(values if isinstance(values, tuple) else ())
     for found in _PERCENT.finditer(template):

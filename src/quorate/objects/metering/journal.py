@@ -1,4 +1,4 @@
-"""The changes that a call has made, and how to take them back."""
+"""The undo journal: records the changes that a call makes, so they can be rolled back."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ SMALL: Final = 64
 
 
 class Journal(Budget):
-    """Records changes.
+    """Records the changes of one call, to undo them or to validate them incrementally.
 
     Attributes:
         touched: the places that may have gained a value, with repetitions: ``(instance, name)``,
             ``(dict, key)``, ``(list | deque | set, values)`` and ``(bytearray, ())``.
-        log: inverses, as ``(function, container, *arguments)``.
-        kept: by identity, containers that are new or were copied, and the length of the log at
-            that time. Their later changes need no inverse.
+        log: the operations that undo the changes, as ``(function, container, *arguments)``.
+        backed_up: by ``id``, the containers that are new or were copied, with the length of the log
+            at that time. Their later changes need not be undone one by one.
     """
 
     __slots__ = ("can_undo", "kept", "log", "touched")
@@ -35,11 +35,11 @@ class Journal(Budget):
 
     @property
     def has_changed(self) -> bool:
-        """Whether anything may have changed, be it only a local container."""
+        """Whether the call may have modified anything, even just a local container."""
         return bool(self.log or self.touched) or self.is_opaque or not self.can_undo
 
     def undo(self) -> None:
-        """Take back all changes, also those of results and exceptions: encode these first."""
+        """Roll back all changes. Encode the result or exception first: it is rolled back too."""
         log, kept = self.log, self.kept
         meter, HERE.meter = HERE.meter, None  # keys may have a __hash__ of the user's
         try:
@@ -52,18 +52,18 @@ class Journal(Budget):
         kept.clear()
 
     def opaque(self, value: Any = None) -> Any:
-        """Note that the value may be changed unseen."""
+        """Record that the call may make changes that bypass the journal; return ``value``."""
         self.is_opaque = True
         return value
 
     def fresh(self, it: Any) -> Any:
-        """Note that this call has made a container, so that no change of it needs an inverse."""
+        """Record that this call created the container, so its changes need no undo; return it."""
         if len(it) > SMALL:
             self.kept[id(it)] = (0, it)
         return it
 
     def keep(self, it: Any) -> None:
-        """Copy a container before a change that takes time in proportion to its size anyway."""
+        """Save a shallow copy of a container for ``undo``, at most once per call."""
         if id(it) not in self.kept:
             base = family(type(it))
             self.charge(12 + costs.size(it) // (4 if type(it) is dict else 1))
@@ -75,22 +75,22 @@ class Journal(Budget):
             self.kept[id(it)] = (len(self.log), it)
 
     def keep_if_small(self, it: Any) -> None:
-        """Prepare for a quick change that has no quick inverse."""
+        """Back up a small container; for a large one without a backup, clear ``can_undo``."""
         if costs.length(it) <= SMALL:
             self.keep(it)
         elif id(it) not in self.kept:
             self.can_undo = False
 
     def key(self, it: Any, key: Any) -> None:
-        """Prepare for a store in a dict."""
+        """Record the old value of ``it[key]`` before an assignment, so that it can be undone."""
         old = dict.get(it, key, MISSING)
         if old is MISSING and dict.__len__(it) == SMALL:
-            self.keep(it)  # so that a local dict may grow large and still lose keys
+            self.keep(it)  # while that is cheap, so that later deletions can be undone
         self.log.append((restore_key, it, key, old))
         self.touched.append((it, key))
 
     def attribute(self, it: Any, name: str) -> Any:
-        """Prepare for a store of an attribute; return the instance."""
+        """Record an attribute's old value before an assignment; return the instance."""
         place = place_of(type(it), name)
         if place is IN_DICT:
             values = it.__dict__
@@ -109,7 +109,7 @@ class Journal(Budget):
         return it
 
     def attribute_gone(self, it: Any, name: str) -> Any:
-        """Prepare for ``del`` of an attribute; return the instance."""
+        """Record what is needed to undo ``del`` of an attribute; return the instance."""
         if place_of(type(it), name) is IN_DICT:
             self.keep(it.__dict__)
         return self.attribute(it, name)

@@ -1,4 +1,4 @@
-"""What is known about classes and functions, classified by what they are and not by their names."""
+"""Classifies classes and functions by whether the meter can observe what they do."""
 
 from __future__ import annotations
 
@@ -81,19 +81,19 @@ _CACHES: Final[list[Any]] = []
 
 
 def cached(function: Callable[..., T]) -> Callable[..., T]:
-    """Remember verdicts on classes until ``forget``."""
+    """Decorator: cache a function's results until ``clear_caches`` is called."""
     _CACHES.append(cache := lru_cache(maxsize=8192)(function))
     return cache
 
 
 def forget() -> None:
-    """Drop all verdicts: more functions have been instrumented."""
+    """Clear the cached classifications, which instrumenting more functions makes stale."""
     for cache in _CACHES:
         cache.cache_clear()
 
 
 def is_instrumented(function: Any) -> bool:
-    """Whether it is a function that reports to the meter."""
+    """Whether ``function`` has been rewritten to report its steps and changes to the meter."""
     if type(function) is not FunctionType:
         return False
     constants = function.__code__.co_consts
@@ -101,7 +101,7 @@ def is_instrumented(function: Any) -> bool:
 
 
 def is_generated(function: Any) -> bool:
-    """Whether it is a method such as dataclasses, attrs, named tuples and enums add to a class."""
+    """Whether ``function`` is a method that dataclasses, attrs, namedtuple or enum provide."""
     if type(function) is not FunctionType:
         return False
     code = function.__code__
@@ -115,7 +115,7 @@ def is_generated(function: Any) -> bool:
 
 
 def member(cls: type, name: str) -> Any:
-    """A member as it stands in the class or its bases; MISSING if there is none."""
+    """Look up a class attribute along the MRO without running descriptors; else MISSING."""
     for base in cls.__mro__:
         if name in vars(base):
             return vars(base)[name]
@@ -129,7 +129,7 @@ def family(cls: type) -> Any:
 
 
 def is_scalar(value: Any) -> bool:
-    """Whether nothing that can change is reachable through the value."""
+    """Whether the value is known to be deeply immutable."""
     if type(value) in SCALARS:
         return True
     if type(value) is tuple or type(value) is frozenset:
@@ -139,7 +139,7 @@ def is_scalar(value: Any) -> bool:
 
 @cached
 def is_transparent(cls: type) -> bool:
-    """Whether attribute access and operators on its instances run only what the journal sees.
+    """Whether attribute access and operators on instances of ``cls`` cannot bypass the journal.
 
     Methods with ordinary names do not matter: each call of one is checked when it happens.
     """
@@ -183,7 +183,7 @@ UNSEEN: Final = "unknown"
 
 @cached
 def place_of(cls: type, name: str) -> Any:
-    """Where a store to this attribute of an instance goes: one of the above, or a slot."""
+    """Return where assigning this attribute writes: IN_DICT, IN_CODE, UNSEEN, or a slot."""
     if not is_transparent(cls):
         return UNSEEN
     found = member(cls, name)

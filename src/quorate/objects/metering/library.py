@@ -1,4 +1,4 @@
-"""Rules for the parts of the standard library, and of quorate, that change nothing."""
+"""Metering rules for library functions that do not modify their arguments."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
 
 def _output(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> None:
-    """Logging and ``print``. Nothing that happens in them may show in the call."""
+    """Meter logging and ``print`` at a fixed cost, so a node's log level cannot affect a call."""
     if function is not print:
         named["stacklevel"] = named.get("stacklevel", 1) + 1
         # A template may look up keys that are missing.
@@ -64,7 +64,7 @@ def _output(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> No
 
 
 def _cached(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Whether the function behind a cache runs depends on what this process did before."""
+    """Meter an ``lru_cache`` function at a fixed cost, since cache hits differ between nodes."""
     if not all(map(is_scalar, (*arguments, *named.values()))):
         meter.is_opaque = True
     meter.charge(40)
@@ -77,7 +77,7 @@ def _cached(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> An
 
 
 def _comparing(meter: Meter, function: Any, /, mycmp: Any) -> Any:
-    """``cmp_to_key``: the number of comparisons in a sort depends on the version of Python."""
+    """Meter ``cmp_to_key`` on the spare budget: the number of comparisons varies by Python."""
     hooked = meter.hooked(mycmp)
 
     def compare(first: Any, second: Any) -> Any:
@@ -95,7 +95,7 @@ def _comparing(meter: Meter, function: Any, /, mycmp: Any) -> Any:
 
 
 def _keyed(steps_for_each: int, position: int) -> Rule:
-    """Takes an iterable at this position, and perhaps a key."""
+    """Make a metering rule for a function with an iterable at ``position`` and a key function."""
 
     def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
         meter.charge(30)
@@ -144,7 +144,7 @@ def _merging(meter: Meter, function: Any, /, *sources: Any, **named: Any) -> Any
 
 
 def _combining(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Products, permutations and combinations: they copy their input, and make wide tuples."""
+    """Meter ``itertools`` products, permutations and combinations by input and tuple size."""
     given = [
         each if isinstance(each, int | None) else tuple(meter.walked(each)) for each in arguments
     ]
@@ -183,7 +183,7 @@ def _method_caller(meter: Meter, caller: Any, it: Any, /) -> Any:
 
 
 def _deep(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Copies or encodes a value with all its parts."""
+    """Meter a function that copies or encodes a value recursively, such as ``deepcopy``."""
     is_text = function is json.dumps
     value = arguments[0] if arguments else named.get("obj", named.get("x"))
     before = meter.left
@@ -204,7 +204,7 @@ def _parse(meter: Meter, function: Any, /, s: Any, **named: Any) -> Any:
 
 
 def _shallow(meter: Meter, function: Any, it: Any, /, **named: Any) -> Any:
-    """Makes another instance of the class of its argument."""
+    """Meter a shallow copy, such as ``copy.copy`` or ``dataclasses.replace``."""
     meter.charge(40 + costs.size(it))
     if not is_transparent(type(it)):
         meter.is_opaque = True
@@ -212,7 +212,7 @@ def _shallow(meter: Meter, function: Any, it: Any, /, **named: Any) -> Any:
 
 
 def for_generated(method: Any) -> Rule | None:
-    """The rule for a method that an exception, a dataclass or a named tuple did not write."""
+    """Return the metering rule for a generated method, such as a dataclass's ``__init__``."""
     it, name = method.__self__, method.__name__
     if isinstance(it, BaseException):
         return free if name == "__init__" else None
@@ -241,7 +241,7 @@ _GENERATED: Final = {
 
 
 def _matching(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """A regular expression. Backtracking cannot be counted."""
+    """Meter a regular expression by the length of its input; backtracking is not counted."""
     name = function.__name__.removeprefix("prefix")  # since 3.15, match is also prefixmatch
     skip = not isinstance(getattr(function, "__self__", None), re.Pattern)
     is_replacing = name in ("sub", "subn")
@@ -271,7 +271,7 @@ def _choices(n: int, k: int | None = None) -> int:
 
 
 def _draw(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> Any:
-    """A method of ``quorate.random()``."""
+    """Meter a method of the generator that ``quorate.random()`` returns."""
     given = (*arguments, *named.values())
     count = next((max(0, each) for each in given if isinstance(each, int)), 0)
     extra = {"randbytes": count >> 4, "sample": 30 * count}.get(method.__name__, 0)
@@ -379,7 +379,7 @@ METHODS: Final[dict[Any, dict[str, Rule]]] = {
         for make in _HASHES
     },
 }
-"""Methods in C, by the exact class of their receiver."""
+"""Metering rules for methods written in C, by the exact class of their receiver."""
 
 CALLABLES: Final[dict[Any, Rule]] = {
     type(functools.cache(len)): _cached,
@@ -389,4 +389,4 @@ CALLABLES: Final[dict[Any, Rule]] = {
     operator.attrgetter: _attribute_getter,
     operator.methodcaller: _method_caller,
 }
-"""Callable instances, by their class."""
+"""Metering rules for callable instances, by their class."""

@@ -1,6 +1,6 @@
-"""The meter of one call: decides what each operator and each callable does.
+"""The meter of one call: charges steps and journals changes for each operator and function.
 
-Anything that it does not know makes the call opaque, unless only scalars are handed to it.
+Passing a mutable value to unknown code makes the call *opaque*: its journal may be incomplete.
 """
 
 from __future__ import annotations
@@ -52,10 +52,10 @@ _MANAGER: Final = type(contextmanager(lambda: iter(()))())
 
 
 class Meter(Journal):
-    """The steps and the changes of one call. Instrumented code finds it in ``HERE.meter``.
+    """Counts the steps and journals the changes of one call; available as ``HERE.meter``.
 
     Args:
-        steps: how many the call may take.
+        steps: the budget of the call.
         is_replay: the call has run on this node before; it logs and prints nothing.
 
     Attributes:
@@ -78,7 +78,7 @@ class Meter(Journal):
     # ---- calls ---------------------------------------------------------------------------------
 
     def callee(self, function: Any) -> Any:
-        """What to call in place of ``function``."""
+        """Return ``function`` wrapped in its metering rule, or unchanged if it needs none."""
         kind = type(function)
         if kind is FunctionType:
             constants = function.__code__.co_consts
@@ -109,7 +109,7 @@ class Meter(Journal):
         return function if rule is free else partial(rule, self, function)
 
     def hooked(self, function: Any) -> Any:
-        """A callable for C code to call, such as a sort key."""
+        """Wrap a callback, such as a sort key, for metering; return non-callables unchanged."""
         return self.callee(function) if callable(function) else function
 
     def _unknown(self, receiver: Any) -> Rule:
@@ -132,7 +132,7 @@ class Meter(Journal):
         return library.for_generated(function) or self._unknown(function.__self__)
 
     def _for_other(self, function: Any) -> Any:
-        """Costs nothing itself: which kind of object a method is differs between versions."""
+        """Wrap a rarer kind of callable for metering; free, as method types vary by Python."""
         kind = type(function)
         if kind is MethodWrapperType or isinstance(function, BuiltinFunctionType):
             it = function.__self__
@@ -157,7 +157,7 @@ class Meter(Journal):
         return function if rule is free else partial(rule, self, function)
 
     def _special(self, it: Any, name: str) -> Any:
-        """The hooked method behind an operator; None if the class has none."""
+        """Return a special method such as ``__setitem__``, bound and metered; None if absent."""
         found = member(type(it), name)
         if found is MISSING or found is None:
             return None
@@ -165,7 +165,10 @@ class Meter(Journal):
 
     @contextmanager
     def apart(self, steps: int = STEPS_MAX) -> Iterator[Meter]:
-        """Run what happens on some nodes only with a meter of its own, up to its last step."""
+        """Run a block under a separate meter, and suppress that meter's ``OutOfSteps``.
+
+        This is for code that runs on some nodes only, such as logging and ``__del__``.
+        """
         HERE.meter = other = Meter(steps, self.is_replay)
         has_read_time = HERE.has_read_time
         try:
@@ -177,7 +180,7 @@ class Meter(Journal):
             HERE.meter, HERE.has_read_time = self, has_read_time
 
     def entered(self, manager: Any) -> Any:
-        """The operand of ``with``."""
+        """Hook for ``with``: mark the journal as incomplete if ``manager`` runs unmetered code."""
         kind = type(manager)
         if kind is _MANAGER:
             is_seen = is_instrumented(getattr(manager, "func", None))
@@ -186,13 +189,13 @@ class Meter(Journal):
         return manager if is_seen else self.opaque(manager)
 
     def entered_lazily(self, manager: Any) -> Any:
-        """The operand of a ``with`` around a ``yield``, which may be left after the call."""
+        """Hook for a ``with`` around a ``yield``: skip ``__exit__`` if the call has ended."""
         return _Guarded(self, self.entered(manager))
 
     # ---- subscripts ----------------------------------------------------------------------------
 
     def load(self, it: Any, key: Any) -> Any:
-        """``it[key]``"""
+        """Evaluate ``it[key]``; charge for a slice, and journal a key that a defaultdict adds."""
         kind = type(it)
         if kind is dict or (type(key) is int and (kind is list or kind is tuple or kind is str)):
             return it[key]
@@ -230,7 +233,7 @@ class Meter(Journal):
     # ---- operators -----------------------------------------------------------------------------
 
     def binary(self, name: str, left: Any, right: Any) -> Any:
-        """An operator, by its name in the syntax tree."""
+        """Apply and charge for a binary operator; ``name`` is its ``ast`` class, such as "Add"."""
         if type(left) is float or (
             type(left) is int
             and type(right) is int
@@ -243,7 +246,7 @@ class Meter(Journal):
         return self.made(_OPERATORS[name][0](left, right))
 
     def in_place(self, name: str, left: Any, right: Any) -> Any:
-        """An augmented assignment, without its store."""
+        """Apply and meter an operator such as ``+=``; the caller assigns the returned value."""
         if type(left) is int and type(right) is int and name in ("Add", "Sub"):
             left = left + right if name == "Add" else left - right
             return left if left.bit_length() < 512 else self.made(left)
@@ -262,14 +265,14 @@ class Meter(Journal):
         return self._special(left, special)(right)
 
     def contains(self, wanted: Any, items: Any) -> bool:
-        """``wanted in items``"""
+        """Evaluate ``wanted in items``, and charge for the search."""
         kind = type(items)
         if kind is not dict and kind is not set:
             items = readers.searched(self, items, wanted)
         return wanted in items
 
     def compared(self, value: Any) -> Any:
-        """Pay for the right side of a comparison."""
+        """Charge for a comparison by the length of its right operand; return that operand."""
         kind = type(value)
         if kind is not int and kind is not float and (kind is not str or len(value) >= 512):
             count = costs.length(value)
@@ -278,7 +281,7 @@ class Meter(Journal):
 
 
 class _Guarded:
-    """A context manager that is not left once its call is over."""
+    """Wraps a context manager to skip its ``__exit__`` once the metered call has ended."""
 
     def __init__(self, meter: Meter, manager: Any) -> None:
         self.meter, self.manager = meter, manager
@@ -294,13 +297,13 @@ class _Guarded:
 
 
 def _rebound(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> Any:
-    """A method that is bound to something other than a function, such as a cache."""
+    """Meter a bound method whose ``__func__`` is a wrapper, such as an ``lru_cache``."""
     return meter.callee(method.__func__)(method.__self__, *arguments, **named)
 
 
 @cached
 def methods_of(cls: type) -> dict[str, Rule]:
-    """The rules for the methods in C of an instance."""
+    """Return the metering rules for those methods of ``cls`` that are written in C, by name."""
     if cls in library.METHODS:
         return library.METHODS[cls]
     if issubclass(cls, type):
@@ -313,7 +316,7 @@ def methods_of(cls: type) -> dict[str, Rule]:
 
 @cached
 def maker_of(cls: type) -> tuple[Rule, int]:
-    """The rule for calling a class, and the price of an instance."""
+    """Return the metering rule for instantiating ``cls``, and the fixed cost in steps."""
     if cls in _FUNCTIONS:
         return _FUNCTIONS[cls], 0
     if typing.is_typeddict(cls):

@@ -1,4 +1,4 @@
-"""Rules for the callables that change built-in containers.
+"""Metering rules for the methods that modify built-in containers.
 
 Each leaves an inverse in the journal. Containers are read through their built-in class, since a
 subclass may override anything. An iterable of the user's may itself use the container, so it is
@@ -37,7 +37,10 @@ def _set_default(meter: Meter, method: Any, /, key: Any, default: Any = None) ->
 
 
 def _remove_key(meter: Meter, method: Any, /, key: Any, *more: Any, **named: Any) -> Any:
-    """For ``pop`` and ``del``. Only the last key can be put back in its place."""
+    """Meter and journal ``pop`` and ``del`` on a dict.
+
+    Reinserting a key restores the order only if it was the last; otherwise undo needs a backup.
+    """
     it, base = receiver(meter, method)
     old = dict.get(it, key, MISSING)
     if old is not MISSING and id(it) not in meter.kept:
@@ -94,7 +97,7 @@ def _update(meter: Meter, method: Any, /, *sources: Any, **named: Any) -> Any:
 
 
 def _count(meter: Meter, method: Any, source: Any = None, /, **named: Any) -> None:
-    """For ``Counter.update`` and ``Counter.subtract``."""
+    """Meter and journal ``Counter.update`` and ``Counter.subtract``."""
     it, _ = receiver(meter, method)
 
     def noted(keys: Any) -> Iterator[Any]:
@@ -180,7 +183,7 @@ def _each_member(change: Rule, name: str) -> Rule:
 
 
 def _mix(meter: Meter, method: Any, /, *sources: Any) -> None:
-    """For intersections and symmetric differences, which may take members from either side."""
+    """Meter and journal a set's ``intersection_update`` and ``symmetric_difference_update``."""
     it, _ = receiver(meter, method)
     others = [meter.walked(source, 3) for source in sources]
     others = [each if type(each) in (set, frozenset, dict) else list(each) for each in others]
@@ -191,12 +194,12 @@ def _mix(meter: Meter, method: Any, /, *sources: Any) -> None:
 
 
 def _in_place(name: str) -> Rule:
-    """An operator that is a method by another name."""
+    """Make the rule for an operator such as ``|=`` from that of the equivalent method ``name``."""
 
     def rule(meter: Meter, method: Any, other: Any, /) -> Any:
         it, base = receiver(meter, method)
         if base is set and not isinstance(other, (set, frozenset)):
-            return method(other)  # it declines
+            return method(other)  # returns NotImplemented
         if base is bytearray and not isinstance(other, (bytes, bytearray)):
             return meter.opaque(method)(other)
         METHODS[base][name](meter, getattr(base, name).__get__(it), other)
@@ -239,7 +242,7 @@ METHODS: Final[dict[type, dict[str, Rule]]] = {
         "__ixor__": _in_place("symmetric_difference_update"),
     },
 }
-"""Methods in C, by the built-in class of their receiver."""
+"""Metering rules for mutating methods written in C, by the built-in class of the receiver."""
 
 PYTHON_METHODS: Final[dict[Any, Rule]] = {
     Counter.update: _count,

@@ -1,4 +1,4 @@
-"""Finds the functions that a class can reach, and replaces their code with the rewritten one."""
+"""Finds the user's functions that a class can reach, and installs their instrumented code."""
 
 from __future__ import annotations
 
@@ -57,11 +57,11 @@ def instrument(cls: type, texts: Mapping[str, bytes], more: Iterable[type] = ())
 
     Args:
         cls: the replicated class.
-        texts: the contents of its own files, by ``co_filename``.
+        texts: the contents of the user's source files, by ``co_filename``.
         more: classes whose instances may be in its state or its arguments.
 
     Raises:
-        InvalidClass: a text is not what was imported. No function has changed.
+        InvalidClass: a file has changed since it was imported. No function was rewritten.
     """
     with _LOCK:
         search = _Search(texts)
@@ -73,7 +73,7 @@ def instrument(cls: type, texts: Mapping[str, bytes], more: Iterable[type] = ())
 
 
 class _Text:
-    """One file. Only the statements that hold a wanted function are rewritten."""
+    """One parsed source file, whose top-level statements are instrumented on demand."""
 
     def __init__(self, file: str, text: bytes) -> None:
         self.file = file
@@ -100,7 +100,7 @@ class _Text:
         return InvalidClass(f"{self.file} has changed since it was imported; restart ({detail})")
 
     def find(self, old: CodeType) -> tuple[Function, CodeType]:
-        """The syntax of a function, and its new code."""
+        """Return the syntax node and the instrumented code for a function's original code."""
         found = []
         for node, statement in self.functions.get((old.co_name, old.co_firstlineno), ()):
             new = self.codes(statement).get(mark_of(node))
@@ -134,7 +134,7 @@ _text: Final = functools.lru_cache(maxsize=32)(_Text)
 
 
 def _linked(code: CodeType, by_mark: dict[str, CodeType]) -> CodeType:
-    """Put ``HERE`` in the place of each mark, and last: that shows instrumented code."""
+    """Replace placeholder constants by ``HERE``, and append it to tag code as instrumented."""
     constants, mark = [], ""
     for value in code.co_consts:
         if isinstance(value, str) and value.startswith(MARK):
@@ -162,7 +162,7 @@ def _lies_in(code: CodeType, body: Any) -> bool:
 
 
 class _Search:
-    """Follows references. Names come from the syntax tree, which all versions of Python share."""
+    """Collects the reachable user functions. Reads syntax, as bytecode varies by Python."""
 
     def __init__(self, texts: Mapping[str, bytes]) -> None:
         self.texts = texts
@@ -235,7 +235,7 @@ class _Search:
                 )
 
     def of_hints(self, owner: Any, names: Mapping[str, Any]) -> Iterator[Any]:
-        """The classes in annotations: their instances arrive as arguments, or from the state."""
+        """Yield the classes in ``owner``'s annotations, whose methods a call may reach too."""
         try:
             hints = list(inspect.get_annotations(owner).values())
         except Exception:  # newer versions of Python evaluate them only now
@@ -251,7 +251,7 @@ class _Search:
                 yield hint
 
     def names_of(self, cls: type) -> Mapping[str, Any]:
-        """The globals of the class's module, if that is an own one; else nothing."""
+        """Return the globals of the module of ``cls`` if it is one of the user's; else empty."""
         for value in list(vars(cls).values()):
             is_own = type(value) is FunctionType and value.__code__.co_filename in self.texts
             if is_own and value.__globals__.get("__name__") == cls.__module__:
@@ -260,7 +260,7 @@ class _Search:
         return names if names.get("__file__") in self.texts else {}
 
     def is_own(self, cls: type) -> bool:
-        """Whether the class may come from the texts: it is not certain to come from elsewhere."""
+        """Whether ``cls`` may be defined in the user's source files; True when in doubt."""
         if cls.__flags__ & _IS_IMMUTABLE:
             return False
         module = sys.modules.get(cls.__module__)
@@ -270,7 +270,7 @@ class _Search:
 
 
 def _named(node: ast.AST, names: Mapping[str, Any]) -> Any:
-    """The value of a global, or of an attribute of any module: it may pass on an own function."""
+    """Resolve a syntax node that names a global or a module's attribute; else return None."""
     if isinstance(node, ast.Name):
         return names.get(node.id)
     if isinstance(node, ast.Attribute):

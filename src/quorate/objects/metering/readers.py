@@ -1,4 +1,4 @@
-"""Rules for built-in functions, operators and methods that change nothing."""
+"""Metering rules for the built-in functions and operators, and for read-only methods."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ OPERATORS: Final = {
 
 
 def operands(meter: Meter, name: str, left: Any, right: Any) -> None:
-    """Pay for an operator whose result may be much larger than its operands."""
+    """Charge in advance for a binary operator, whose result may be far larger than its input."""
     if name == "Pow":
         meter.charge(12 + costs.power(left, right))
     elif name == "LShift":
@@ -61,7 +61,7 @@ def operands(meter: Meter, name: str, left: Any, right: Any) -> None:
 
 
 def searched(meter: Meter, items: Any, wanted: Any) -> Any:
-    """Pay for ``wanted in items``."""
+    """Charge for ``wanted in items``; return the iterable to search."""
     base = family(type(items))
     if base in (list, tuple, deque, str, bytes, bytearray, VALUES):
         meter.charge(6 + costs.search(items, wanted))
@@ -73,7 +73,7 @@ def searched(meter: Meter, items: Any, wanted: Any) -> Any:
 
 
 def look_up(meter: Meter, it: Any, key: Any) -> Any:
-    """``dict.__getitem__``, which adds a missing key to a ``defaultdict``."""
+    """Evaluate ``it[key]`` for a dict, journalling the key that a ``defaultdict`` may add."""
     if dict.__contains__(it, key) or member(type(it), "__missing__") is not defaultdict.__missing__:
         return dict.__getitem__(it, key)
     return _add_missing(meter, it, key)
@@ -131,7 +131,7 @@ def _change_attribute(meter: Meter, function: Any, /, *arguments: Any) -> None:
 
 
 def _initialize(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> None:
-    """``__init__`` in C, which fills a container anew."""
+    """Meter a call of a built-in ``__init__``, which can refill a container unjournalled."""
     it = method.__self__
     meter.charge(10)
     if method.__objclass__ is not object and (arguments or named or costs.length(it) > 0):
@@ -184,14 +184,14 @@ def _zip(meter: Meter, _function: Any, /, *sources: Any, **named: Any) -> Any:
 
 
 def mapping(meter: Meter, function: Any, each: Any, /, *sources: Any, **named: Any) -> Any:
-    """Calls its first argument for each item of the others."""
+    """Meter a function such as ``map`` or ``filter``, which calls ``each`` for every item."""
     meter.charge(8)
     weight = 6 if isinstance(each, type) else 2
     return function(meter.hooked(each), *[meter.lazy(items, weight) for items in sources], **named)
 
 
 def _default_dict(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """The factory is hooked when it runs, since the state keeps it."""
+    """Meter ``defaultdict(...)``. The factory is not wrapped, since it is saved with the state."""
     meter.charge(8)
     return function(*arguments[:1], *[meter.walked(each, 1) for each in arguments[1:]], **named)
 
@@ -262,7 +262,7 @@ METHODS: Final[dict[Any, dict[str, Rule]]] = {
     **dict.fromkeys((set, frozenset, KEYS, ITEMS), _SET),
     **dict.fromkeys((dict, OrderedDict), _DICT),
 }
-"""Methods in C, by the built-in class of their receiver."""
+"""Metering rules for read-only methods written in C, by the built-in class of the receiver."""
 
 CLASS_METHODS: Final[dict[str, Rule]] = {
     "fromkeys": _from_keys,
@@ -310,4 +310,4 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
 }
 
 REVEALING: Final = frozenset((vars, globals, eval, exec))
-"""These read the frame of their caller, so they cannot be wrapped. They make a call opaque."""
+"""Built-ins that read their caller's frame. They cannot be wrapped, so they bypass the journal."""

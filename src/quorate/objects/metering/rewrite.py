@@ -6,11 +6,12 @@
         else:
             meter.left -= 12
             if meter.left < 0: meter.fail()
-            meter.attribute(self, "total").total = meter.made(self.total + meter.callee(size)(n))
+            total = meter.charge_result(self.total + meter.callee(size)(n))
+            meter.before_setattr(self, "total").total = total
 
-A block pays for all its syntax when it begins; hooks add what depends on values. ``HERE`` is a
-constant of the code object, and the added variables have names that no source can spell. The
-given tree is never changed.
+A block is charged for its syntax on entry; calls of the meter (*hooks*) add the costs that depend
+on values. ``HERE`` is a constant of the code object. Added variables begin with ``@``, so they
+cannot clash with the user's. The input tree is never modified.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ from quorate.objects.metering.syntax import (
 )
 
 MARK: Final = "\0quorate:"
-"""Begins the string constant that stands for ``HERE``; the function's position follows."""
+"""The prefix of the placeholder constant for ``HERE``; the function's line and column follow."""
 
 _PARTS: Final = 8
 """Syntax is weighed in eighths of a step. Step counts are replicated state; see costs.py."""
@@ -60,7 +61,7 @@ _HOOK_WEIGHT: Final = 14
 _UNCOUNTED: Final = frozenset(
     f"__{name}__" for name in ("hash", "eq", "ne", "lt", "le", "gt", "ge", "len", "bool")
 )
-"""Python calls these as often as its version and the hash seed have it."""
+"""Methods charged to the spare budget: how often they run varies by Python and hash seed."""
 
 _PAID_BEFORE: Final = (ast.Mult, ast.Pow, ast.LShift, ast.Mod, ast.FloorDiv)
 _DISPLAYS: Final = (ast.Constant, ast.Tuple, ast.List, ast.Set, ast.Dict)
@@ -74,12 +75,12 @@ def mark_of(function: Function) -> str:
 
 
 def rewritten(statement: ast.stmt) -> Any:
-    """A statement of a module, with all functions in it rewritten."""
+    """Return a copy of a top-level statement in which every function is instrumented."""
     return ast.fix_missing_locations(_Plain("", {}).visit(statement))
 
 
 class _Plain:
-    """Copies code as it is, except for the functions in it."""
+    """Copies a syntax tree without metering it, but instruments the functions defined in it."""
 
     def __init__(self, owner: str, done: dict[ast.AST, Any], *, is_function: bool = False) -> None:
         self.owner, self.done, self.is_function = owner, done, is_function
@@ -152,7 +153,7 @@ def _both_bodies(node: Function, owner: str, done: dict[ast.AST, Any]) -> Any:
 
 
 class _Metered(_Plain):
-    """Copies the code of one function with hooks, and adds up its weight."""
+    """Copies a function's body, inserting calls of the meter and summing the static cost."""
 
     def __init__(
         self, owner: str, done: dict[ast.AST, Any], meter: ast.expr, *, may_assign: bool
@@ -164,7 +165,7 @@ class _Metered(_Plain):
 
     @property
     def meter(self) -> ast.expr:
-        # Each use gets its own line.
+        # Copy the node, so that each use can have its own line number.
         return changed(self._meter) if type(self._meter) is ast.Name else copy.deepcopy(self._meter)
 
     def hook(self, name: str, *arguments: ast.expr) -> ast.Call:
@@ -193,7 +194,7 @@ class _Metered(_Plain):
         return [part for each in found for part in (each if isinstance(each, list) else [each])]
 
     def block(self, body: list[ast.stmt], least: int = 0) -> list[ast.stmt]:
-        """A block that pays for itself. A light branch is paid for by the block around it."""
+        """Instrument a block to charge its cost on entry; a cheap one is charged to its parent."""
         outer, self.weight = self.weight, least
         new = self.statements(body)
         weight, self.weight = self.weight, outer
@@ -207,7 +208,7 @@ class _Metered(_Plain):
         return [placed(pay, body[0]), placed(check, body[0]), *new]
 
     def weighed(self, node: Any) -> tuple[Any, int]:
-        """Rewrite what runs once in each turn of a loop; also return its weight."""
+        """Instrument a loop's condition or target; also return its cost per iteration."""
         outer, self.weight = self.weight, 0
         new = self.visit(node)
         weight, self.weight = self.weight, outer
@@ -367,7 +368,7 @@ class _Metered(_Plain):
             return self.hook("binary", ast.Constant(type(node.op).__name__), new.left, new.right)
         if not self.may_assign or not isinstance(node.op, (ast.Add, ast.Sub)):
             return self.hook("made", new)
-        # Faster than the hook. Whatever is this small in some version of Python costs nothing.
+        # Skip the slower hook for results so small that they cost no steps in any Python version.
         result = ast.NamedExpr(ast.Name("@made", ast.Store()), new)
         size = ast.Call(attribute(result, "__sizeof__"), [], [])
         self.weight -= 8
@@ -410,7 +411,7 @@ class _Metered(_Plain):
         return changed(node, value=placed(self.hook("delegated", self.visit(node.value)), node))
 
     def on_listcomp(self, node: Any) -> Any:
-        """Each ``for`` pays for what runs in its turns, up to the next ``for``."""
+        """Instrument a comprehension: each ``for`` clause is charged for its work per item."""
         outer, was_scan, could_assign = self.weight, self.is_scan, self.may_assign
         is_lazy = isinstance(node, ast.GeneratorExp)
         self.weight, self.is_scan = (

@@ -1,7 +1,7 @@
-"""The common kinds of rules.
+"""General-purpose metering rules.
 
-A rule stands in for a callable that is not instrumented. It takes the meter, the callable and its
-arguments. It pays, passes each callable argument through the meter, and makes the call.
+A *rule* wraps a callable that is not instrumented. It takes the meter, the callable and its
+arguments. It charges steps, wraps any callbacks for metering, and makes the call.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ Rule = Callable[..., Any]
 
 
 def free(_meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Takes constant time. The meter hands out the callable itself."""
+    """The metering rule for constant-time callables: no charge, so the meter skips the wrapper."""
     return function(*arguments, **named)
 
 
 def linear(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Takes time and memory in proportion to its receiver and its arguments."""
+    """Call ``function``, charging in proportion to the size of its receiver and arguments."""
     given = (getattr(function, "__self__", None), *arguments, *named.values())
     meter.charge(14 + sum(map(costs.size, given)))
     return function(*arguments, **named)
 
 
 def foreign(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Unknown. It cannot reach the state through scalars."""
+    """Meter a function without a rule; a mutable argument marks the journal as incomplete."""
     if not all(map(is_scalar, (*arguments, *named.values()))):
         meter.is_opaque = True
     meter.charge(18)
@@ -42,7 +42,7 @@ def foreign(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> An
 
 
 def unbound(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """A method that was taken from its class, such as ``object.__setattr__``."""
+    """Meter an unbound method, such as ``object.__setattr__``, by binding it first."""
     if not arguments or arguments[0] is None or function.__name__ == "__new__":
         return function(*arguments, **named)
     meter.charge(8)
@@ -50,7 +50,7 @@ def unbound(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> An
 
 
 def priced(price: Callable[..., int]) -> Rule:
-    """A rule from a function of the arguments; for a method, the receiver comes first."""
+    """Make a metering rule that charges ``price(*arguments)``; a method's receiver comes first."""
 
     def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
         it = getattr(function, "__self__", None)
@@ -58,7 +58,7 @@ def priced(price: Callable[..., int]) -> Rule:
         try:
             steps = price(*given, **named)
         except (TypeError, ValueError, AttributeError):
-            steps = 0  # the call itself says what is wrong
+            steps = 0  # let the call itself raise the error
         meter.charge(14 + max(0, steps))
         return function(*arguments, **named)
 
@@ -66,7 +66,7 @@ def priced(price: Callable[..., int]) -> Rule:
 
 
 def walking(weight: int, steps: int = 8) -> Rule:
-    """Takes its iterable arguments to their ends, with ``weight`` more steps for each item."""
+    """Make a metering rule for a function that exhausts iterables; ``weight`` is added per item."""
 
     def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
         meter.charge(steps)
@@ -79,7 +79,7 @@ def walking(weight: int, steps: int = 8) -> Rule:
 
 
 def showing(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Turns its arguments into text."""
+    """Meter a function that converts its arguments to text, such as ``str`` or ``repr``."""
     meter.charge(5)
     for each in arguments or (getattr(function, "__self__", None),):
         meter.shown(each)
@@ -89,5 +89,5 @@ def showing(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> An
 
 
 def named_rules(rule: Rule, names: str) -> dict[str, Rule]:
-    """One rule for several methods."""
+    """Map each of the space-separated method names to ``rule``."""
     return dict.fromkeys(names.split(), rule)

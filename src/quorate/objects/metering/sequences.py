@@ -1,4 +1,4 @@
-"""Rules for changing lists, deques and bytearrays; see mutators.py."""
+"""Metering rules for the methods that modify lists, deques and bytearrays; see mutators.py."""
 
 from __future__ import annotations
 
@@ -19,19 +19,19 @@ if TYPE_CHECKING:
 
 
 def receiver(meter: Meter, method: Any) -> tuple[Any, Any]:
-    """Pay for a change; return the container and its built-in class."""
+    """Charge the base cost of a mutating method; return its container and the built-in class."""
     meter.charge(12)
     it = method.__self__
     return it, family(type(it))
 
 
 def gained(meter: Meter, it: Any, values: Any) -> None:
-    """Note that values were put into a container."""
+    """Record the values added to a container, so that their types and size get checked."""
     meter.touched.append((it, () if isinstance(it, bytearray) else tuple(values)))
 
 
 def _moved(meter: Meter, it: Any, at: int) -> int:
-    """Pay for closing or opening a gap; return the position, counted from the start."""
+    """Charge for shifting items to insert or delete at ``at``; return the normalized index."""
     count = costs.length(it)
     at = max(0, at + count) if at < 0 else min(at, count)
     meter.charge(min(at, count - at) >> 4 if isinstance(it, deque) else count - at >> 7)
@@ -162,7 +162,7 @@ def _repeat(meter: Meter, method: Any, count: Any, /) -> Any:
 
 
 def rearrange(meter: Meter, method: Any, /) -> None:
-    """For ``clear`` and ``reverse``."""
+    """Meter ``clear`` and ``reverse``, backing up the container for undo."""
     it, _ = receiver(meter, method)
     meter.keep(meter.made(it))
     method()
@@ -176,7 +176,7 @@ def _sort(meter: Meter, method: Any, /, *, key: Any = None, reverse: Any = False
 
 
 def _on_list(change: Rule) -> Rule:
-    """A function of the library may call any method of an argument that is not a plain list."""
+    """Apply the rule ``change`` to exact lists only; other types mark the journal incomplete."""
 
     def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
         meter.charge(12)

@@ -20,14 +20,14 @@ _LITERAL: Final[dict[type, Any]] = {
 
 
 def changed(node: N, **fields: Any) -> N:
-    """A shallow copy with other fields."""
+    """Return a shallow copy of a syntax node with the given fields replaced."""
     new = ast.AST.__new__(type(node))  # five times as fast as ``copy.copy``
     vars(new).update(vars(node), **fields)
     return new
 
 
 def placed(new: Any, old: Any) -> Any:
-    """Give new nodes a place in the source."""
+    """Copy the source position of ``old`` to ``new`` and its children, where they have none."""
     if not hasattr(new, "lineno"):
         if "lineno" in new._attributes:  # noqa: SLF001 - documented by ast
             ast.copy_location(new, old)
@@ -37,32 +37,32 @@ def placed(new: Any, old: Any) -> Any:
 
 
 def variable(name: str) -> ast.Name:
-    """``name``"""
+    """Build the syntax node that reads the variable ``name``."""
     return ast.Name(name, ast.Load())
 
 
 def attribute(value: ast.expr, name: str) -> ast.Attribute:
-    """``value.name``"""
+    """Build the syntax node for ``value.name``."""
     return ast.Attribute(value, name, ast.Load())
 
 
 def assignment(name: str, value: ast.expr) -> ast.Assign:
-    """``name = value``"""
+    """Build the syntax node for ``name = value``."""
     return ast.Assign([ast.Name(name, ast.Store())], value)
 
 
 def deletion(name: str) -> ast.Delete:
-    """``del name``"""
+    """Build the syntax node for ``del name``."""
     return ast.Delete([ast.Name(name, ast.Del())])
 
 
 def is_none(value: ast.expr) -> ast.Compare:
-    """``value is None``"""
+    """Build the syntax node for ``value is None``."""
     return ast.Compare(value, [ast.Is()], [ast.Constant(None)])
 
 
 def in_scope(nodes: list[Any]) -> Iterator[ast.AST]:
-    """The nodes and their parts, without what is inside functions and classes."""
+    """Yield the nodes and their descendants, without entering nested functions and classes."""
     for node in nodes:
         yield node
         if not isinstance(node, Function | ast.ClassDef):
@@ -70,7 +70,7 @@ def in_scope(nodes: list[Any]) -> Iterator[ast.AST]:
 
 
 def has(nodes: list[Any], *kinds: type) -> bool:
-    """Whether there is such a node in the scope."""
+    """Whether ``nodes`` contain one of these node types, outside nested functions and classes."""
     return any(isinstance(node, kinds) for node in in_scope(nodes))
 
 

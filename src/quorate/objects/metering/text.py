@@ -1,4 +1,4 @@
-"""Rules for making and reading ``str``, ``bytes`` and ``bytearray``."""
+"""Metering rules for creating and reading ``str``, ``bytes`` and ``bytearray``."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _join(meter: Meter, method: Any, items: Any, /) -> Any:
 
 
 def _format(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> Any:
-    """For ``str.format`` and ``str.format_map``."""
+    """Meter ``str.format`` and ``str.format_map`` by the size and width of each field."""
     is_map = method.__name__ == "format_map"
     meter.charge(15 + (len(method.__self__) >> 4))
     given: Any = arguments[0] if is_map and arguments else named

@@ -1,17 +1,17 @@
 """The values in replicated objects: their exact encoding, their check, and their conversion.
 
-layout      the entry points
-format      the bytes of a state; ``writer`` and ``reader`` make and read them
-leaves      immutable values of the standard library
-keys        the order of sets, and keys whose hash can change
-factories   the factories of defaultdicts
-records     the user's classes; ``syntax`` reads their source
-specs       annotations, in the form in which they are checked
-tracker     checks annotations, and afterwards each change
-shown       the plain msgpack that ``get`` returns; ``given`` reads it for ``set``
-defaults    completes an instance that lacks attributes
-conversion  fits a stored state to other code; ``lineage`` decides whether ``upgrade`` runs
-sides       keeps the fields of another text of the class, for actors
+layout          the entry points
+format          the encoding of a state; ``writer`` encodes and ``reader`` decodes it
+leaves          immutable values of the standard library
+keys            the order of sets, and keys whose hash can change
+factories       the factories of defaultdicts
+records         the user's classes; ``syntax`` reads their source
+specs           annotations, in the form in which they are checked
+tracker         checks a state against its annotations, then each change incrementally
+plain_encoder   the plain msgpack that ``get`` returns; ``plain_decoder`` reads it for ``set``
+defaults        completes an instance that lacks attributes
+conversion      migrates a stored state to other code; ``lineage`` decides whether ``upgrade`` runs
+unknown_fields  preserves the fields that only another version of an actor's class has
 """
 
 from quorate.objects.values.format import Unfit

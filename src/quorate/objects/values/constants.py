@@ -1,8 +1,8 @@
-"""The values that the own files hold: globals, class attributes and defaults, at any depth.
+"""Finds the values that the user's modules hold in globals, class attributes and defaults.
 
-A running node has the very value in its state after ``self.plan = FREE``, and a node that has
-loaded the state must not differ from it. So an immutable instance is stored with a *label*, and
-comes back as itself; a state with any other such value is copied before the next call.
+After ``self.plan = FREE``, the state shares an object with the module, and a node that loads the
+saved state must behave the same. So an immutable instance is stored with a *label*, and decodes to
+that same object. A state that shares any other such value is copied before the next call.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Parts = Iterable[tuple[str, Any]]
 
 
 def collect(catalog: Catalog) -> None:
-    """Give a complete catalog its constants. Call it before any command can have run."""
+    """Add the user's module-level values to a catalog. Call it before any command has run."""
     finder = _Finder(catalog)
     libraries = {it.__module__ for it in catalog.by_class if not is_standard(it)}
     others = [sys.modules.get(name) for name in sorted(libraries - catalog.stems.keys())]
@@ -39,12 +39,12 @@ def collect(catalog: Catalog) -> None:
 
 
 def collect_loggers(catalog: Catalog, value: Any) -> None:
-    """Add the loggers in a value to those that clients may name."""
+    """Allow clients to refer by name to the loggers that ``value`` contains."""
     _Finder(catalog, wants_loggers=True).walk([("", value)])
 
 
 def _named(namespace: Any) -> Parts:
-    """Without what Python keeps there, which depends on its version."""
+    """List a namespace's items, omitting ``_x_`` and ``__x__`` data, which varies by Python."""
     return [
         (name, it)
         for name, it in list(namespace.items())
@@ -53,7 +53,7 @@ def _named(namespace: Any) -> Parts:
 
 
 class _Finder:
-    """A label is a hash of the first way to a value, in the order of the source."""
+    """Walks module-level values, and labels each constant with a hash of its first path."""
 
     def __init__(self, catalog: Catalog, *, wants_loggers: bool = False) -> None:
         self._catalog, self._wants_loggers = catalog, wants_loggers
@@ -142,7 +142,7 @@ class _Finder:
         return self._verdicts[id(it)]
 
     def _is_frozen(self, record: Record) -> bool:
-        """Whether instances keep their attributes, or are sentinels that never get any."""
+        """Whether a class is frozen, or its instances are sentinels that never get attributes."""
         cls, catalog = record.cls, self._catalog
         if record.kind == f.NAMED_TUPLE:
             return True
@@ -169,7 +169,7 @@ def _numbered(values: Iterable[Any], prefix: str = "") -> Parts:
 
 
 def _step(key: Any, at: int) -> str:
-    """A key outlasts more edits than a position."""
+    """Name a dict entry in a path: by key if possible, as edits are likely to shift positions."""
     if issubclass(type(key), Enum):
         return f"[{key._name_}]"
     is_plain = type(key) is str or (type(key) is int and key in f.INTS)

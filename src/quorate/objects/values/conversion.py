@@ -1,4 +1,4 @@
-"""Fits a state that other code has stored to the present classes. Nothing is lost in silence."""
+"""Migrates a state saved by other code to the current classes; never drops data silently."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Change(IntEnum):
 
 
 class Lost(Unfit):
-    """The present code has no place for something. The text names it in full."""
+    """A conversion would discard a stored field, class or enum member that the new code lacks."""
 
     def __init__(self, what: str) -> None:
         super().__init__(f"{what} would be lost; {_ADVICE}, or name it in @quorate.drops")
@@ -45,19 +45,19 @@ class Lost(Unfit):
 
 
 class _Dropped(Exception):
-    """A value whose class or member is named in ``@drops``: its field or item goes with it."""
+    """A value's class or enum member is in ``@drops``; the field or item holding it is omitted."""
 
 
 class Converter:
-    """Copies one state. Its instances may be views, or of the previous or the present classes.
+    """Deep-copies one state, turning ``View`` objects and old instances into current classes.
 
     Args:
         catalog: the present classes.
-        facts: of the stored shape and of the present one; None if the stored one is forgotten.
+        field_info: for the stored shape (None if no longer known) and for the current shape.
         orders: by id, the members of each stored set in their stored order.
         previous: the classes of the version that ``@upgrades`` names.
-        is_lenient: for ``upgrade``. Converts no value, and leaves as a view what does not fit.
-        drops_fields: for a result. Leaves out the fields that the present classes lack.
+        is_lenient: prepare the input of ``upgrade``: coerce nothing, and keep mismatches as views.
+        drops_fields: omit the fields that the current classes lack; used for methods' results.
     """
 
     def __init__(
@@ -79,10 +79,10 @@ class Converter:
         self._depth = 0
 
     def root(self, old: Any, spec: Spec, place: str, *aliases: Any) -> Any:
-        """The new object. References to one of ``aliases`` become references to it.
+        """Convert a whole object. References to any of ``aliases`` will point to the new object.
 
         Raises:
-            Unfit: something would be lost, or has no value.
+            Unfit: data would be lost, or a field has neither a value nor a default.
         """
         name, state = self._stored(old)
         # The facts of a shape list the class of the object first, whatever its name was.
@@ -97,7 +97,7 @@ class Converter:
             raise Unfit(f"needs a value in place of {error}; {_ADVICE}", place) from None
 
     def value(self, old: Any, spec: Spec) -> Any:
-        """An argument or a result."""
+        """Convert an argument or a result from other code to the annotation ``spec``."""
         return self._fit(old, spec, ABSENT, Change.PERHAPS)
 
     def check_unread(self, old: View, read: Collection[str], new: Any) -> None:
@@ -118,7 +118,7 @@ class Converter:
                 )
 
     def _stored(self, value: Any) -> tuple[str, dict[str, Any]]:
-        """The class's name and the attributes of a view or an instance."""
+        """Return the class name and the attributes of a ``View`` or an instance."""
         if type(value) is View:
             return value.__quorate_form__[1], vars(value)
         record = self._record_of(value)
@@ -133,7 +133,7 @@ class Converter:
         return self._catalog.by_name.get(name) or self._catalog.by_name.get(name.partition("#")[0])
 
     def _successor(self, value: Any, name: str) -> Record | None:
-        """The present class of a value. The files may still have ``AccountV1`` beside it."""
+        """Return the class to convert a value to, such as ``Account`` for an ``AccountV1``."""
         record = self._catalog.by_class.get(type(value))
         is_older = self._previous is not None and type(value) in self._previous.by_class
         return self._named(name) or record if is_older else record or self._named(name)
@@ -289,7 +289,7 @@ class Converter:
     # ---- containers ----------------------------------------------------------------------------
 
     def _all(self, items: Collection[Any], spec: Spec, model: Any, change: Change) -> list[Any]:
-        """The new items; ABSENT for those that are dropped."""
+        """Convert each item; an item that ``@drops`` discards becomes ABSENT."""
         kinds = set(map(type, items))
         if kinds <= SCALARS and (not change or spec.is_any or kinds <= set(spec.atoms)):
             return list(items)

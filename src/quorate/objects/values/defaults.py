@@ -1,4 +1,4 @@
-"""Gives an instance the attributes that a stored or given state lacks."""
+"""Fills in defaults for the attributes that a stored or client-supplied state lacks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.objects.values.records import Catalog, Record
 
 
 def needed(record: Record, catalog: Catalog) -> set[str]:
-    """The attributes that nothing but a stored value can give."""
+    """Return the attributes of a class that have no default, so a state must supply them."""
     if record.is_plain:
         if _takes_nothing(record.cls):
             return set()

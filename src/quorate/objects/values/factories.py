@@ -1,4 +1,4 @@
-"""The factories of defaultdicts. A type is stored by name, and a function by what it builds."""
+"""Encodes the factories of defaultdicts: a type by name, a function by the value it returns."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _INERT: Final = (
 
 
 class Template:
-    """Stands for a function that builds a constant; each call gives a new copy."""
+    """A defaultdict factory that replaces a lambda: each call decodes a copy of its result."""
 
     __slots__ = ("_read", "data")
 
@@ -51,7 +51,7 @@ class Template:
 
 
 def is_constant(thing: Any, catalog: Catalog, level: int = 0) -> bool:
-    """Whether this is an immutable value, or a callable whose result only its arguments change."""
+    """Whether ``thing`` is provably an immutable value or a pure callable."""
     kind = type(thing)
     if level > _LEVELS_MAX:
         return False
@@ -81,9 +81,9 @@ def is_constant(thing: Any, catalog: Catalog, level: int = 0) -> bool:
 
 
 def models_of(record: Record, catalog: Catalog) -> dict[str, Any]:
-    """The defaults that are certainly constants, by attribute. Do not change them.
+    """Return a class's provably constant default values, by attribute. Do not modify them.
 
-    No other default is run: it could read the clock, or never end.
+    Other default factories are not run: they could read the clock, or never return.
     """
     if record not in catalog.models:
         makers = {k: it for k, it in record.factories.items() if is_constant(it, catalog)}
@@ -98,7 +98,7 @@ def models_of(record: Record, catalog: Catalog) -> dict[str, Any]:
 
 
 def model_below(mapping: Any) -> Any:
-    """What the factory of a defaultdict that can be saved says about its values; else ABSENT."""
+    """Return a sample value from a defaultdict's factory, as a hint of its type; else ABSENT."""
     factory = getattr(mapping, "default_factory", None)
     if factory is None or (isinstance(factory, type) and factory not in MAPPINGS):
         return ABSENT
@@ -106,7 +106,7 @@ def model_below(mapping: Any) -> Any:
 
 
 def _constant_attributes(record: Record, catalog: Catalog) -> dict[str, Any]:
-    """A function for each ``self.name = constant`` in ``__init__``."""
+    """Return, by attribute, a factory for each ``self.name = constant`` in ``__init__``."""
     found: dict[str, Any] = {}
     for base in reversed(record.cls.__mro__):
         function = vars(base).get("__init__")
@@ -135,7 +135,7 @@ def _is_inert(function: Any, catalog: Catalog, level: int) -> bool:
 
 
 class _Inert:
-    """Decides whether code only puts constants together."""
+    """Checks from its syntax that a function only builds a small value from constants."""
 
     def __init__(self, namespace: dict[str, Any], catalog: Catalog, level: int) -> None:
         self._namespace, self._catalog, self._level = namespace, catalog, level
@@ -149,7 +149,7 @@ class _Inert:
         defaults = [*node.args.defaults, *filter(None, node.args.kw_defaults)]
         if not all(map(self._node, [*body, *defaults])):
             return False
-        # The function is run without a limit on its work.
+        # The function will run unmetered, so bound repetitions such as ``[0] * n``.
         names = {getattr(it, "id", type(it).__name__) for it in ast.walk(node)}
         repeats = names & {"Mult", "range", "bytes", "bytearray"}
         return not repeats or math.prod(self._numbers) <= _REPEATS_MAX

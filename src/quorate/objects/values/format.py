@@ -1,6 +1,6 @@
 """The encoding of a state, which describes itself and depends on no annotation.
 
-A *base* is a msgpack map of the object's attributes. Inside it:
+A *base* (a saved state) is a msgpack map of the object's attributes. Inside it:
 
     None, bool, int, float, str, bytes    themselves
     a dict with only such keys            a map
@@ -31,7 +31,7 @@ DEPTH_MAX: Final = 64
 
 INTS: Final = range(-(2**63), 2**64)
 UNENCODABLE: Final = (OverflowError, UnicodeError)
-"""What ``encode`` raises for other ints, and for lone surrogates."""
+"""What ``encode`` raises for ints outside ``INTS``, and for strings with lone surrogates."""
 
 SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
 MAPPINGS: Final = frozenset({dict, defaultdict, Counter, OrderedDict})
@@ -59,17 +59,19 @@ RECORD, NAMED_TUPLE, MEMBER = range(3)
 
 FORMS: Final = 0
 UNTYPED: Final = 1
-"""This key marks the base of a plain class if it has values that such a class shows otherwise."""
+"""This key marks a saved non-dataclass whose tuples and sets ``get`` sends as extensions."""
 
 TOO_DEEP: Final = f"is nested too deeply: more than {DEPTH_MAX} levels"
 MISFIT: Final = "has a value that does not fit its annotation"
 
 
 class Unfit(Exception):
-    """A value cannot be held. The text is for the caller, and the same on every node.
+    """A value cannot be encoded or decoded, violates its annotation, or is too large.
+
+    The message is sent to the caller, and must be the same on every node.
 
     Attributes:
-        place: such as ``Stock.left[]``.
+        place: the path of the value, such as ``Stock.left[]``.
         size_bytes: if the size is the reason, at least how large the encoding is; else 0.
     """
 
@@ -81,19 +83,19 @@ class Unfit(Exception):
         return f"{self.place} {self.reason}".strip()
 
     def under(self, step: str) -> Unfit:
-        """Put a step before the place. A size has no place but the whole."""
+        """Prepend ``step``, such as ``.left``, to the error's path, except for size errors."""
         if not self.size_bytes:
             self.place = step + self.place
         return self
 
 
 def too_large(size_bytes: int, size_max: int, place: str) -> Unfit:
-    """The refusal of a size."""
+    """Return the error for a value whose encoding exceeds ``size_max``."""
     return Unfit(f"would be larger than {size_max:,} bytes", place, size_bytes)
 
 
 def parsed(data: bytes, place: str) -> Any:
-    """Decode msgpack of any origin."""
+    """Decode untrusted msgpack; if it is invalid, raise ``Unfit`` naming ``place``."""
     try:
         return decode(data)
     except RecursionError:

@@ -1,6 +1,6 @@
-"""Builds a state from the plain msgpack of ``shown.py``, for ``set``.
+"""Builds an object's state from the plain msgpack that a client writes with ``set``.
 
-What the annotations do not explain is kept as it is given, and left to the check of ``save``.
+The format is in ``plain_encoder.py``. Mismatched values pass through, for ``save`` to refuse.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _LOGGERS: Final = {"Logger": logging.Logger, "RootLogger": logging.Logger}
 
 
 def atom(kind: type, data: Any, catalog: Catalog) -> Any:
-    """Inverse of ``shown.natural``; ABSENT if the data is no such value."""
+    """Decode plain data as a non-container type such as UUID; ABSENT if it is not valid."""
     if issubclass(kind, logging.Logger) and type(data) is str:
         stem, dot, rest = data.partition(".")
         return catalog.loggers.get(catalog.logger_name(dot + rest, stem), ABSENT)
@@ -55,7 +55,7 @@ def atom(kind: type, data: Any, catalog: Catalog) -> Any:
 
 
 def annotated_atom(data: Any, spec: Spec, catalog: Catalog) -> Any:
-    """The value of an annotated type that plain data stands for; else the data."""
+    """Convert plain data to a non-container type that ``spec`` allows; else return it as is."""
     kind = type(data)
     if kind in spec.atoms or any(type(it) is kind and it == data for it in spec.literals):
         return data
@@ -69,7 +69,7 @@ def annotated_atom(data: Any, spec: Spec, catalog: Catalog) -> Any:
 
 
 def new_mapping(spec: Spec, model: Any) -> Any:
-    """An empty mapping of the kind that a place has by its default or its annotation."""
+    """Return an empty mapping of the type that a field's default or annotation implies."""
     kind = type(model) if type(model) in f.MAPPINGS - {dict} else spec.mapping or dict
     if kind is not defaultdict:
         return kind()
@@ -82,7 +82,7 @@ def new_mapping(spec: Spec, model: Any) -> Any:
 
 
 class Given:
-    """Builds one state."""
+    """Builds one typed value from parsed plain msgpack, guided by annotations and defaults."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -90,7 +90,7 @@ class Given:
         self._refuses_ties = False
 
     def root(self, data: Any, record: Record, spec: Spec, place: str) -> Any:
-        """The object for a parsed map. Raises Unfit."""
+        """Build a whole replicated object from a parsed map of its fields. Raises Unfit."""
         if type(data) is not dict:
             raise Unfit("must be given as a map of its fields", place)
         try:
@@ -101,7 +101,7 @@ class Given:
             raise Unfit("cannot be built from these values", place) from error
 
     def value(self, data: Any, spec: Spec) -> Any:
-        """An argument or a result. Unlike ``shown``, its sender says nothing about ties."""
+        """Build an argument or a result; refuse a map that matches several classes of a union."""
         self._refuses_ties = True
         return self._value(data, spec)
 

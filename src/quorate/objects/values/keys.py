@@ -1,4 +1,4 @@
-"""Keys of dicts and members of sets: their order, and whether their hashes can be trusted."""
+"""Sorts set members deterministically, and detects dict keys whose hashes can change."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _FLAT: Final = frozenset({*SCALARS, *LEAVES})
 
 
 class Signature(NamedTuple):
-    """Bytes to sort a member by, whether they are all that comparisons can see, and its levels."""
+    """A set member's sort key, whether that covers all that ``==`` compares, and its depth."""
 
     data: bytes
     is_whole: bool
@@ -31,11 +31,11 @@ class Signature(NamedTuple):
 
 
 class Keys:
-    """Checks the keys in one value.
+    """Checks the dict keys and set members that occur while one value is encoded.
 
     Attributes:
         has_records: a key contains an instance that is not an enum member or a tuple.
-        is_delicate: a key is compared by more than immutable contents.
+        has_unstable: the hash or equality of some key depends on more than immutable contents.
     """
 
     def __init__(self, catalog: Catalog, size_max: int) -> None:
@@ -45,7 +45,7 @@ class Keys:
         self.has_records = self.is_delicate = False
 
     def note(self, keys: Collection[Any]) -> None:
-        """Look at keys of a dict."""
+        """Update ``has_records`` and ``has_unstable`` for the keys of a dict."""
         kinds = set(map(type, keys))
         if kinds == {tuple} and sum(map(len, keys)) <= self._size_max:
             kinds = set(map(type, chain.from_iterable(keys)))
@@ -53,7 +53,7 @@ class Keys:
             self.note_members(key for key in keys if not is_by_identity(type(key)))
 
     def note_members(self, members: Iterable[Any]) -> None:
-        """Look at members of a set."""
+        """Update ``has_records`` and ``has_unstable`` for the members of a set."""
         for each in members:
             self.is_delicate |= not self._signature(each, 0).is_whole
 
@@ -84,7 +84,7 @@ class Keys:
         return list(map(itemgetter(3), signed))
 
     def _signature(self, value: Any, depth: int) -> Signature:
-        """Never raises for a type: which member comes first in a set differs by node."""
+        """Return a sort key. Accepts any type, or the first error would depend on set order."""
         kind: Any = type(value)
         if kind in _FLAT:
             return self._flat(value)
@@ -129,12 +129,12 @@ def is_by_identity(kind: Any) -> bool:
 
 
 def check_spread(keys: Collection[Any]) -> None:
-    """Refuse a client's keys if putting them into a set would take quadratic time."""
+    """Guard against hash flooding: raise ``Unfit`` if too many keys have the same hash."""
     if len(keys) <= EQUAL_HASHES_MAX or SCALARS.issuperset(map(type, keys)):
-        return  # few scalars have one hash, or their hashes are secret
+        return  # few numbers share a hash, and the hashes of strings are randomized
     try:
         hashes = list(map(hash, keys))
-    except TypeError:  # the set will refuse it too, but only when it comes to it
+    except TypeError:  # refuse now: a set would do the slow inserts before it fails
         raise Unfit(f.MISFIT) from None
     crowded: dict[int, list[Any]] = {
         each: [] for each, count in Counter(hashes).items() if count > EQUAL_HASHES_MAX
@@ -147,7 +147,10 @@ def check_spread(keys: Collection[Any]) -> None:
 
 
 def _check_hashes(container: Any) -> None:
-    """``set`` of a dict or a set takes the stored hashes; ``set`` of an iterator computes them."""
+    """Raise ``Unfit`` if the hash of a key of a dict or set has changed since its insertion.
+
+    ``set(container)`` reuses the stored hashes, whereas ``set(iter(container))`` computes them.
+    """
     try:
         stored = set(container)
         is_intact = len(stored) == len(container) and set(iter(container)) == stored

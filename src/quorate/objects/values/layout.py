@@ -1,4 +1,4 @@
-"""The entry points: all that is done with the state of a class, or with an argument."""
+"""The package's entry points: ``Layout`` for objects' states, ``Packer`` for single values."""
 
 from __future__ import annotations
 
@@ -32,25 +32,26 @@ from quorate.objects.values.tracker import Seat, Tracker
 from quorate.objects.values.writer import Writer
 
 _BYTES_MAX: Final = 1 << 24
-"""Bounds the work where the caller gives no limit."""
+"""The size limit for an encoding when the caller specifies none."""
 
 
 class Layout:
-    """The state of one class. It does not change, and may be shared by threads.
+    """Saves, loads and converts the states of one class. Immutable, so threads may share it.
 
     Args:
         cls: the class.
         name: its name in messages.
-        modules: its own files. Other classes are held only if an annotation names them.
+        modules: the user's modules. A class from elsewhere is allowed only if an annotation names
+            it.
         previous: the layout of the class that it ``@upgrades``.
         hides_private: its state is only the declared fields that do not begin with ``_``.
 
     Attributes:
-        shape: 63 bits of the declared version, and the fields and annotations at every depth.
+        shape: a 63-bit hash of the declared version and of all nested fields and annotations.
         records: the classes whose instances may be in the state, without enums.
 
     Raises:
-        InvalidClass: an annotation can never be held.
+        InvalidClass: an annotation names a type that cannot be encoded.
     """
 
     def __init__(
@@ -90,7 +91,7 @@ class Layout:
         return [record.name, record.kind, names, record.fields, kinds]
 
     def _has_only_scalars(self, state: dict[Any, Any]) -> bool:
-        """Whether these attributes are a base as they are."""
+        """Whether all attributes are valid scalars, so that ``state`` can be encoded directly."""
         if self.record.is_plain:
             return all(type(k) is str and type(it) in SCALARS for k, it in state.items())
         if tuple(state) != self.record.fields:
@@ -102,12 +103,13 @@ class Layout:
         return True
 
     def save(self, it: Any, size_max: int) -> tuple[bytes, Tracker]:
-        """Encode a state exactly, with the same bytes on every node.
+        """Encode a state losslessly and deterministically; also return a tracker for its changes.
 
         A defaultdict's lambda is replaced by the template that ``load`` would give it.
 
         Raises:
-            Unfit: it would not come back as it is, breaks an annotation, or is too large.
+            Unfit: the state would not survive a round trip, violates an annotation, or is too
+                large.
         """
         if type(it) is not self.cls:
             raise Unfit("has become an instance of another class", self.name)
@@ -116,7 +118,7 @@ class Layout:
                 if len(base := encode(state)) <= size_max:
                     return base, Tracker(self.catalog, it, self._seat)
             except f.UNENCODABLE:
-                pass  # the writer names the place
+                pass  # the writer below reports which field is at fault
         writer = Writer(self.catalog, size_max)
         base = writer.base(it, self.record, self.name)
         tracker = Tracker(self.catalog, it)
@@ -126,7 +128,7 @@ class Layout:
         return base, tracker
 
     def flat_base(self, it: Any) -> bytes:
-        """What ``save`` gives for a dataclass of scalars, without a tracker; else empty."""
+        """Fast path of ``save``: encode a dataclass of scalars; ``b""`` for any other state."""
         try:
             state = self.record.state(it)
             return encode(state) if type(it) is self.cls and self._has_only_scalars(state) else b""
@@ -134,7 +136,7 @@ class Layout:
             return b""
 
     def _check_keys(self, base: bytes) -> None:
-        """Only a trial shows whether the user's own ``__hash__`` works while a state is read."""
+        """Decode and re-encode a state, to verify that keys with a custom ``__hash__`` survive."""
         try:
             again = Reader(self.catalog).base(f.decode(base), self.record, self.name)
             if Writer(self.catalog, len(base)).base(again, self.record, self.name) == base:
@@ -144,10 +146,10 @@ class Layout:
         raise Unfit("has keys that would not come back; use frozen dataclasses", self.name)
 
     def load(self, base: bytes) -> tuple[Any, Tracker]:
-        """A new object for a base of this shape. No constructor runs.
+        """Decode what ``save`` encoded into a new object and its tracker. No constructor runs.
 
         Raises:
-            Unfit: this code cannot hold the state.
+            Unfit: the state does not match this version of the class.
         """
         tree = f.parsed(base, self.name)
         if self._is_flat and type(tree) is dict and self._has_only_scalars(tree):
@@ -163,18 +165,18 @@ class Layout:
         return it, tracker
 
     def allow_loggers(self, it: Any) -> None:
-        """Let ``from_shown`` accept the loggers of a new object. Part of the registration."""
+        """Let clients name, in ``from_plain``, the loggers that the new object ``it`` holds."""
         collect_loggers(self.catalog, it)
 
     def shown(self, it: Any) -> bytes:
-        """A state that ``save`` accepts, as plain msgpack."""
+        """Encode a valid state as the plain msgpack that clients read with ``get``."""
         try:
             return encode(Shower(self.catalog, is_untyped=self.record.is_plain).show(it, self.spec))
         except Entangled:
             return encode({EXACT: self.save(it, _BYTES_MAX)[0]})
 
     def from_shown(self, data: bytes) -> Any:
-        """A new object for plain msgpack. Missing fields get their defaults, which may run code.
+        """Build an object from plain msgpack. Missing fields get defaults, which may run user code.
 
         Raises:
             Unfit: a field is unknown, or a value does not fit.
@@ -196,28 +198,28 @@ class Layout:
 
     @cached_property
     def _has_own_upgrade(self) -> bool:
-        """One that is inherited from the class that it ``@upgrades`` is for older data."""
+        """Whether the class has an ``upgrade`` that is not inherited from its previous version."""
         owner = next((base for base in self.cls.__mro__ if "upgrade" in vars(base)), object)
         return bool(self._upgrade) and not (self.previous and owner in self.previous.cls.__mro__)
 
     def _chain(self) -> int:
-        """The newest version, of this and those that it ``@upgrades``, with its own ``upgrade``."""
+        """Return the newest version in the ``@upgrades`` chain that defines ``upgrade``, or 0."""
         if self._has_own_upgrade:
             return self.version
         return self.previous._chain() if self.previous else 0  # noqa: SLF001
 
     def follow(self, lineage: bytes) -> bytes:
-        """The lineage after a switch to this layout; empty ``lineage`` is a first activation."""
+        """Return the encoded ``Lineage`` after activating this code; pass ``b""`` at first."""
         facts = {name: dict(fields) for name, fields in self._facts.items()}
         chain = self._chain() if self.previous else None
         code = Code(self.shape, self.version, self._upgrade, chain)
         return Lineage.read(lineage).follow(code, facts)
 
     def convert(self, base: bytes, shape: int, version: int, lineage: bytes) -> Any:
-        """A new object for a base that was saved under this shape and declared version.
+        """Build an object of this version from a state that other code has saved.
 
-        ``lineage`` has followed this layout. Defaults and ``upgrade`` are run, and what they raise
-        is passed on.
+        ``lineage`` must already include this layout (see ``follow``). Default factories and
+        ``upgrade`` are run, and their exceptions propagate.
 
         Raises:
             Unfit: something would be lost, does not fit, or may be converted twice or not at all.
@@ -245,7 +247,7 @@ class Layout:
     def fit(
         self, old: Any, orders: dict[int, list[Any]], old_facts: Facts | None, *, runs: bool
     ) -> Any:
-        """A new object for what ``views`` has read; ``runs``: through ``upgrade``."""
+        """Build an object from a state that was decoded without classes, by ``load_as_views``."""
         facts = old_facts, self._facts
         converter = Converter(self.catalog, facts, orders, is_lenient=runs)
         it = converter.root(old, self.spec, self.name)
@@ -258,7 +260,7 @@ class Layout:
         return it
 
     def views(self, base: bytes) -> tuple[Any, dict[int, list[Any]]]:
-        """A base of any shape without its classes, and the order of each of its sets."""
+        """Decode any version's state as ``View`` objects; also return the order of each set."""
         reader = Reader(self.catalog, as_views=True)
         return reader.base(f.parsed(base, self.name), None, self.name), reader.orders
 
@@ -270,7 +272,7 @@ class Layout:
         return new
 
     def after(self, previous: Layout, old: Any) -> Any:
-        """The object of this version for one of the previous version."""
+        """Convert ``old``, an object of the previous version of the class, to this version."""
         facts = previous._facts, self._facts
         converter = Converter(self.catalog, facts, {}, previous.catalog)
         new = self._upgraded(old) if self._has_own_upgrade else old
@@ -278,7 +280,7 @@ class Layout:
 
 
 def plain(base: bytes) -> bytes:
-    """Like ``Layout.shown`` but without any class, and so without remarks on types."""
+    """Convert a saved state to plain msgpack without type markers; needs no user classes."""
     catalog = Catalog(())
     reader = Reader(catalog, as_views=True)
     view = reader.base(f.parsed(base, "the state"), None, "the state")
@@ -289,7 +291,7 @@ def plain(base: bytes) -> bytes:
 
 
 def plain_packed(data: bytes) -> bytes:
-    """Like ``plain``, for what a node's ``Packer`` has packed. Raises Unfit."""
+    """Convert the output of ``Packer.pack`` to plain msgpack, without classes. Raises Unfit."""
     catalog = Catalog(())
     view = Reader(catalog, as_views=True).packed(data, "the value")
     try:
@@ -299,10 +301,10 @@ def plain_packed(data: bytes) -> bytes:
 
 
 class Packer:
-    """Encodes the values of one annotation exactly: an argument, or a result.
+    """Encodes and decodes arguments or results of one annotation, preserving their types.
 
     Raises:
-        InvalidClass: the annotation can never be held.
+        InvalidClass: the annotation names a type that cannot be encoded.
     """
 
     def __init__(self, hint: Any, where: str, modules: Sequence[ModuleType]) -> None:
@@ -316,15 +318,15 @@ class Packer:
         return data
 
     def unpack(self, data: bytes) -> Any:
-        """Decode a value from anyone, and check it against the annotation. Raises Unfit."""
+        """Decode an untrusted value, and check it against the annotation. Raises Unfit."""
         value = Reader(self._catalog, is_foreign=True).packed(data, self._where)
         self._check(value)
         return value
 
     def convert(self, data: bytes, *, may_drop: bool) -> Any:
-        """Like ``unpack``, for a value of other code. ``may_drop``: it is a node's result.
+        """Like ``unpack``, for a value that another version of the user's classes has encoded.
 
-        A result may lose the fields that this code lacks; an argument may not.
+        ``may_drop`` is for a node's result: trust the data, and discard unknown fields.
         """
         reader = Reader(self._catalog, as_views=True, is_foreign=not may_drop)
         view = reader.packed(data, self._where)
@@ -333,7 +335,7 @@ class Packer:
         return self._built(converter.value, view)
 
     def from_shown(self, data: bytes) -> Any:
-        """The value that plain msgpack from anyone stands for. Raises Unfit."""
+        """Decode untrusted plain msgpack into a value of the annotated type. Raises Unfit."""
         return self._built(Given(self._catalog).value, f.parsed(data, self._where))
 
     def _built(self, build: Callable[[Any, Spec], Any], source: Any) -> Any:

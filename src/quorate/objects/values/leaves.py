@@ -1,4 +1,4 @@
-"""Immutable values of the standard library, as lists of scalars that no version changes."""
+"""Encodes immutable standard-library values as scalars, identically in every Python version."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _MICROSECOND: Final = timedelta(microseconds=1)
 
 
 class Leaf(NamedTuple):
-    """How to take a value apart and put it together again."""
+    """The codec of one immutable type: its tag, and functions to and from a tuple of scalars."""
 
     tag: int
     parts: Callable[[Any], tuple[Any, ...]]
@@ -75,7 +75,7 @@ def _decimal_parts(it: Decimal) -> tuple[str]:
 
 
 def _ipv6(it: IPv6Address) -> str:
-    """Python's own text for an address that maps one of IPv4 depends on the version."""
+    """Format an IPv6 address; ``str`` of an IPv4-mapped address varies by Python version."""
     mapped = it.ipv4_mapped
     text = str(IPv6Address(it.packed)) if mapped is None else f"::ffff:{mapped}"
     return f"{text}%{it.scope_id}" if it.scope_id else text

@@ -1,11 +1,12 @@
-"""What a cluster remembers of the earlier code of a class. It is replicated, and bounded.
+"""The *lineage* of a class: the replicated, bounded history of its earlier versions.
 
-For each recent shape: the fields of its classes, with hashes of their defaults and kinds. So a
-field may go while it has its default, and a container is converted only if its kind has changed.
+For each recent shape it lists the fields, with hashes of their defaults and types. So a conversion
+may drop a field that still has its default, and converts a container only if its type has changed.
 
-An *era* is what the stored values mean. Only an ``upgrade`` takes an object to another one. Each
-recent shape has its era, and each ``upgrade``, by the hash of its syntax tree, the two that it
-leads from and to. So none meets data that it has converted, and older code does not either.
+An *era* numbers one meaning of the stored values, such as prices in euros or in cents. Only an
+``upgrade`` method moves an object to another era. Each recent shape has an era, and each
+``upgrade``, identified by the hash of its syntax tree, has a source and a target era. This keeps an
+``upgrade`` from running twice on an object, and older code from misreading upgraded data.
 """
 
 from __future__ import annotations
@@ -30,17 +31,17 @@ UPGRADES_MAX: Final = 64
 FACTS_BYTES_MAX: Final = 32_768
 
 Facts = dict[str, dict[str, tuple[bytes, bytes]]]
-"""By class and attribute: the hash of its constant default (or nothing), and that of its kind."""
+"""By class and attribute: the hash of its constant default (or empty), and that of its type."""
 
 _NO_ERA: Final = -1
 
 
 class Binding(Struct, array_like=True):
-    """The eras that an ``upgrade`` leads from and to.
+    """The eras (generations of the stored data) that an ``upgrade`` converts from and to.
 
     Attributes:
-        awaits_version: it will run when the declared version rises.
-        is_doubtful: it may be a new conversion, or another text of one that has run.
+        awaits_version: the ``upgrade`` will run when the declared version rises.
+        is_doubtful: it may be a new conversion, or an edit of one that has already run.
     """
 
     source: int = _NO_ERA
@@ -50,10 +51,10 @@ class Binding(Struct, array_like=True):
 
 
 class Code(NamedTuple):
-    """What a switch must know of the new code.
+    """What ``Lineage.follow`` needs to know about the code that is being activated.
 
     Attributes:
-        upgrade: its hash; empty without one.
+        upgrade: the hash of its ``upgrade`` method; empty if it has none.
         chain: with ``@upgrades``, the newest version that has an ``upgrade``, or 0; else None.
     """
 
@@ -64,7 +65,7 @@ class Code(NamedTuple):
 
 
 class Lineage(Struct, array_like=True):
-    """The present code and era, and what is known of earlier ones, oldest first.
+    """The history of a class's schemas and ``upgrade`` methods; its dicts are oldest first.
 
     Attributes:
         eras: by shape, its declared version and its era.
@@ -85,7 +86,7 @@ class Lineage(Struct, array_like=True):
         return _decode(data) if data else Lineage()
 
     def follow(self, code: Code, facts: Facts) -> bytes:
-        """Switch to other code; return the encoded lineage."""
+        """Record that the cluster has activated ``code``; return the updated lineage, encoded."""
         shape = code.shape
         self.era, binding = self._next(code)
         self.era_max = max(self.era_max, self.era)
@@ -107,7 +108,7 @@ class Lineage(Struct, array_like=True):
         return encode(self)
 
     def _next(self, code: Code) -> tuple[int, Binding]:
-        """The era of new code, and the binding of its ``upgrade``."""
+        """Return the era (data generation) of new code, and the eras its ``upgrade`` connects."""
         known = self.upgrades.get(code.upgrade)
         if not self.shape:  # its ``upgrade`` is for an era that this cluster has not seen
             era = int(bool(code.upgrade or code.chain))
@@ -124,19 +125,19 @@ class Lineage(Struct, array_like=True):
         last = self.upgrades.get(self.upgrade, Binding())
         if code.shape != self.shape:
             if known is not None and known.source == era and not known.is_doubtful:
-                return known.target, known  # it is applied again, after a way back
+                return known.target, known  # the upgrade is deployed again after a rollback
             if code.version > self.version and (known is None or known.awaits_version):
                 return new.target, new
             if known is None and last.source == _NO_ERA:
                 return new.target, new
         if known is not None and known.source != era:
             return era, known
-        # If it is a repair, it is due for the objects on which the last one has failed.
+        # The edit may be a bug fix, so run it on the objects on which the last ``upgrade`` failed.
         last = known or last
         return era, Binding(last.source, last.target, awaits_version=True, is_doubtful=True)
 
     def _era_of(self, code: Code) -> int:
-        """The era that code expects, unless it brings a new ``upgrade``."""
+        """Return the era (data generation) that ``code`` expects, ignoring a new ``upgrade``."""
         if code.shape in self.eras:
             return self.eras[code.shape][1]
         if code.version >= self.version:
@@ -145,15 +146,15 @@ class Lineage(Struct, array_like=True):
         return max(earlier, key=lambda each: each[0], default=(0, 0))[1]
 
     def was_due(self, upgrade: bytes, shape: int) -> bool:
-        """Whether the ``upgrade`` of a class that ``@upgrades`` names is for this shape."""
+        """Whether the ``upgrade`` method with this hash applies to states saved with ``shape``."""
         binding = self.upgrades.get(upgrade)
         return bool(binding and shape in self.eras and binding.source == self.eras[shape][1])
 
     def runs(self, shape: int, *, is_chained: bool) -> bool:
-        """Whether the present ``upgrade`` converts an object of another shape.
+        """Whether the active code's ``upgrade`` must run on an object saved with ``shape``.
 
         Raises:
-            Unfit: it may be wrong either way.
+            Unfit: neither running nor skipping ``upgrade`` is known to be safe.
         """
         version, era = self.eras.get(shape, (0, _NO_ERA if self.era_max else 0))
         binding = Binding() if is_chained else self.upgrades.get(self.upgrade, Binding())
@@ -206,17 +207,17 @@ def _value_hash(value: Any, catalog: Catalog) -> bytes:
 
 
 def is_default(value: Any, defaults: bytes, catalog: Catalog) -> bool:
-    """Whether a value is one of the defaults in a fact."""
+    """Whether ``value`` is a default of a field, given the concatenated hashes of those."""
     return bool(defaults) and _value_hash(value, catalog) in _hashes(defaults)
 
 
 def is_same(one: Any, other: Any, catalog: Catalog) -> bool:
-    """Whether two values are shown alike."""
+    """Whether two values have the same plain msgpack encoding, whatever their classes."""
     return is_default(one, _value_hash(other, catalog), catalog)
 
 
 def facts_of(catalog: Catalog) -> Facts:
-    """The facts of the present code, those of the object's own class first."""
+    """Hash the default and the type of each field in the catalog; the root class comes first."""
     facts: Facts = {}
     for record in catalog.in_order():
         if record.kind == f.MEMBER:
@@ -241,7 +242,7 @@ def _container(model: Any, catalog: Catalog) -> list[Any]:
 
 
 def upgrade_hash(cls: type) -> bytes:
-    """Of the class's ``upgrade``; empty if it has none."""
+    """Return a hash of the syntax tree of the class's ``upgrade``; empty if it has none."""
     method = inspect.getattr_static(cls, "upgrade", None)
     if not isinstance(method, (classmethod, staticmethod)):
         return b""

@@ -1,4 +1,4 @@
-"""Decodes what the writer encoded. The input may come from anyone."""
+"""Decodes the format that ``writer.py`` encodes. The input may be untrusted."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _TEXT_BYTES_PER_VALUE: Final = 16
 
 
 class View:
-    """A stored instance without its class: the stored fields are its attributes."""
+    """A placeholder for an instance decoded without its class; has the stored attributes."""
 
     __slots__ = ("__dict__", "__quorate_form__", "__quorate_read__")
     __quorate_read__: set[str]
@@ -62,7 +62,7 @@ class _WatchedView(View):
 
 @contextmanager
 def reads_of(view: View) -> Iterator[set[str]]:
-    """Collects the names of the attributes that are read; ``vars`` reads ``__dict__``."""
+    """Collect the names of the attributes read from ``view``; ``vars`` counts as ``__dict__``."""
     view.__quorate_read__ = set()
     view.__class__ = _WatchedView
     try:
@@ -72,7 +72,7 @@ def reads_of(view: View) -> Iterator[set[str]]:
 
 
 class StoredMember:
-    """A stored member of an enum without its class."""
+    """A placeholder for an enum member that was decoded without its class."""
 
     __slots__ = ("enum", "name", "names", "value")
 
@@ -85,7 +85,7 @@ class StoredMember:
 
 
 class StoredFactory:
-    """The factory of a defaultdict that is a class of other code."""
+    """A placeholder for a class that is a stored defaultdict's factory; calling it raises."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -95,16 +95,16 @@ class StoredFactory:
 
 
 class Reader:
-    """Reads one value.
+    """Decodes one value that ``Writer`` has encoded.
 
     Args:
         catalog: the classes that may be constructed.
-        as_views: construct none, but give stand-ins.
-        is_foreign: a client has encoded the value, and not the writer. It must be cheap to hash
-            and to compare, because no step counts that, and it may name no new logger.
+        as_views: return placeholders such as ``View`` instead of instances of these classes.
+        is_untrusted: the data comes from a client. Refuse unknown loggers, and values that are slow
+            to hash or compare, because that work is not metered.
 
     Attributes:
-        forms: as in the writer.
+        forms: the class layouts and enum members that occurred, like the keys of ``Writer.forms``.
         orders: with views, the members of each set in their stored order, by its id.
     """
 
@@ -128,17 +128,17 @@ class Reader:
         self.is_untyped = self.has_keyed_records = False
 
     def base(self, tree: Any, record: Record | None, place: str) -> Any:
-        """The object for a parsed base."""
+        """Build a replicated object from its saved state, which msgpack has parsed to ``tree``."""
         return self._guarded(place, self._root, tree, record)
 
     def packed(self, data: bytes, place: str = "") -> Any:
-        """Inverse of ``Writer.packed``."""
+        """Decode a single value from ``Writer.pack``; ``place`` names the value in errors."""
         return self._guarded(place, self._packed, f.parsed(data, place))
 
     def _guarded(self, place: str, read: Callable[..., Any], *arguments: Any) -> Any:
         try:
             found = read(*arguments)
-            # A key has its hash only when all that it refers to is complete.
+            # Fill sets and dicts last: a key can be hashed only when all its parts are complete.
             for container, items in self._unfilled:
                 self._note_keys(items if type(container) is set else items[::2])
                 if type(container) is set:
@@ -154,7 +154,7 @@ class Reader:
 
     def _note_keys(self, keys: list[Any]) -> None:
         level = list(keys) if self._is_foreign and self._forms else []
-        while level:  # a hash visits a shared part once for every way to it
+        while level:  # hashing visits a shared part once per reference to it
             key = level.pop()
             record = self._catalog.by_class.get(type(key))
             if record is not None and record.kind == f.RECORD and not is_by_identity(record.cls):
@@ -238,7 +238,7 @@ class Reader:
         )
 
     def _weighed(self, tree: Any, depth: int) -> Any:
-        """Like ``_value``; adds to ``_size`` how many values a comparison may have to visit."""
+        """Decode an untrusted value, refusing shared references that expand to too many values."""
         number, before = len(self._numbered), self._size
         it = self._value(tree, depth)
         if type(tree) is Ext:
@@ -256,7 +256,7 @@ class Reader:
         return it
 
     def _constant(self, label: bytes, tree: list[Any], depth: int) -> Any:
-        """The constant with this label if it still has the stored value; else that value."""
+        """Decode a value; return the module's constant with this label instead if it is equal."""
         if tree[0] < f.FIRST_FORM:
             raise ValueError
         number, it = len(self._numbered), self._value(tree, depth)
@@ -335,7 +335,7 @@ class Reader:
         return it
 
     def factory(self, written: Any, depth: int) -> Any:
-        """Inverse of ``Writer.factory``."""
+        """Decode the ``default_factory`` of a defaultdict; inverse of ``Writer.factory``."""
         if written is None or type(written) is str:
             return written and BUILT_IN[written]
         if type(written) is list:
@@ -348,7 +348,7 @@ class Reader:
         return template(written, self._catalog, as_views=self._as_views)
 
     def _all(self, trees: list[Any], depth: int) -> list[Any]:
-        """The values inside a container at this depth; the argument itself if all are scalars."""
+        """Decode the items of a container; return ``trees`` itself if all are scalars."""
         if depth > DEPTH_MAX:
             raise Unfit(TOO_DEEP)
         kinds = set(map(type, trees))
@@ -365,7 +365,7 @@ class Reader:
         return list(map(self._value, trees, repeat(depth + 1)))
 
     def _rows(self, trees: list[Any]) -> list[Any] | None:
-        """What ``_value`` would give for each, if all are alike and hold only scalars."""
+        """Fast path: decode uniform tuples or records of scalars by column; else return None."""
         tag = trees[0][0]
         if (tag != f.TUPLE and tag < f.FIRST_FORM) or len(set(map(len, trees))) > 1:
             return None
@@ -387,7 +387,7 @@ class Reader:
 
 
 def _as_key(value: Any) -> Any:
-    """Something with the hash that a view has once it is converted to a frozen dataclass."""
+    """Return a value that hashes as ``value`` will once its views become frozen dataclasses."""
     if type(value) is View:
         value = tuple(vars(value).values())
     if type(value) is tuple:
@@ -396,7 +396,7 @@ def _as_key(value: Any) -> Any:
 
 
 def _is_same(stored: Any, present: Any) -> bool:
-    """Whether two parts of a constant have one encoding. Instances in it are constants too."""
+    """Whether a decoded value equals a module's constant exactly, including its types."""
     kind = type(present)
     if stored is present:
         return True
@@ -416,7 +416,7 @@ def _is_same(stored: Any, present: Any) -> bool:
 
 
 def _members(members: frozenset[Any]) -> set[Any]:
-    """What tells the members of a set apart, if an enum member may be a stand-in."""
+    """Return the set with each enum member or ``StoredMember`` replaced by its names."""
     return {
         it.names if type(it) is StoredMember else member_names(it) if isinstance(it, Enum) else it
         for it in members
@@ -428,5 +428,5 @@ def _read(catalog: Catalog, as_views: bool, data: bytes) -> Any:
 
 
 def template(data: bytes, catalog: Catalog, *, as_views: bool = False) -> Template:
-    """The factory of the value that is packed in ``data``."""
+    """Return a defaultdict factory that decodes a new copy of ``data`` on each call."""
     return Template(data, partial(_read, catalog, as_views))

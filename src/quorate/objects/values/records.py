@@ -27,7 +27,7 @@ _ALIAS: Final = "__orig_class__"  # what ``Key[int](...)`` leaves behind; it is 
 
 
 def kind_of(cls: type) -> int | None:
-    """RECORD, NAMED_TUPLE or MEMBER; None if instances have state that cannot be read."""
+    """Classify a class as RECORD, NAMED_TUPLE or MEMBER (an enum); None if it cannot be saved."""
     if issubclass(cls, Enum):
         return MEMBER
     if issubclass(cls, tuple):
@@ -69,13 +69,13 @@ def _same(value: Any) -> Any:
 
 
 class Record:
-    """A dataclass, plain class, NamedTuple or enum.
+    """Describes a user's dataclass, plain class, NamedTuple or enum, and accesses its instances.
 
     Attributes:
-        name: in the encoding.
-        fields: the declared ones; a plain class has none.
+        name: the name of the class in encoded states.
+        fields: the declared fields; a plain class has none.
         defaults: by field, a function that returns the default.
-        specs: by field; other attributes may hold anything.
+        specs: the annotation of each field; other attributes may hold anything.
         is_value: frozen, and compared by all fields: equal instances have equal contents.
     """
 
@@ -109,12 +109,12 @@ class Record:
 
     @cached_property
     def methods(self) -> list[Any]:
-        """The syntax trees of its methods."""
+        """The syntax trees of the methods of the described class and its bases."""
         return syntax.methods_of(self.cls)
 
     @cached_property
     def attributes(self) -> frozenset[str]:
-        """The fields, and what its own methods set; with ``*`` if they compute names."""
+        """The names of all fields and assigned attributes; includes ``*`` if some are dynamic."""
         found = {*self.fields, *self.slots}
         if self.kind == RECORD:
             for method in self.methods:
@@ -124,7 +124,7 @@ class Record:
         return frozenset(map(self.mangled, found))
 
     def set_in(self, method: str) -> frozenset[str]:
-        """The attributes that a method sets, or the same method of a base."""
+        """Return the attributes that the named method assigns, in this class or in a base."""
         if method not in self._set_in:
             trees = [each for each in self.methods if each.name == method]
             names = {name for each in trees for name in syntax.assigned_to_self(each)}
@@ -132,7 +132,7 @@ class Record:
         return self._set_in[method]
 
     def mangled(self, name: str) -> str:
-        """The attribute that this name in a method stands for."""
+        """Apply Python's name mangling to an attribute name: ``__x`` becomes ``_Class__x``."""
         if name.startswith("__") and not name.endswith("__"):
             owners = [
                 base
@@ -143,7 +143,7 @@ class Record:
         return name
 
     def state(self, it: Any) -> dict[str, Any]:
-        """The attributes of an instance, fields first. Runs no code of the class; do not change."""
+        """Return an instance's attributes without running user code. Do not modify the dict."""
         found: dict[str, Any] = object.__getattribute__(it, "__dict__") if self.has_dict else {}
         if self.kind == NAMED_TUPLE:
             if found:
@@ -217,7 +217,7 @@ class Record:
 
 
 def member_form(record: Record, member: Any) -> tuple[Any, ...]:
-    """Identifies the form of an enum member; a combination of flags may have no name."""
+    """Return the key of an enum member in ``Writer.forms``; unnamed flags differ by value."""
     return record, member._name_, member._value_ if type(member._value_) is int else 0
 
 
@@ -230,7 +230,7 @@ def member_names(member: Any) -> tuple[str, ...]:
 
 
 def columns_of(record: Record, values: Collection[Any]) -> tuple[tuple[str, ...], list[Any]]:
-    """The names of the attributes, and the values of each; nothing if instances differ in them."""
+    """Transpose instances to attribute names and a column each; empty unless they are uniform."""
     names = tuple(record.state(next(iter(values))))
     try:
         if not record.has_dict:
@@ -250,7 +250,7 @@ def columns_of(record: Record, values: Collection[Any]) -> tuple[tuple[str, ...]
 
 
 def plain_value(member: Any) -> Any:
-    """An enum member's value if msgpack has it, else its name."""
+    """Return an enum member's value if msgpack can encode it, else the member's name."""
     value = member._value_
     parts = value if type(value) is tuple else [value]
     is_plain = all(type(it) in SCALARS and (type(it) is not int or it in INTS) for it in parts)
@@ -258,7 +258,7 @@ def plain_value(member: Any) -> Any:
 
 
 class PublicRecord(Record):
-    """A dataclass whose state is only its fields that do not begin with ``_``: an actor."""
+    """Describes an actor's dataclass, whose fields are saved unless they begin with ``_``."""
 
     def __init__(self, cls: Any) -> None:
         super().__init__(cls)
@@ -269,7 +269,7 @@ class PublicRecord(Record):
         self.attributes = frozenset(self.fields)
 
     def state(self, it: Any) -> dict[str, Any]:
-        """Its attributes that do not begin with ``_``."""
+        """Return the attributes of the instance ``it`` that do not begin with ``_``."""
         if self.has_dict and not self.slots:
             if tuple(found := it.__dict__) == self.fields:
                 return found  # type: ignore[no-any-return]
@@ -280,13 +280,13 @@ class PublicRecord(Record):
 
 
 class Catalog:
-    """The classes that may be constructed, by class and by name.
+    """The allowlist of classes that decoding may instantiate, by class and by name.
 
     Attributes:
-        constants: the immutable instances that the own files hold, by label (``constants.py``).
-        labels: of these, by id.
-        variables: the other values with parts that the own files hold, by id.
-        loggers: those that the own files, a default or a new object hold, by name.
+        constants: the immutable instances in the user's modules, by label (``constants.py``).
+        labels: the label of each of these constants, by ``id``.
+        mutable_globals: the other containers and instances in the user's modules, by ``id``.
+        loggers: the loggers that the user's modules, a default or a new object hold, by name.
         has_sharing: some state has had two references to one value, as every cycle has.
     """
 
@@ -306,11 +306,11 @@ class Catalog:
         self.has_sharing = False
 
     def is_own(self, cls: type) -> bool:
-        """Whether it is defined in the class's own files."""
+        """Whether ``cls`` is defined in one of the user's modules, and not in a library."""
         return cls.__module__ in self.stems
 
     def add(self, cls: type, make: Callable[[type], Record] = Record) -> Record:
-        """The record of a class. Of classes with one name, all but the first get a number."""
+        """Register a class and return its ``Record``. A duplicate name gets a suffix: ``#2``."""
         if cls not in self.by_class:
             record = self.by_class[cls] = make(cls)
             name, number = record.name, 1
@@ -321,12 +321,12 @@ class Catalog:
         return self.by_class[cls]
 
     def in_order(self) -> list[Record]:
-        """The first record, and then the others by name."""
+        """Return all records: that of the class added first, then the others sorted by name."""
         first, *others = self.by_class.values()
         return [first, *sorted(others, key=lambda each: each.name)]
 
     def own_classes(self) -> list[type]:
-        """All classes in the own files whose instances could be held."""
+        """Return all classes in the user's modules whose instances could be encoded."""
         found: dict[type, None] = {}
         scopes: list[Any] = list(self.modules)
         for scope in scopes:  # grows meanwhile
@@ -339,26 +339,26 @@ class Catalog:
 
     @cached_property
     def assigned(self) -> frozenset[str]:
-        """The attributes that the own files set on anything."""
+        """The names of the attributes that the user's modules assign, on any object."""
         return frozenset(
             name for it in self.modules for name in syntax.assigned(syntax.tree_of(it))
         )
 
     def logger_parts(self, name: str) -> tuple[str, ...]:
-        """A logger's name. That of an own module depends on how the module was imported."""
+        """Encode a logger's name so that it does not depend on how its module was imported."""
         for module in sorted(self.stems, key=len, reverse=True):
             if f"{name}.".startswith(f"{module}."):
                 return name.removeprefix(module), self.stems[module]
         return (name,)
 
     def logger(self, name: str) -> Any:
-        """The logger that a client names. Creating one would keep it for ever."""
+        """Return a known logger, or raise. Clients may create none, as loggers are never freed."""
         if name not in self.loggers:
             raise Unfit(UNKNOWN_LOGGER)
         return self.loggers[name]
 
     def logger_name(self, rest: str, stem: str = "") -> str:
-        """Inverse of ``logger_parts``."""
+        """Rebuild a logger's name in this process from the result of ``logger_parts``."""
         return next((name for name, each in self.stems.items() if each == stem), stem) + rest
 
 

@@ -1,4 +1,4 @@
-"""A state as plain msgpack, for ``get``.
+"""Encodes an object's state as the plain msgpack that clients read with ``get``.
 
 Instances are maps of their attributes, collections are arrays, and the annotations restore the
 types. In a plain class, tuples, sets and deques are the extensions 0 to 3. Where ``set`` could not
@@ -7,7 +7,7 @@ tell what a value was, a map says so:
     {"__class__": name, ...attributes}    an instance
     {"__type__": name, "value": ...}      another value; a defaultdict also has "factory"
     {"__up__": n}                         a cycle: the container n levels further out
-    {"__exact__": base}                   the whole state, if it is too entangled for all this
+    {"__exact__": base}                   the whole state, if it has no plain form
 
 A map cannot be a key, so there it is an array of ``"__map__"``, keys and values.
 """
@@ -44,11 +44,11 @@ _NATIVE: Final = (datetime, date, time, timedelta, UUID)
 
 
 class Entangled(Exception):
-    """In full, the shared values are too large or too deep; or a key has mutable parts."""
+    """Plain msgpack cannot express a state: it expands too far, or a key has mutable parts."""
 
 
 def natural(value: Any, catalog: Catalog) -> Any:
-    """The plain form of a value without parts."""
+    """Convert a non-container value, such as an enum member, to one that msgspec can encode."""
     kind = type(value)
     if isinstance(value, Enum):
         return plain_value(value)
@@ -67,7 +67,7 @@ def natural(value: Any, catalog: Catalog) -> Any:
 
 
 def chosen(spec: Spec, names: Iterable[Any], catalog: Catalog) -> Record | None:
-    """The class that ``set`` takes for a map with these keys."""
+    """Return the class in ``spec`` whose fields best match a map's keys; None for a mapping."""
     given = set(names)
     options = [
         record
@@ -86,26 +86,26 @@ def chosen(spec: Spec, names: Iterable[Any], catalog: Catalog) -> Record | None:
 
 
 def only_atom(spec: Spec) -> Any:
-    """The type of the values without parts in a place, if it has just one."""
+    """Return the only non-container type that ``spec`` allows besides None; else None."""
     enums = [cls for cls in spec.records if issubclass(cls, Enum)]
     found = {*spec.atoms, *enums, *map(type, spec.literals)} - {type(None)}
     return found.pop() if len(found) == 1 else None
 
 
 def guided(spec: Spec, model: Any, catalog: Catalog) -> bool:
-    """Whether the default stands in for the annotation that a place lacks."""
+    """Whether a field has no useful annotation, so its type is inferred from its default."""
     kind = type(model)
     is_typed = kind in LEAVES or kind in catalog.by_class or kind in (*f.MAPPINGS, bytearray)
     return spec.is_any and kind is not dict and (is_typed or isinstance(model, Logger))
 
 
 def factory_of(mapping: Any, catalog: Catalog) -> Any:
-    """The factory of a defaultdict as it is written in a base."""
+    """Return the ``default_factory`` of a defaultdict, encoded as in a saved state."""
     return Writer(catalog, _WORK_MAX).factory(mapping.default_factory)
 
 
 class Shower:
-    """Shows one state. Without a spec, it says nothing about types."""
+    """Converts one state to plain values, with type markers where annotations are ambiguous."""
 
     def __init__(self, catalog: Catalog, *, is_untyped: bool) -> None:
         self._catalog, self._is_untyped = catalog, is_untyped
@@ -115,7 +115,7 @@ class Shower:
         self._choices: dict[Any, Record | None] = {}
 
     def show(self, value: Any, spec: Spec | None, model: Any = ABSENT) -> Any:
-        """What msgspec is given. ``model`` is the default of the place."""
+        """Convert a value for msgspec; with ``spec`` None, add no type markers."""
         kind: Any = type(value)
         if kind in SCALARS:
             self._spend(len(value) if kind is str or kind is bytes else 0)
@@ -167,7 +167,7 @@ class Shower:
         return rows or list(map(self.show, values, repeat(spec), repeat(model)))
 
     def _rows(self, values: Any, kinds: set[type], spec: Spec) -> list[Any] | None:
-        """What ``show`` would give for each, if all are alike and hold only scalars."""
+        """Fast path: convert uniform records of scalars to dicts by column; else return None."""
         record = self._catalog.by_class.get(next(iter(kinds)))
         if len(kinds) > 1 or record is None or record.kind != f.RECORD:
             return None
@@ -297,7 +297,7 @@ class Shower:
 
 
 def _alike(kind: type, shown: Any) -> bool:
-    """Whether values of a type may be shown as the same type of msgpack."""
+    """Whether the plain value ``plain`` could be mistaken for an encoded value of ``kind``."""
     is_number = type(shown) in (int, float)
     if issubclass(kind, Enum):
         return any(plain_value(each) == shown for each in kind)

@@ -1,7 +1,7 @@
-"""Lets two texts of a class take turns with one state, as the workers of a deployment do.
+"""Preserves unknown fields while workers with different code share an actor's state.
 
-A field that the present text lacks is *kept*: cut out as a base of its own, and put back for a text
-that has it. Anything else that would be lost is refused, as in ``conversion.py``.
+A field that the running code lacks is *kept*: encoded separately, and restored for code that has
+the field. Any other loss of data is refused, as in ``conversion.py``.
 """
 
 from __future__ import annotations
@@ -23,7 +23,9 @@ _ROOT_BYTES: Final = f.encode(_ROOT)
 def fit(
     layout: Layout, base: bytes, version: int, kept: dict[str, bytes]
 ) -> tuple[Any, dict[str, bytes]]:
-    """The object for a base of this or a lower version, and the fields that stay kept.
+    """Load a state of this or a lower version; return the object and its unknown fields, encoded.
+
+    ``kept`` has the unknown fields of earlier loads; those that this code declares are restored.
 
     Raises:
         Unfit: something would be lost, or does not fit.
@@ -63,7 +65,7 @@ def fit(
 
 def _cut(base: bytes, names: list[str], place: str) -> dict[str, bytes]:
     tree = f.parsed(base, place)
-    if names and any(_references(tree)):  # they are numbered through the whole state
+    if names and any(_references(tree)):  # references are numbered across all fields
         raise Unfit(
             f"has the field {names[0]}, which this code lacks and cannot keep, because the state "
             "holds one value in two places; run the newer code, or name it in @quorate.drops",
@@ -74,7 +76,7 @@ def _cut(base: bytes, names: list[str], place: str) -> dict[str, bytes]:
 
 
 def refers_to_root(base: bytes) -> bool:
-    """Whether a value in a state is the object itself."""
+    """Whether an encoded state contains a reference to the object that it belongs to."""
     return _ROOT_BYTES in base and _ROOT in _references(f.decode(base))
 
 

@@ -76,16 +76,16 @@ _NESTING_MAX: Final = 100
 
 
 class Spec:
-    """What may be in one place.
+    """A compiled annotation: the values that one field, item or argument may have.
 
     Attributes:
-        types: those of which any value fits.
-        atoms: the annotated types that have no parts to check.
+        types: the types whose values are accepted without further checks.
+        atoms: the annotated non-container types.
         tests: msgspec's decoders, which accept further atoms: a str for an enum.
         collection: the annotated kind; ``items`` or ``positions`` apply to all kinds.
         mapping: the annotated kind; ``named`` applies to the keys in it, ``values`` to others.
-        records: by annotated class, its fields.
-        lengths: the least and the most items of a container.
+        records: by annotated class, the specs of its fields.
+        lengths: the minimum and maximum length of a container.
     """
 
     def __init__(self) -> None:
@@ -108,7 +108,7 @@ class Spec:
         self.lengths: tuple[int, float] | None = None
 
     def accepts(self, atom: Any) -> bool:
-        """Whether a value without parts fits."""
+        """Whether a non-container value satisfies this annotation."""
         kind = type(atom)
         if self.is_any or kind in self.types:
             return True
@@ -129,7 +129,7 @@ class Spec:
         return record.specs if self.is_any or issubclass(record.cls, tuple(self.records)) else None
 
     def tokens(self, catalog: Catalog, above: tuple[Spec, ...] = ()) -> Any:
-        """A description that no version of Python changes."""
+        """Describe this annotation for hashing, identically in every Python version."""
         if self.is_any or self in above:
             return "Any" if self.is_any else "..."
 
@@ -221,7 +221,7 @@ def _private_fields(cls: type) -> list[str]:
 
 
 def _hints_without_private(cls: type) -> dict[str, Any]:
-    """Those of an actor's unsaved fields may name what only a type checker imports."""
+    """Evaluate public annotations only: private ones may need ``TYPE_CHECKING`` imports."""
     found: dict[str, Any] = {}
     for base in reversed(cls.__mro__):
         own = {k: v for k, v in inspect.get_annotations(base).items() if k[0] != "_"}
@@ -232,7 +232,7 @@ def _hints_without_private(cls: type) -> dict[str, Any]:
 
 
 def _required(hint: Any, hints: dict[str, Any]) -> set[str]:
-    """``__required_keys__`` does not see wrappers in annotations that are strings."""
+    """Return a TypedDict's required keys; ``__required_keys__`` misreads string annotations."""
     wrappers = {name: getattr(get_origin(it), "_name", "") for name, it in hints.items()}
     listed = (get_origin(hint) or hint).__required_keys__
     return {
@@ -243,7 +243,7 @@ def _required(hint: Any, hints: dict[str, Any]) -> set[str]:
 
 
 class Builder:
-    """Makes specs, and adds the classes that they name to a catalog."""
+    """Compiles annotations to ``Spec`` objects, and adds the classes they name to a catalog."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -252,15 +252,16 @@ class Builder:
         self._is_open = False  # whether some place may hold anything
 
     def root(self, hint: Any, where: str, suffix_of: str = "") -> Spec:
-        """The spec of a whole state or argument. Completes the catalog.
+        """Compile the annotation of a state or argument; add all classes it allows to the catalog.
 
         Args:
             hint: the annotation.
             where: its name in messages.
-            suffix_of: ``StockV1``, whose ``Account`` is ``AccountV1`` if the files have both.
+            suffix_of: the root class's name. For ``StockV1``, ``Account`` means ``AccountV1`` if
+                defined.
 
         Raises:
-            InvalidClass: a part of it can never be held.
+            InvalidClass: the annotation names a type that cannot be encoded.
         """
         try:
             spec = self._spec([hint], where)
@@ -282,7 +283,7 @@ class Builder:
         return spec
 
     def _is_near(self, cls: type) -> bool:
-        """Whether an instance could pass the check although no annotation names its class."""
+        """Whether instances of ``cls`` could satisfy an annotation that does not name ``cls``."""
         if self._is_open or kind_of(cls) != RECORD:
             return True
         other = Record(cls)
@@ -389,7 +390,7 @@ class Builder:
         return record, hints
 
     def _unbound(self, record: Record, where: str) -> None:
-        """The fields of a generic class as such, which do not open the catalog by themselves."""
+        """Compile a generic class without arguments; its type variables admit no more classes."""
         was_open = self._is_open
         self._spec([record.cls], where)
         self._is_open = was_open
@@ -431,6 +432,6 @@ def _is_anything(hint: Any) -> bool:
 
 
 def _suffix(name: str) -> float:
-    """1 for ``StockV1``; a name without a version is the newest."""
+    """Return the version in a name: 1 for ``StockV1``; infinity (newest) if it has none."""
     digits = re.search(r"\d+$", name.removeprefix(unversioned(name)))
     return int(digits[0]) if digits else float("inf")

@@ -1,4 +1,4 @@
-"""What the source of the user's classes and functions says.
+"""Finds the methods and attribute assignments in the source of the user's classes.
 
 Byte code would not do: it differs by version of Python, and is rewritten to count steps.
 """
@@ -65,7 +65,7 @@ def _defined(scope: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef 
 
 
 def functions_at(function: Any) -> list[Function]:
-    """The definitions that may be this function's; one line can have several lambdas."""
+    """Return the syntax nodes that may define ``function``; a line can have several lambdas."""
     code = function.__code__
     body = tree_of(sys.modules.get(function.__module__)).body
     around = [it for it in body if _first_line(it) <= code.co_firstlineno <= (it.end_lineno or 0)]
@@ -83,7 +83,7 @@ def _first_line(node: ast.stmt) -> int:
 
 
 def assigned(tree: ast.AST, owner: str | None = None) -> Iterator[str]:
-    """The attributes that code sets, on the variable ``owner`` if given; ``*`` for any."""
+    """Yield the attribute names that code assigns (on ``owner``, if given); ``*`` if dynamic."""
     for node in ast.walk(tree):
         if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store):
             target, name = node.value, node.attr
@@ -124,7 +124,7 @@ def assignments(method: Any) -> Iterator[tuple[str, ast.expr]]:
 
 
 def tokens(node: Any) -> Iterator[str]:
-    """A syntax tree without docstrings, annotations and version suffixes, in any Python."""
+    """Serialize a syntax tree for hashing, without docstrings, annotations or version suffixes."""
     if isinstance(node, list):
         for each in node:
             yield from tokens(each)

@@ -1,12 +1,12 @@
-"""Checks a state against its annotations, and afterwards each change in time of its own size.
+"""Checks a state against its annotations once, and then checks each change incrementally.
 
-Checking notes a *seat* for each mutable value: the spec that it is under, and its depth. A value
-under two specs has two seats. The depth is that of the longest way to the value, because removing
-the shorter ways is not reported. Seats are never given up, and their values are kept alive, so
-that no id is used again.
+The check records a *location* for each mutable value: the annotation that applies to it, and its
+depth. A value that is shared between two annotations has two locations. The depth is that of the
+longest path to the value, because the tracker is not told when a shorter path is removed. Locations
+are never dropped, and their values are kept alive, so that no ``id`` is reused.
 
-Invariant: if ``growth`` answers with a number, ``save`` would accept the state but for its size,
-and all numbers since the last ``save`` add up to at least what the base has grown by.
+Invariant: if ``growth`` does not return -1, ``save`` would accept the state except for its size,
+and the sum of the results since the last ``save`` is at least the growth of the encoded state.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from quorate.objects.values.writer import Writer
 
 _GROWTH_BYTES_MAX: Final = 1 << 21
 _HEAD_BYTES: Final = 5
-"""By how much the head of a container can grow; also the longest head of a text."""
+"""The longest msgpack header of a container or a string."""
 _NUMBER_BYTES: Final = 9
 _NUMBERS: Final = frozenset({int, float, bool, type(None)})
 _INT_MIN: Final = -(2**63)
@@ -36,7 +36,7 @@ Pending = deque[tuple[Collection[Any], Spec, int, str]]
 
 
 class Seat:
-    """Where values of one type are. ``fields`` and ``record`` are for instances."""
+    """The annotation and depth at which a value occurs; ``other`` links further occurrences."""
 
     __slots__ = ("depth", "fields", "other", "record", "spec")
 
@@ -46,19 +46,19 @@ class Seat:
         self.fields = spec.named if fields is None else fields
 
     def is_like(self, other: Seat) -> bool:
-        """Whether a value passes the same checks in both."""
+        """Whether both locations impose the same type checks on a value."""
         return self.fields is other.fields if self.record else self.spec is other.spec
 
 
 class Tracker:
-    """Follows one living state from a ``save`` or ``load`` on.
+    """Validates the changes to a live object and bounds its growth, without encoding all of it.
 
-    ``growth`` must see every change that stays, and ``forget`` must be called if a change that it
-    has seen does not stay. After -1 it answers nothing else.
+    Pass every committed change to ``growth``, and call ``invalidate`` if one of them is undone.
+    Once ``growth`` has returned -1 it always does; ``save`` and ``load`` return a new tracker.
 
     Attributes:
-        has_variables: the saved state shares a mutable value with the own files. It must be
-            loaded again before the next call, or that would change them.
+        shares_globals: the saved state shares a mutable value with the user's modules. Reload it
+            before the next call, or that call could modify a global.
     """
 
     __slots__ = (
@@ -72,7 +72,7 @@ class Tracker:
         self._held: list[Any] = []
         self._forms: set[Any] = set()
         self._paid: dict[Any, int] = {}
-        self._paid_ints: dict[Any, None] = {}  # fields of the root in which an int adds nothing
+        self._paid_ints: dict[Any, None] = {}  # root fields already counted as a 64-bit int
         self._required: dict[str, list[Any]] = {}
         self._flat_seats: dict[Any, Seat] = {}
         self._owed_bytes = self._revisits = 0
@@ -81,7 +81,7 @@ class Tracker:
     def start(
         self, spec: Spec, place: str, forms: Iterable[Any], writer: Writer | None = None
     ) -> None:
-        """Check the root, which has just been written or read with these forms. Raises Unfit."""
+        """Check the whole state, just saved or loaded, against ``spec``. Raises Unfit."""
         self._forms.update(forms)
         if writer is not None:
             self.has_variables = writer.has_variables
@@ -92,7 +92,7 @@ class Tracker:
     # ---- changes -------------------------------------------------------------------------------
 
     def growth(self, touched: Iterable[tuple[Any, Any]]) -> int:
-        """At most how many bytes these changes add to the base; -1 if only ``save`` can tell."""
+        """Return an upper bound on the bytes that changes add; -1 if a full save must decide."""
         if self._is_blind:
             return -1
         seats, total = self._seats, self._owed_bytes
@@ -106,7 +106,7 @@ class Tracker:
                         continue
                 seat = seats.get(id(it))
                 if seat is None:
-                    if isinstance(it, tuple):  # has no seat, but a subclass can have attributes
+                    if isinstance(it, tuple):  # is not tracked, but a subclass can have attributes
                         return self.forget()
                     continue
                 if seat.other is not None:
@@ -132,11 +132,11 @@ class Tracker:
 
     @property
     def is_blind(self) -> bool:
-        """Whether it answers -1 to everything."""
+        """Whether changes cannot be tracked, so that a command must encode the whole state."""
         return self._is_blind
 
     def forget(self) -> int:
-        """Answer -1 from now on, and let go of all values."""
+        """Stop tracking and release the values. Return -1, as ``growth`` will from now on."""
         self._is_blind = True
         self._seats, self._held, self._required = {}, [], {}
         return -1
@@ -145,7 +145,7 @@ class Tracker:
         return all(all(map(contains, its, repeat(key))) for key, its in self._required.items())
 
     def _attribute(self, it: Any, key: Any, seat: Seat, record: Record) -> int:
-        """The growth by a scalar in an attribute; -1 for any other value."""
+        """Fast path: bound the bytes that a scalar in an attribute adds; -1 for other values."""
         is_root = it is self._root
         state = it.__dict__ if is_root and not record.slots else record.state(it)
         value = state.get(key, ABSENT)
@@ -171,7 +171,7 @@ class Tracker:
         return size_bytes - paid_bytes
 
     def _item(self, it: Any, key: Any, seat: Seat) -> int:
-        """Like ``_attribute``, for a container."""
+        """Fast path: bound the bytes that a new item in a container adds; -1 if not simple."""
         kind, spec = type(it), seat.spec
         if kind in f.MAPPINGS:
             if type(key) not in SCALARS or spec.named or not (kind is dict or _is_bare(it, key)):
@@ -199,9 +199,9 @@ class Tracker:
         return -1
 
     def _flat(self, it: Any, spec: Spec, depth: int, key: Any = None) -> int:
-        """The growth by a new instance that has only scalars; -1 for any other value.
+        """Fast path: bound the bytes that a new instance of only scalars adds; -1 for other values.
 
-        ``_any`` would do, but commands that store such a record would take twice the CPU.
+        ``_general_growth`` covers this case too, but such commands would take twice the CPU.
         """
         catalog, number = self._catalog, id(it)
         record = catalog.by_class.get(type(it))
@@ -225,7 +225,7 @@ class Tracker:
         return len(encode((key, *state.values()))) + 3 * _HEAD_BYTES
 
     def _any(self, pairs: Iterable[tuple[Any, Any]], touched: Iterable[tuple[Any, Any]]) -> int:
-        """The growth by any changes. Raises if it is not sure."""
+        """Validate arbitrary changes and bound the bytes they add; raise if a save must decide."""
         writer = Writer(self._catalog, _GROWTH_BYTES_MAX, self._seats)
         pending: Pending = deque()
         values: list[Any] = []
@@ -278,9 +278,9 @@ class Tracker:
     # ---- checks --------------------------------------------------------------------------------
 
     def _admit(self, pending: Pending) -> None:
-        """Check values and give them seats, level by level and all of one type together."""
+        """Type-check values breadth first, in batches of one type, and record their locations."""
         self._revisits = 0
-        self._paid_ints.clear()  # the root may get a second seat
+        self._paid_ints.clear()  # the root may get a second location
         while pending:
             values, spec, depth, place = pending.popleft()
             kinds = set(map(type, values))
@@ -313,7 +313,7 @@ class Tracker:
         pending: Pending,
         place: str,
     ) -> Collection[Any]:
-        """Give seats; return the values that had no such seat yet."""
+        """Record that ``values`` occur under ``spec`` at ``depth``; return those yet to check."""
         seats, first = self._seats, Seat(spec, depth, record, None)
         new = dict.fromkeys(map(id, values), first)
         if len(new) == len(values) and seats.keys().isdisjoint(new):
@@ -343,7 +343,7 @@ class Tracker:
     def _parts(
         self, alike: Collection[Any], kind: type, record: Record | None, spec: Spec, place: str
     ) -> Sequence[tuple[Collection[Any], Spec, str]]:
-        """What is inside values of one type, each with its spec and place."""
+        """Return the children of values of one type, as ``(children, spec, path)`` groups."""
         if record is not None:
             fields = spec.fields_of(record)
             if fields is None and _stands_in(record, spec):
@@ -390,7 +390,7 @@ class Tracker:
 
 
 def _stands_in(record: Record, spec: Spec) -> bool:
-    """Whether a class has the fields of an annotated one, as ``AccountV1`` has."""
+    """Whether a class, such as ``AccountV1``, has the fields to pass for the annotated one."""
     fields = set(record.fields)
     return not fields.isdisjoint(spec.named) and spec.required <= fields
 
@@ -402,7 +402,7 @@ def _joined(containers: Collection[Any]) -> Collection[Any]:
 
 
 def _columns(record: Record, alike: Collection[Any]) -> Iterable[tuple[str, Collection[Any]]]:
-    """The values of each attribute."""
+    """Group the attribute values of instances of one class by attribute name."""
     if record.kind == f.RECORD and len(alike) > 1:
         names, columns = columns_of(record, alike)
         if names:
@@ -415,7 +415,7 @@ def _columns(record: Record, alike: Collection[Any]) -> Iterable[tuple[str, Coll
 
 
 def _places(it: Any, key: Any, put: Any, seat: Seat) -> list[tuple[Any, Spec]]:
-    """The values that a change has put in, each with its spec."""
+    """Return the keys and values that a change has inserted, with the specs they must satisfy."""
     spec = seat.spec
     if seat.record is not None:
         return [(put, seat.fields.get(key, ANY))]
@@ -425,7 +425,7 @@ def _places(it: Any, key: Any, put: Any, seat: Seat) -> list[tuple[Any, Spec]]:
 
 
 def _is_bare(mapping: Any, key: Any) -> bool:
-    """Whether a change was certainly of an item, and not of an attribute."""
+    """Whether a journalled change of ``key`` must mean ``mapping[key]``, not an attribute."""
     if type(mapping) is defaultdict:
         return not (type(key) is str and key == "default_factory")
     return type(mapping) is dict or not vars(mapping)

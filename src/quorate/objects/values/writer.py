@@ -1,4 +1,4 @@
-"""Encodes values exactly, with the same bytes on every node. It knows no annotations."""
+"""Encodes values losslessly, with the same bytes on every node. It ignores annotations."""
 
 from __future__ import annotations
 
@@ -28,24 +28,24 @@ from quorate.objects.values.records import (
 )
 
 _TEXTS: Final = frozenset({str, bytes})
-_MANY: Final = 8  # from here on, work by columns pays
+_MANY: Final = 8  # from this many items on, encoding by column is faster
 _TEMPLATE_BYTES_MAX: Final = 65_536
 _TEMPLATES_MAX: Final = 1_024
 
 
 class Writer:
-    """Writes one value. Work and memory are bounded by a multiple of ``size_max``.
+    """Encodes one value. Work and memory are bounded by a multiple of ``size_max``.
 
     Args:
         catalog: the classes that may occur.
-        size_max: of the encoding.
-        known: the ids of values to treat as if they had occurred.
+        size_max: the limit on the encoding, in bytes.
+        known: the ids of values to encode as back references, as if already written.
 
     Attributes:
-        forms: the tag of each form that has occurred.
+        forms: the tag of each *form* (class layout or enum member) written so far.
         tagged: how many values have a form.
         keys: what was found out about keys and members of sets.
-        has_variables: a mutable value of the own files has occurred.
+        shares_globals: the value contains a mutable object that the user's modules also hold.
     """
 
     def __init__(self, catalog: Catalog, size_max: int, known: Collection[int] = ()) -> None:
@@ -60,12 +60,12 @@ class Writer:
         self._has_tuples = self.has_variables = False
 
     def base(self, it: Any, record: Record, place: str) -> bytes:
-        """Encode the state of an object. Its factories of constants become templates."""
+        """Encode an object's state. Replaces its defaultdicts' lambdas by ``Template`` objects."""
         self._is_state = True
         return self._bytes(place, it, record)
 
     def packed(self, value: Any, place: str) -> bytes:
-        """Encode any value, as an array of it and its forms."""
+        """Encode a single value, followed by the table of the classes and enum members it uses."""
         return self._bytes(place, value, None)
 
     def _bytes(self, place: str, value: Any, record: Record | None) -> bytes:
@@ -81,7 +81,7 @@ class Writer:
         except f.UNENCODABLE:
             if self._is_careful:
                 raise Unfit("has a value that cannot be encoded", place) from None
-            careful = Writer(self._catalog, self._size_max)  # finds the place
+            careful = Writer(self._catalog, self._size_max)  # checks each scalar, to name the field
             careful._is_careful = True
             return careful._bytes(place, value, record)
         if len(data) > self._size_max:
@@ -101,7 +101,10 @@ class Writer:
         return tree
 
     def size_of(self, values: Sequence[Any], keys: Sequence[Any]) -> int:
-        """At most how many bytes these values and keys add to a state. Replaces factories too."""
+        """Return an upper bound on the bytes that these values and keys add to an encoded state.
+
+        Like ``base``, this replaces the lambdas of defaultdicts by ``Template`` objects.
+        """
         self._is_state = True
         self.keys.note(keys)
         tree = self._all([*values, *keys], 1)
@@ -113,7 +116,7 @@ class Writer:
             raise f.too_large(self._least_bytes, self._size_max, "")
 
     def value(self, value: Any, depth: int) -> Any:
-        """What msgspec is given for a value that would be the container at this depth."""
+        """Convert a value at this nesting depth to the tagged lists that msgspec then encodes."""
         kind = type(value)
         if kind in SCALARS:
             if kind in _TEXTS:
@@ -224,7 +227,7 @@ class Writer:
         return [*head, *self._all(pairs, depth + 1)]
 
     def _all(self, values: Collection[Any], depth: int, kinds: set[type] | None = None) -> Any:
-        """The values as written; the argument itself if all are scalars."""
+        """Convert the items of a container; return ``values`` itself if all are scalars."""
         self._spend(len(values))
         kinds = kinds or set(map(type, values))
         if not self._is_careful:
@@ -241,7 +244,7 @@ class Writer:
             raise error.under("[]") from None
 
     def _rows(self, values: Collection[Any], kind: type) -> list[Any] | None:
-        """What ``value`` would give for each, if all are alike and hold only scalars."""
+        """Fast path: convert uniform tuples or records of scalars by column; else return None."""
         record = self._catalog.by_class.get(kind)
         if kind is tuple:
             sizes = set(map(len, values))
@@ -277,7 +280,7 @@ class Writer:
         return list(zip(repeat(tag), *columns))
 
     def factory(self, factory: Any) -> Any:
-        """None, a built-in type's name, an own class's name in a list, or a template."""
+        """Encode a defaultdict's factory: a type by its name, a function by its result."""
         if factory is None:
             return None
         if type(factory) is Template:
@@ -316,7 +319,7 @@ def _text_bytes(scalars: Collection[Any], kinds: set[type]) -> int:
 
 
 def _described(kind: type, catalog: Catalog) -> str:
-    """Names of classes of Python and of libraries may change, so few are given."""
+    """Describe an unencodable type for an error; avoid names that vary by library version."""
     if kind.__name__ in ("function", "generator", "object", "type", "method", "module"):
         return f"a value of the type {kind.__name__}"
     for base in (dict, list, tuple, set, frozenset, deque, str, int, float, bytes):
@@ -330,10 +333,10 @@ def _described(kind: type, catalog: Catalog) -> str:
 
 
 def template_of(factory: Any, catalog: Catalog) -> bytes:
-    """The encoding of what a factory builds.
+    """Call a defaultdict's factory and return its encoded result.
 
     Raises:
-        Unfit: it may build something else another time.
+        Unfit: the factory is not known to return the same small value each time.
     """
     refusal = Unfit(
         "has a defaultdict whose factory cannot be encoded; "
