@@ -9,7 +9,7 @@ from quorate.lab.mutants.mutant import Group, Patches
 from quorate.objects.instance import Instance
 from quorate.objects.level1.instance import Level1Instance
 from quorate.objects.metering import Meter
-from quorate.objects.time_share import Rests
+from quorate.objects.throttle import Throttle
 from quorate.objects.timers import Timers
 from quorate.objects.values.lineage import Lineage
 from quorate.objects.wire import PARKED, RESULT, pack_call
@@ -36,7 +36,7 @@ def queries_without_sync(*_: Any) -> Any:
     return requests.exists(b"/", "/")
 
 
-@SCRIPTED.mutant(Rests, "charge", _DOCS)
+@SCRIPTED.mutant(Throttle, "charge", _DOCS)
 def never_rests(*_: Any) -> None:
     """A method that has taken much time is put off for a while."""
 
@@ -45,7 +45,7 @@ def never_rests(*_: Any) -> None:
 def forgets_rests_at_a_restore(original: Any, state: State) -> None:
     """A snapshot says which methods rest."""
     original(state)
-    state.rests.until_us.clear()
+    state.throttle.until_us.clear()
 
 
 @SCRIPTED.mutant(classes, "bind", _DOCS)
@@ -106,7 +106,7 @@ def wakes_no_call_at_a_switch(original: Any, *given: Any) -> None:
 @SCRIPTED.mutant(Level1Instance, "upgraded", _DOCS)
 def converts_the_living_object(self: Level1Instance, kind: Any, _call: bytes) -> Any:
     """At feature level 1 a conversion gets a copy, because it may be only a trial."""
-    return self._of(self.active, self.path, kind, kind.convert(self.living()))
+    return self._of(self.active, self.path, kind, kind.convert(self.live_object()))
 
 
 @SCRIPTED.mutant(audits, "seal", _DOCS)

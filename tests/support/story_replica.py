@@ -143,7 +143,7 @@ class Replica:
         instance = self.tree.host.instances.get(path.encode())
         if instance is None:
             return "nothing"
-        it = instance.current().living()
+        it = instance.current().live_object()
         try:
             return "lost" if instance.is_lost or self.has_doubted else described(it)
         except Foreign as error:

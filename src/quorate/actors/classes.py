@@ -12,12 +12,12 @@ from typing import Any, Final
 
 from quorate.client.schedule import Schedule, schedule_of
 from quorate.errors import InvalidClass
-from quorate.objects.carrier import modules_of
 from quorate.objects.declare import PREVIOUS, version_of
 from quorate.objects.interface import Method, interface_of, unresolved
+from quorate.objects.value_codec import modules_of
 from quorate.objects.values import Layout, Unfit
 from quorate.objects.values.records import Record
-from quorate.objects.values.sides import fit, refers_to_root
+from quorate.objects.values.unknown_fields import fit, refers_to_root
 from quorate.protocol.actor_records import STATE_BYTES_MAX, Reminder, State
 
 _SUSPENDS: Final = frozenset({"GET_AWAITABLE", "GET_ANEXT"})

@@ -65,7 +65,7 @@ class _Group:
     status: ClusterStatus
     layout: Groups | None = None
     namespace: bytes = b""
-    is_estranged: bool = False
+    has_diverged: bool = False
     on_machines: dict[str, Any] | None = None
     transactions: list[OpenTransaction] = field(default_factory=list)
     reshards: dict[bytes, int] = field(default_factory=dict)
@@ -129,13 +129,13 @@ def _newest(groups: list[_Group]) -> Groups | None:
     for group in groups:
         layout = None if group.transactions else group.layout  # one of them may be the change
         if first and group.namespace not in (b"", first.namespace):
-            group.is_estranged = True
+            group.has_diverged = True
             group.notes.append(
                 f"it was founded with another secret than group {first.number}, so no client uses "
                 "both; empty it, and start it with the same --groups-secret-file"
             )
         elif newest and layout and layout.version < newest.version:
-            group.is_estranged = True
+            group.has_diverged = True
             group.notes.append(
                 f"its shard map has version {layout.version}, and another group's "
                 f"{newest.version}; if that lasts, it was wiped or restored on its own"
@@ -292,7 +292,7 @@ def show(
     else:
         click.echo(regroup.SINGLE)
     if not (first.has_quorum or groups) or any(
-        each.is_estranged or not each.serves for each in groups
+        each.has_diverged or not each.serves for each in groups
     ):
         raise SystemExit(1)
     if strict and any(group.status.is_at_risk for group in groups):

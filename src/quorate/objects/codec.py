@@ -117,10 +117,10 @@ def check_depth(data: bytes) -> None:
 
 def is_recursive(hint: Any) -> bool:
     """Whether values of this type can be nested without limit."""
-    return any(way.endswith("...") for way, _ in leaves(hint, ""))
+    return any(path.endswith("...") for path, _ in walk_hint(hint, ""))
 
 
-def leaves(hint: Any, where: str, above: tuple[Any, ...] = ()) -> Iterator[tuple[str, Any]]:
+def walk_hint(hint: Any, where: str, above: tuple[Any, ...] = ()) -> Iterator[tuple[str, Any]]:
     """Yield ``(path, annotation)`` for ``hint`` and each annotation in it, innermost first."""
     if hint in above:
         yield f"{where}...", hint
@@ -128,11 +128,11 @@ def leaves(hint: Any, where: str, above: tuple[Any, ...] = ()) -> Iterator[tuple
     origin = get_origin(hint) or hint
     if dataclasses.is_dataclass(origin) or is_typeddict(origin) or hasattr(origin, "_fields"):
         for name, inner in field_hints(origin).items():
-            yield from leaves(inner, f"{where}.{name}", (*above, hint))
+            yield from walk_hint(inner, f"{where}.{name}", (*above, hint))
     for inner in get_args(hint):
         if isinstance(inner, type) or get_origin(inner):
             is_container = hasattr(origin, "__len__")
-            yield from leaves(inner, where + "[]" * is_container, (*above, hint))
+            yield from walk_hint(inner, where + "[]" * is_container, (*above, hint))
     yield where, hint
 
 
@@ -146,18 +146,18 @@ def field_hints(cls: Any) -> dict[str, Any]:
 
 def why_unfit(hint: Any, where: str, *, may_be_any: bool) -> str:
     """Which part of an annotation cannot be encoded, and why; empty if all can."""
-    for way, leaf in leaves(hint, where):
+    for path, leaf in walk_hint(hint, where):
         shown = leaf.__name__ if isinstance(leaf, type) else str(leaf)
         try:
             found = info.type_info(leaf)
             decoder(leaf)
         except TypeError as error:
-            return f"{way}: {shown} cannot be encoded: {error}"
+            return f"{path}: {shown} cannot be encoded: {error}"
         if isinstance(found, (info.CustomType, info.StructType)):
-            return f"{way}: {shown} cannot be encoded; use dataclasses, lists, dicts and sets"
+            return f"{path}: {shown} cannot be encoded; use dataclasses, lists, dicts and sets"
         if isinstance(found, info.DictType) and isinstance(found.key_type, info.DataclassType):
-            return f"{way}: a dataclass cannot be a key; use a tuple or a NamedTuple"
+            return f"{path}: a dataclass cannot be a key; use a tuple or a NamedTuple"
         is_bare = isinstance(found, (info.CollectionType, info.DictType)) and not get_args(leaf)
         if (leaf is Any or is_bare) and not may_be_any:
-            return f"{way}: {shown} does not say what to decode; write a type like list[str]"
+            return f"{path}: {shown} does not say what to decode; write a type like list[str]"
     return ""

@@ -21,7 +21,7 @@ from importlib import import_module
 from types import ModuleType
 from typing import Any, Final, TypeAlias
 
-from quorate.objects.set_order import Sets
+from quorate.objects.set_order import SetOrderCheck
 from quorate.objects.source import UNKNOWN, Source, Unit
 
 _Findings: TypeAlias = Iterator[tuple[Any, str]]
@@ -71,11 +71,11 @@ _MUTATORS: Final = frozenset(
 def findings(source: Source, queries: set[str]) -> list[str]:
     """Return one message per nondeterministic construct, then ``ADVICE``; empty if none."""
     found: dict[tuple[str, int, str], str] = {}
-    sets = Sets(source)
+    sets = SetOrderCheck(source)
     for unit in source.units:
         here, allowed = [*_forbidden_names(_with_imports(unit))], _allowed_lines(unit)
         for function in unit.functions():
-            here += sets.leaks(function, unit)
+            here += sets.findings(function, unit)
             here += _writes(function, unit, source.cls, queries)
         for node, reason in here:
             if node.lineno not in allowed:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from quorate.errors import ClassMissing, InvalidClass
 from quorate.objects.active import ActiveClass
-from quorate.objects.time_share import Rests
+from quorate.objects.throttle import Throttle
 from quorate.objects.timers import Timers
 from quorate.objects.wire import PARKED, failed, method_of
 
@@ -37,7 +37,7 @@ def run_query(instance: Any, call: bytes) -> bytes:
     return answer
 
 
-class Marked(NamedTuple):
+class AuditHashes(NamedTuple):
     """This node's hashes of the objects of the audit that began at ``zxid``."""
 
     zxid: int
@@ -90,12 +90,12 @@ class Host:
                 )
         self.instances: dict[bytes, Any] = {}
         self.timers = Timers()
-        self.query_rests = Rests()
+        self.query_throttle = Throttle()
         self.unsealed: dict[bytes, int] = {}
         self.outdated: dict[bytes, None] = {}
         self.doubts: dict[bytes, int] = {}
         self.foreign_until_ms = -1
-        self.marked: Marked | None = None
+        self.marked: AuditHashes | None = None
         self.running: Running | None = None
         self.label: Callable[..., bytes] | None = None
         self.run_query: Callable[[Any, bytes], bytes] = run_query

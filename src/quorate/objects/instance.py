@@ -86,18 +86,18 @@ class Instance:
         self.counted = len(history.base)
         self.is_lost = self.has_changed = False
         # Whether every change needs a save: as of the base, and as of the last ``recount``.
-        self._is_blind = self._was_blind = False
+        self._needs_full_save = self._needed_full_save = False
         self.error: BaseException | None = None
         self.retry_ms: int | None = None
-        self.refused_bytes = self.steps = self.making_steps = self.clock_offset_ms = 0
+        self.refused_bytes = self.steps = self.creation_steps = self.clock_offset_ms = 0
         self._it: Any = None
         self._tracker: Any = None
         self._size_bound = self._replay_steps_left = 0
-        self._shown: bytes | None = None
-        self._next: tuple[bytes, Instance | str] | None = None  # cached conversion, by ``since``
+        self._plain_data: bytes | None = None
+        self._conversion: tuple[bytes, Instance | str] | None = None  # cached by ``active.since``
 
     @classmethod
-    def made(
+    def create(
         cls,
         active: ActiveClass,
         path: bytes,
@@ -124,8 +124,8 @@ class Instance:
             raise Unusable(f"it needs more than {CONVERSION_STEPS:,} steps")
         # The first call loads the base: what ``make`` returned may share values with its module.
         instance = cls(active, path, History(None, base, [], kind.layout.shape, kind.version))
-        instance.making_steps = meter.used + 2 * len(base) // BYTES_PER_STEP
-        instance._is_blind = instance._was_blind = tracker.is_blind
+        instance.creation_steps = meter.used + 2 * len(base) // BYTES_PER_STEP
+        instance._needs_full_save = instance._needed_full_save = tracker.needs_full_save
         return instance
 
     @classmethod
@@ -133,13 +133,13 @@ class Instance:
         """Create an object with default state for its first call; raises ``Unusable``."""
         _, time_ms, date_ms, seed = unpack_call(call)
         call = pack_call(b"", time_ms, date_ms, seed ^ 1 << 63)
-        return cls.made(active, path, call, active.code().cls)
+        return cls.create(active, path, call, active.code().cls)
 
     @classmethod
     def of_data(cls, active: ActiveClass, path: bytes, data: bytes, call: bytes) -> Instance:
         """Create an object from the plain msgpack of a setData request; raises ``Unusable``."""
         layout = active.code().layout
-        return cls.made(active, path, call, lambda: layout.from_shown(data))
+        return cls.create(active, path, call, lambda: layout.from_plain(data))
 
     # ---- bytes ---------------------------------------------------------------------------------
 
@@ -150,22 +150,22 @@ class Instance:
             it = self._it if self._it is not None else self._rebuild()
             try:
                 base, tracker = history.kind.layout.save(it, BASE_BYTES_MAX)
-                self._keep_base(base, tracker)
+                self._set_base(base, tracker)
             except BaseException:  # a change bypassed the journal, such as through a global
-                self._lose()
+                self._mark_lost()
         return self.history.base
 
     def recount(self) -> bytes:
         """Update the size that quotas are charged for this object; return its encoded state."""
         base = self.base()
-        self.counted, self._was_blind = len(base), self._is_blind
+        self.counted, self._needed_full_save = len(base), self._needs_full_save
         return base
 
     def record(self) -> bytes:
         """Serialize all replicated state of this object, for snapshots and audits."""
         base, history = self.base(), self.history
         offset = _OFFSET.pack(self.clock_offset_ms) if self.clock_offset_ms else b""
-        flags = self._is_blind | self._was_blind << 1 | (_HAS_OFFSET if offset else 0)
+        flags = self._needs_full_save | self._needed_full_save << 1 | (_HAS_OFFSET if offset else 0)
         sizes = (history.shape, history.version, self.counted, flags, len(self.name))
         return _HEAD.pack(RECORD_MARK, *sizes) + self.name + offset + base
 
@@ -183,7 +183,7 @@ class Instance:
             (offset_ms,), base = _OFFSET.unpack_from(base), base[_OFFSET.size :]
         instance = cls(classes[name], path, History(None, base, [], shape, version))
         instance.counted, instance.clock_offset_ms = counted, offset_ms
-        instance._is_blind, instance._was_blind = bool(flags & 1), bool(flags & 2)
+        instance._needs_full_save, instance._needed_full_save = bool(flags & 1), bool(flags & 2)
         return instance
 
     def data(self) -> bytes | None:
@@ -192,11 +192,11 @@ class Instance:
             current = self.current()
             if current is not self:
                 return current.data()
-            if self._shown is None:
-                self._shown = self.active.code().layout.shown(self.living())
+            if self._plain_data is None:
+                self._plain_data = self.active.code().layout.to_plain(self.live_object())
         except (Unusable, ClassMissing):
             return plain(self.base())
-        return self._shown
+        return self._plain_data
 
     # ---- the active code -----------------------------------------------------------------------
 
@@ -213,14 +213,14 @@ class Instance:
         """
         if not self.is_outdated:
             return self
-        if self._next is None or self._next[0] != self.active.since:
+        if self._conversion is None or self._conversion[0] != self.active.since:
             try:
-                self._next = (self.active.since, self.converted(self.active))
+                self._conversion = (self.active.since, self.converted(self.active))
             except Unusable as error:
-                self._next = (self.active.since, str(error))
-        if isinstance(self._next[1], str):
-            raise Unusable(self._next[1])
-        return self._next[1]
+                self._conversion = (self.active.since, str(error))
+        if isinstance(self._conversion[1], str):
+            raise Unusable(self._conversion[1])
+        return self._conversion[1]
 
     def converted(self, active: ActiveClass) -> Instance:
         """Return a copy of this object converted to the code of ``active``; raises ``Unusable``.
@@ -238,11 +238,11 @@ class Instance:
                 return layout.load(base)[0]
             return layout.convert(base, shape, version, active.lineage)
 
-        new = self.made(active, self.path, call, convert, max(STATE_BYTES_MAX, len(base)))
+        new = self.create(active, self.path, call, convert, max(STATE_BYTES_MAX, len(base)))
         new.clock_offset_ms = self.clock_offset_ms
         return new
 
-    def living(self) -> Any:
+    def live_object(self) -> Any:
         """Return the instance of the user's class, loading it if necessary. Do not modify it.
 
         The object must not be outdated; call ``current`` first.
@@ -253,7 +253,7 @@ class Instance:
         if self.history.kind is not self.active.kind or self.history.kind is None:
             base, kind = self.base(), self.active.code()
             self.history = self.history._replace(kind=kind, base=base, calls=[])
-            self._it = self._shown = None
+            self._it = self._plain_data = None
         return self._it if self._it is not None else self._rebuild()
 
     def _rebuild(self) -> Any:
@@ -269,18 +269,18 @@ class Instance:
             if calls:
                 base, tracker = kind.layout.save(it, BASE_BYTES_MAX)
         except BaseException:  # these calls succeeded before, so the class is not deterministic
-            self._lose()
+            self._mark_lost()
             return self._rebuild()
-        self._keep_base(base, tracker, is_saved=bool(calls))
+        self._set_base(base, tracker, is_saved=bool(calls))
         return it
 
-    def _lose(self) -> None:
+    def _mark_lost(self) -> None:
         self.history = self.history._replace(calls=[])
-        self.is_lost, self._it, self._shown = True, None, None
+        self.is_lost, self._it, self._plain_data = True, None, None
 
-    def _keep_base(self, base: bytes, tracker: Tracker, *, is_saved: bool = True) -> None:
+    def _set_base(self, base: bytes, tracker: Tracker, *, is_saved: bool = True) -> None:
         if is_saved:
-            self._is_blind = tracker.is_blind
+            self._needs_full_save = tracker.needs_full_save
         kind, _, _, shape, version = self.history
         self.history = History(kind, base, [], shape, version)
         self._tracker, self._size_bound = tracker, len(base)
@@ -295,14 +295,14 @@ class Instance:
         """
         self.refused_bytes = 0
         if self.clock_offset_ms:
-            call = self._in_own_time(call)
+            call = self._with_clock_offset(call)
         meter = Meter(STEPS_MAX - steps_used if steps_used < STEPS_MAX else 0)
         answer = self._run(call, meter, False)
         if not self.has_changed:
             return answer
         if answer[0] != _RESULT_TAG:
             self._undo(meter)
-        elif reason := self._keep(call, meter, size_max):
+        elif reason := self._commit(call, meter, size_max):
             self._undo(meter)
             self.steps += max(self.counted, self.refused_bytes) // BYTES_PER_STEP
             return failed(f"{reason}; nothing changed")
@@ -311,12 +311,14 @@ class Instance:
     def query(self, call: bytes) -> bytes:
         """Run a query, and undo whatever it has changed."""
         meter = Meter(STEPS_MAX)
-        answer = self._run(self._in_own_time(call) if self.clock_offset_ms else call, meter, True)
+        answer = self._run(
+            self._with_clock_offset(call) if self.clock_offset_ms else call, meter, True
+        )
         if self.has_changed:
             self._undo(meter)
         return failed("a query cannot wait; make it a command") if answer == PARKED else answer
 
-    def _in_own_time(self, call: bytes) -> bytes:
+    def _with_clock_offset(self, call: bytes) -> bytes:
         asked, time_ms, date_ms, seed = unpack_call(call)
         return pack_call(asked, time_ms + self.clock_offset_ms, date_ms, seed)
 
@@ -334,7 +336,7 @@ class Instance:
         it = self._it
         if it is None or self.history.kind is not kind:
             try:
-                it = self.living()
+                it = self.live_object()
             except Unusable as error:
                 return failed(f"the cluster's {kind.name} cannot load the object: {error}")
         if not kind.is_transparent:
@@ -391,17 +393,17 @@ class Instance:
             self._it = None
             self.steps += 2 * self.counted // BYTES_PER_STEP
 
-    def _keep(self, call: bytes, meter: Meter, size_max: int) -> str:
+    def _commit(self, call: bytes, meter: Meter, size_max: int) -> str:
         """Accept a command's changes and return "", or return why the new state is invalid."""
-        self._shown = None
+        self._plain_data = None
         # Nodes save at different times but must count equal steps, so charge the amortized cost.
         added, free = _GROWTH_BYTES + len(call), size_max - self.counted
-        if self._was_blind or free < added:
+        if self._needed_full_save or free < added:
             free = added
         self.steps += self.counted * added // free // BYTES_PER_STEP
         growth = -1 if meter.is_opaque else self._tracker.growth(meter.touched)
         if growth < 0 or self._size_bound + growth > size_max:
-            self._tracker.forget()  # the tracker has seen a change that may be undone
+            self._tracker.invalidate()  # the tracker has seen a change that may be undone
             return self._save(size_max)
         self.history.calls.append(call)
         self._size_bound += growth
@@ -428,8 +430,8 @@ class Instance:
                 self.refused_bytes = min(len(base), STATE_BYTES_MAX + 1)
                 return _TOO_LARGE
             self._it = it
-        self._keep_base(base, tracker)
-        if tracker.has_variables:  # the next call loads a copy, as on a node that has restarted
+        self._set_base(base, tracker)
+        if tracker.shares_globals:  # the next call loads a copy, as on a node that has restarted
             self._it = None
             self.steps += 2 * len(base) // BYTES_PER_STEP
         return ""

@@ -25,9 +25,9 @@ from msgspec.structs import asdict
 
 from quorate.errors import InvalidClass, UsageError
 from quorate.objects import codec
-from quorate.objects.carrier import EXACT, Carrier
 from quorate.objects.declare import IS_QUERY, Shared, unversioned
 from quorate.objects.raising import answer_for, error_in
+from quorate.objects.value_codec import EXACT, ValueCodec
 from quorate.objects.values import Unfit
 from quorate.objects.wire import FAILED, RESULT
 
@@ -37,9 +37,9 @@ ARGUMENTS_BYTES_MAX: Final = 1 << 26
 _MAP_32: Final = b"\xdf"
 _MAP_HEADS: Final = frozenset({_MAP_32, *(bytes([head]) for head in range(0x80, 0x90))})
 _KNOWS_EXACT: Final = (_MAP_32, EXACT)  # first bytes that show a caller can read the exact form
-_ORDINARY: Final = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
-_marked: Final = codec.decoder(dict[str, bytes]).decode
-_unmarked: Final = codec.decoder(dict[str, Raw] | list[Raw]).decode
+_KEYWORD_KINDS: Final = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
+_decode_exact_parts: Final = codec.decoder(dict[str, bytes]).decode
+_decode_plain_parts: Final = codec.decoder(dict[str, Raw] | list[Raw]).decode
 
 
 class Method:
@@ -69,29 +69,29 @@ class Method:
         self.hints: dict[str, Any] = get_type_hints(function, include_extras=True)
         self._prefix = name.encode() + b" "
         self._positional = [each.name for each in parameters if each.kind != each.KEYWORD_ONLY]
-        self._carriers = {
-            each.name: Carrier(self._hint_of(each), f"{self.title}: {each.name}", owner)
+        self._codecs = {
+            each.name: ValueCodec(self._hint_of(each), f"{self.title}: {each.name}", owner)
             for each in parameters
         }
-        self._result = Carrier(self.hints.get("return", Any), f"{self.title}: return", owner)
-        self.error_parts = Carrier(list[Any], self.title, owner)
-        carriers = self._carriers.values()
-        self._may_nest = any(each.hint not in tuple(codec.SCALARS) for each in carriers)
-        self._is_closed = all(each.shape.is_closed for each in carriers)
-        self._with_fields = [key for key, each in self._carriers.items() if each.shape.has_fields]
-        self._with_keys = [each for each in carriers if each.keys]
-        self._with_hooks = [key for key, each in self._carriers.items() if each.shape.has_hook]
-        self._is_ordinary = all(each.kind in _ORDINARY for each in parameters)
+        self._result = ValueCodec(self.hints.get("return", Any), f"{self.title}: return", owner)
+        self.error_parts = ValueCodec(list[Any], self.title, owner)
+        codecs = self._codecs.values()
+        self._may_nest = any(each.hint not in tuple(codec.SCALARS) for each in codecs)
+        self._is_closed = all(each.shape.is_closed for each in codecs)
+        self._with_fields = [key for key, each in self._codecs.items() if each.shape.has_fields]
+        self._with_keys = [each for each in codecs if each.keys]
+        self._with_hooks = [key for key, each in self._codecs.items() if each.shape.has_hook]
+        self._takes_keywords = all(each.kind in _KEYWORD_KINDS for each in parameters)
         self._is_plain = (
-            self._is_ordinary
-            and all(each.is_plain for each in carriers)
+            self._takes_keywords
+            and all(each.is_plain for each in codecs)
             and not any(_is_mutable(each.default) for each in parameters)
         )
         is_simple = self._is_closed and not self._with_keys and not self._with_fields
         self._unchecked_heads = _MAP_HEADS if self._is_plain and is_simple else frozenset()
         self.fits_level_1 = self._is_plain and self._result.is_plain
         self._wants_exact = bool(self._result.shape.fitting) or any(  # else the plain form is exact
-            leaf is datetime for _, leaf in codec.leaves(self._result.hint, "")
+            leaf is datetime for _, leaf in codec.walk_hint(self._result.hint, "")
         )
         self._without_arguments = b""
         if self._is_plain:
@@ -107,7 +107,7 @@ class Method:
 
     def _decoder(self, is_array: bool) -> Callable[[bytes], Any]:
         fields = [
-            (key, self._carriers[key].hint, NODEFAULT if it.default is it.empty else it.default)
+            (key, self._codecs[key].hint, NODEFAULT if it.default is it.empty else it.default)
             for key, it in self.signature.parameters.items()
         ]
         options: Any = {"kw_only": True, "forbid_unknown_fields": True, "array_like": is_array}
@@ -135,7 +135,7 @@ class Method:
             if self._is_plain and codec.SCALARS.issuperset(map(type, given.values())):
                 self._by_name(body := codec.encode(given))
             else:
-                body = self._body(given)
+                body = self._encode_arguments(given)
         except (Unfit, *codec.UNFIT) as error:
             reason = str(error).replace("`$.", "`").removeprefix(f"{self.title}: ")
             if " - at " not in reason and not isinstance(error, Unfit):
@@ -145,41 +145,41 @@ class Method:
             body = _MAP_32 + len(given).to_bytes(4) + body[1 if len(given) < 16 else 3 :]
         return self._prefix + body
 
-    def _body(self, given: dict[str, Any]) -> bytes:
-        carriers, size_max = self._carriers, ARGUMENTS_BYTES_MAX
+    def _encode_arguments(self, given: dict[str, Any]) -> bytes:
+        codecs, size_max = self._codecs, ARGUMENTS_BYTES_MAX
         parts = {}
         for key, each in given.items():
-            if key not in carriers:
+            if key not in codecs:
                 raise TypeError(f"unknown argument `{key}`")
-            parts[key] = carriers[key].pack_argument(each, size_max)
-        body = self._joined(parts)
+            parts[key] = codecs[key].pack_argument(each, size_max)
+        body = self._join_arguments(parts)
         is_plain = self._is_plain and body[:1] != EXACT
-        taken = asdict(self._by_name(body)) if is_plain else self._take_each(body)
+        taken = asdict(self._by_name(body)) if is_plain else self._decode_each(body)
         # ``__post_init__`` runs again on the node; if that would change the value, send it exactly.
         for key in self._with_hooks:
-            if key in parts and carriers[key].pack(taken[key], size_max) != parts[key]:
-                parts[key] = carriers[key].pack(given[key], size_max, prefers_exact=True)
-                body = self._joined(parts)
+            if key in parts and codecs[key].pack(taken[key], size_max) != parts[key]:
+                parts[key] = codecs[key].pack(given[key], size_max, prefers_exact=True)
+                body = self._join_arguments(parts)
         return body
 
-    def _joined(self, parts: dict[str, bytes]) -> bytes:
+    def _join_arguments(self, parts: dict[str, bytes]) -> bytes:
         raw = {}
         for key, each in parts.items():
-            if each[:1] == EXACT or not self._is_ordinary:
+            if each[:1] == EXACT or not self._takes_keywords:
                 return EXACT + codec.encode(parts)
             raw[key] = Raw(each)
         return codec.encode(raw)
 
-    def second_try(
+    def plain_fallback(
         self, asked: bytes, answer: bytes, args: Sequence[Any], kwargs: Mapping[str, Any]
     ) -> bytes:
         """Re-encode a call as plain msgpack if a node refused its exact form; else ``b""``."""
         is_exact = asked.startswith(self._prefix + EXACT)
         if is_exact and self._is_plain and answer.startswith(FAILED + b"the arguments do not fit"):
             given = self.signature.bind(*args, **kwargs).arguments
-            parts = {k: self._carriers[k].plain(it, ARGUMENTS_BYTES_MAX) for k, it in given.items()}
+            parts = {k: self._codecs[k].plain(it, ARGUMENTS_BYTES_MAX) for k, it in given.items()}
             if all(parts.values()):
-                return self._prefix + self._joined(parts)
+                return self._prefix + self._join_arguments(parts)
         return b""
 
     def read(self, answer: bytes) -> Any:
@@ -188,7 +188,7 @@ class Method:
             try:
                 return self._result.decode(answer[1:])
             except (msgspec.DecodeError, Unfit):  # the exact form, or a wrong annotation
-                return self._result.read(answer[1:])
+                return self._result.unpack_result(answer[1:])
         namespace = inspect.unwrap(self.function).__globals__
         raise error_in(answer, self.title, namespace, self.error_parts, self._runner)
 
@@ -214,7 +214,7 @@ class Method:
         if body[:1] in self._unchecked_heads:  # the decoder finds all that can be wrong
             return asdict(self._by_name(body))
         if not self._is_plain or body[:1] == EXACT:
-            return self._take_each(body)
+            return self._decode_each(body)
         if len(body) > codec.DEPTH_MAX and not self._is_closed:
             codec.check_depth(body)
         for each in self._with_keys:
@@ -226,15 +226,15 @@ class Method:
             if type(given) is list:
                 given = dict(zip(arguments, given, strict=False))
             for key in self._with_fields:
-                self._carriers[key].check_fields(given.get(key))
+                self._codecs[key].check_fields(given.get(key))
         return arguments
 
-    def _take_each(self, body: bytes) -> dict[str, Any]:
-        parts = _marked(body[1:]) if body[:1] == EXACT else self._parts_of(body)
+    def _decode_each(self, body: bytes) -> dict[str, Any]:
+        parts = _decode_exact_parts(body[1:]) if body[:1] == EXACT else self._split_arguments(body)
         arguments = {}
         for key, each in self.signature.parameters.items():
             if key in parts:
-                arguments[key] = self._carriers[key].take(parts.pop(key))
+                arguments[key] = self._codecs[key].unpack_argument(parts.pop(key))
             elif each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD):
                 arguments[key] = () if each.kind is each.VAR_POSITIONAL else {}
             elif each.default is each.empty:
@@ -248,10 +248,10 @@ class Method:
             raise TypeError(f"unknown argument `{min(parts)}`")
         return arguments
 
-    def _parts_of(self, body: bytes) -> dict[str, bytes]:
+    def _split_arguments(self, body: bytes) -> dict[str, bytes]:
         """Split arguments sent as a plain msgpack map or array into each parameter's bytes."""
         codec.check_depth(body)
-        raw, parameters = _unmarked(body), self.signature.parameters
+        raw, parameters = _decode_plain_parts(body), self.signature.parameters
         if type(raw) is list:
             raw = self.signature.bind_partial(*raw).arguments
         elif rest := [key for key, it in parameters.items() if it.kind is it.VAR_KEYWORD]:
@@ -261,7 +261,7 @@ class Method:
 
     def run(self, function: Callable[..., Any], it: Any, arguments: dict[str, Any]) -> Any:
         """Call ``function`` (the method or its wrapper) on ``it`` with decoded arguments."""
-        if self._is_ordinary:
+        if self._takes_keywords:
             return function(it, **arguments)
         bound = inspect.BoundArguments(self.signature, arguments)
         return function(it, *bound.args, **bound.kwargs)

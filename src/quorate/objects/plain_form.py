@@ -20,7 +20,7 @@ from typing import Any, Final, get_origin
 from msgspec import Struct, msgpack
 from msgspec import inspect as info
 
-from quorate.objects.codec import EXTENSIONS, SCALARS, encode, leaves
+from quorate.objects.codec import EXTENSIONS, SCALARS, encode, walk_hint
 from quorate.objects.declare import DROPS
 
 _DEPTH_MAX: Final = 100  # a result may wrap the deepest state
@@ -77,7 +77,7 @@ def shape_of(hint: Any) -> Shape:
     known: dict[int, Shape] = {}
     root = _shape(info.type_info(hint), known)
     # msgspec does not tell a Sequence from a list.
-    is_abstract = any((get_origin(each) or each) is Sequence for _, each in leaves(hint, ""))
+    is_abstract = any((get_origin(each) or each) is Sequence for _, each in walk_hint(hint, ""))
     root.is_closed = root is not ANY
     for shape in known.values():
         parts = (shape.item, shape.key, shape.value, *(shape.places or ()))
@@ -133,20 +133,20 @@ def unknown_field(decoded: Any, shape: Shape) -> str:
     if type(decoded) is not dict:
         for at, each in enumerate(decoded if type(decoded) is list else ()):
             inner = shape.item if shape.places is None else shape.places[at]
-            if inner.has_fields and (way := unknown_field(each, inner)):
-                return f"[]{way}"
+            if inner.has_fields and (path := unknown_field(each, inner)):
+                return f"[]{path}"
     elif shape.fields is None:
         for each in decoded.values() if shape.value.has_fields else ():
-            if way := unknown_field(each, shape.value):
-                return f"[]{way}"
+            if path := unknown_field(each, shape.value):
+                return f"[]{path}"
     elif not (shape.is_flat and decoded.keys() <= shape.fields.keys()):
         for name, each in decoded.items():
             field = shape.fields.get(name)
             if field is None:
                 if name not in getattr(shape.mapping, DROPS, ()):
                     return f".{name}"
-            elif field.has_fields and (way := unknown_field(each, field)):
-                return f".{name}{way}"
+            elif field.has_fields and (path := unknown_field(each, field)):
+                return f".{name}{path}"
     return ""
 
 

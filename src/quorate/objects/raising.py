@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from quorate.errors import CallFailed, Refused
 from quorate.objects import codec
-from quorate.objects.carrier import Carrier
 from quorate.objects.plain_form import UNKNOWN, TooLarge, Writer
+from quorate.objects.value_codec import ValueCodec
 from quorate.objects.values import Unfit
 from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED
 
@@ -25,7 +25,7 @@ _RAISE: Final = opmap["RAISE_VARARGS"]
 _EXACT_PARTS: Final = "__quorate_exact__"
 _OF_MERGING: Final = "__quorate_merging__"
 _MERGING: Final = "quorate.merging."
-_LAST_CHOICE: Final = (_MERGING, "quorate.service.")
+_SEARCHED_LAST: Final = (_MERGING, "quorate.service.")
 """Packages searched last for an exception class: names such as ``Full`` usually mean another."""
 
 
@@ -40,7 +40,7 @@ def is_deliberate(error: BaseException, files: Container[str]) -> bool:
     return code.co_filename in files and code.co_code[last.tb_lasti] == _RAISE
 
 
-def answer_for(error: BaseException, with_arguments: bool, carrier: Carrier | None) -> bytes:
+def answer_for(error: BaseException, with_arguments: bool, value_codec: ValueCodec | None) -> bytes:
     """Encode an exception as an answer. Omit Python's own messages: they vary by version."""
     name = type(error).__name__
     if with_arguments or type(error) is KeyError:
@@ -48,9 +48,9 @@ def answer_for(error: BaseException, with_arguments: bool, carrier: Carrier | No
         parts = [list(error.args), vars(error) | mark]
         plain, is_exact = _plain_parts(parts)
         options = [plain] if plain else []
-        if carrier is not None and not is_exact:
+        if value_codec is not None and not is_exact:
             with suppress(Unfit):
-                exact = carrier.pack_exact(parts, ANSWER_BYTES_MAX)
+                exact = value_codec.pack_exact(parts, ANSWER_BYTES_MAX)
                 args, attributes = plain or ([], {})
                 options.insert(0, [args, {**attributes, _EXACT_PARTS: exact}])
         for each in options:
@@ -71,14 +71,18 @@ def _plain_parts(parts: list[Any]) -> tuple[Any, bool]:
 
 
 def error_in(
-    answer: bytes, title: str, namespace: Mapping[str, Any], carrier: Carrier, runner: str = "node"
+    answer: bytes,
+    title: str,
+    namespace: Mapping[str, Any],
+    value_codec: ValueCodec,
+    runner: str = "node",
 ) -> Exception:
     """Rebuild the exception in an error answer; look for its class in ``namespace`` first."""
     if answer[:1] != RAISED:
         return CallFailed(f"{title}: {answer[1:].decode(errors='replace')}")
     name, args, attributes = codec.decode(answer[1:])
     if _EXACT_PARTS in attributes:
-        args, attributes = carrier.read(attributes[_EXACT_PARTS])
+        args, attributes = value_codec.unpack_result(attributes[_EXACT_PARTS])
     if args is None:
         args = [f"in {title}; nothing changed, and the log of the {runner} has the traceback"]
     kinds = _candidates(name, namespace)
@@ -108,6 +112,6 @@ def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:
     # exception classes, so they rank last.
     own = str(namespace.get("__name__")).partition(".")[0]
     tops = {kind: kind.__module__.partition(".")[0] for kind in found}
-    tops |= {kind: "" for kind in found if kind.__module__.startswith(_LAST_CHOICE)}
+    tops |= {kind: "" for kind in found if kind.__module__.startswith(_SEARCHED_LAST)}
     ranks = {"quorate": 1, "": 3, own: 0}  # other libraries have a UsageError too
     yield from sorted(tops, key=lambda it: (ranks.get(tops[it], 2), tops[it].startswith("_kept")))

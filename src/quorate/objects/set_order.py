@@ -19,7 +19,7 @@ _SET_METHODS: Final = ("union", "intersection", "difference", "symmetric_differe
 _SET_TYPE: Final = re.compile(r"(\w+\.)*(set|frozenset|\w*Set)\b(?<![a-z]Set)")
 
 
-class Sets:
+class SetOrderCheck:
     """Tracks which names (``x``, ``.x``) hold sets, or containers of sets (``.x[]``)."""
 
     def __init__(self, source: Source) -> None:
@@ -39,7 +39,7 @@ class Sets:
                     self._learn(function)
                     self._known = _attributes(self._known)
                 self._own[unit.thing] = (_declared(unit), self._known)
-        self._ambiguous = {key for cls in self._own for key in self._no_sets(cls)}
+        self._ambiguous = {key for cls in self._own for key in self._not_sets_in(cls)}
 
     def _learn_fields(self, unit: Unit) -> None:
         self._unit = unit
@@ -47,7 +47,7 @@ class Sets:
             if isinstance(node, ast.AnnAssign):
                 self._annotate("." + _key(node.target), node.annotation)
 
-    def _no_sets(self, cls: type) -> set[str]:
+    def _not_sets_in(self, cls: type) -> set[str]:
         """Return the attribute names that hold sets in other classes but not in ``cls``."""
         bases = self._cls.__mro__ if cls in self._cls.__mro__ else cls.__mro__
         family = [self._own[base] for base in bases if base in self._own]
@@ -58,7 +58,7 @@ class Sets:
             and not any(key in sets for _, sets in family)
         }
 
-    def _doubted(self, function: ast.FunctionDef, unit: Unit) -> set[str]:
+    def _maybe_not_sets(self, function: ast.FunctionDef, unit: Unit) -> set[str]:
         """Return the attribute names that hold sets somewhere, but perhaps not in ``function``."""
         if unit.thing not in self._own:
             return self._ambiguous
@@ -67,8 +67,8 @@ class Sets:
             for node in ast.walk(function)
             if isinstance(node, ast.Attribute) and not _is_of_self(node, function)
         }
-        doubted = {key for key in self._ambiguous if key.rstrip("[]") in of_others}
-        return doubted | self._no_sets(unit.thing)
+        uncertain = {key for key in self._ambiguous if key.rstrip("[]") in of_others}
+        return uncertain | self._not_sets_in(unit.thing)
 
     def _annotate(self, key: str, annotation: ast.expr | None) -> None:
         if annotation is not None and _SET_TYPE.match(ast.unparse(annotation)):
@@ -107,9 +107,9 @@ class Sets:
         is_global = isinstance(self._unit.resolve(node), (set, frozenset))
         return is_global or isinstance(node, (ast.Set, ast.SetComp)) or _key(node) in self._known
 
-    def leaks(self, function: ast.FunctionDef, unit: Unit) -> Iterator[tuple[Any, str]]:
+    def findings(self, function: ast.FunctionDef, unit: Unit) -> Iterator[tuple[Any, str]]:
         """Yield a finding for each place where ``function`` depends on the order of a set."""
-        self._unit, self._known = unit, self._attributes - self._doubted(function, unit)
+        self._unit, self._known = unit, self._attributes - self._maybe_not_sets(function, unit)
         self._learn(function)
         for node in ast.walk(function):  # names = sorted(names)
             match node:

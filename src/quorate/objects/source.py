@@ -101,7 +101,7 @@ class Source:
             if thing in cls.__mro__ and not with_conversion:
                 unit.tree.body = [each for each in unit.tree.body if not _is_conversion(each)]
             for node in ast.walk(unit.tree):
-                found = unit.resolve(node) if _names_own(node, unit) else UNKNOWN
+                found = unit.resolve(node) if _is_project_name(node, unit) else UNKNOWN
                 if _is_followed(found, thing.__module__):
                     things += [] if found in things else [found]
                 elif found is not UNKNOWN:
@@ -143,7 +143,7 @@ def _is_conversion(node: ast.stmt) -> bool:
     )
 
 
-def _is_near(module: str, other: str) -> bool:
+def _is_same_project(module: str, other: str) -> bool:
     """Whether two modules belong to one project."""
     if module in (context.__name__, declare.__name__, InvalidClass.__module__):
         return False
@@ -152,15 +152,15 @@ def _is_near(module: str, other: str) -> bool:
     return is_beside or module.partition(".")[0] == other.partition(".")[0]
 
 
-def _names_own(node: ast.AST, unit: Unit) -> bool:
+def _is_project_name(node: ast.AST, unit: Unit) -> bool:
     """Whether this is a name such as ``LIMIT``, or ``settings.LIMIT`` of the same project."""
     if isinstance(node, ast.Attribute) and inspect.ismodule(owner := unit.resolve(node.value)):
-        return _is_near(owner.__name__, unit.thing.__module__)
+        return _is_same_project(owner.__name__, unit.thing.__module__)
     return isinstance(node, ast.Name) and not node.id.startswith("__")
 
 
 def _is_followed(found: Any, module: str) -> bool:
-    if not (inspect.isfunction(found) or isinstance(found, type)) or not _is_near(
+    if not (inspect.isfunction(found) or isinstance(found, type)) or not _is_same_project(
         found.__module__, module
     ):
         return False

@@ -31,7 +31,7 @@ PACKAGES = ("consensus", "objects", "protocol", "replication", "service", "tree"
 _PREFIXES = (
     *(f"quorate.{package}." for package in PACKAGES if package != "objects"),
     # The others load and inspect code.
-    *(f"quorate.objects.{name}" for name in ("active", "host", "running", "time_share", "timers")),
+    *(f"quorate.objects.{name}" for name in ("active", "host", "running", "throttle", "timers")),
     *("quorate.objects.instance", "quorate.objects.level1.instance"),
 )
 _DICTS = (dict, Counter, OrderedDict, defaultdict)

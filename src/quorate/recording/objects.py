@@ -23,7 +23,7 @@ from quorate.recording.tape import ANSWER, Tape
 from quorate.service.server import CoordinationServer, ServerSettings
 
 TRANSIENT: Final[dict[type, Callable[[], Fields]]] = {
-    Instance: lambda: dict.fromkeys(("_it", "_tracker", "_shown", "_next", "error")),
+    Instance: lambda: dict.fromkeys(("_it", "_tracker", "_plain_data", "_conversion", "error")),
     Level1Instance: lambda: dict.fromkeys(("_it", "_data", "error")),
     Host: lambda: {"reports": deque(maxlen=REPORTS_MAX), "label": None},
 }

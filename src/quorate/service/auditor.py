@@ -20,7 +20,7 @@ from struct import Struct
 from typing import Final, NamedTuple
 
 from quorate.errors import ClassMissing, RemoteProtocolError
-from quorate.objects.host import Marked
+from quorate.objects.host import AuditHashes
 from quorate.tree import audits
 from quorate.tree.audits import FREEZE, HASH_BYTES, MARK, NO_HASH, SEAL, SETTLE, Audit
 from quorate.tree.objects import ABSENT_PATHS_MAX
@@ -145,7 +145,7 @@ class Auditor:
         is_new = marked is not None and marked.zxid != self._reported_zxid
         return is_new or bool(self._state.frozen or self._state.host.doubts)
 
-    def _report(self, marked: Marked) -> bytes:
+    def _report(self, marked: AuditHashes) -> bytes:
         doubts = self._state.host.doubts
         pairs = zip(marked.paths, marked.hashes, strict=True)
         return b"".join([NO_HASH if path in doubts else each for path, each in pairs])

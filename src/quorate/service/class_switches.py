@@ -85,7 +85,7 @@ class Trial:
                     return False
                 finally:
                     state.host.running = None
-                steps += 500 + new.making_steps
+                steps += 500 + new.creation_steps
             self._paths.pop()
         return not self._paths
 

@@ -19,7 +19,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import Final, NamedTuple
 
-from quorate.objects.host import Marked
+from quorate.objects.host import AuditHashes
 from quorate.objects.running import Unusable
 from quorate.tree import objects, unaudited
 from quorate.tree.paths import parent_of
@@ -122,7 +122,7 @@ def mark(state: State, watches: EventSink, paths: tuple[bytes, ...], date_ms: in
             host.replay_bytes += znode.instance.counted
             if znode.instance.is_lost:
                 host.doubts[path] = state.zxid
-    host.marked = Marked(state.zxid, paths, [hash_of(state, path) for path in paths])
+    host.marked = AuditHashes(state.zxid, paths, [hash_of(state, path) for path in paths])
 
 
 def _convert(
@@ -134,7 +134,7 @@ def _convert(
         state.host.outdated.pop(path, None)
         state.host.report("call_failed", znode.instance, path, objects.UPGRADE, error=str(error))
         return MARK_STEPS // 10
-    steps: int = znode.instance.making_steps
+    steps: int = znode.instance.creation_steps
     return steps
 
 

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects.active import ActiveClass
 from quorate.objects.running import Unusable
-from quorate.objects.time_share import FREE_STEPS
+from quorate.objects.throttle import FREE_STEPS
 from quorate.objects.wire import (
     DESCRIBE,
     FORGET,
@@ -118,14 +118,14 @@ def _call(
         parent = _parent_of_new(state, txn.session, path)
     if state.frozen and path in state.frozen:
         return _frozen_answer(state, path, state.time_ms)
-    if state.rests.until_us and state.rests.left_ms(method_key(name, asked), state.time_ms):
+    if state.throttle.until_us and state.throttle.left_ms(method_key(name, asked), state.time_ms):
         return _RESTING
     call = pack_call(asked, state.time_ms, txn.time_ms, txn.zxid << SEED_SHIFT)
     if active.lineage:
         note_call(state, path, txn.zxid)
     if not isinstance(znode, ObjectZnode):
         znode = ObjectZnode(_new(active, path, call), _acl(state, txn, acl), txn.zxid, txn.time_ms)
-        state.rests.charge(method_key(name, asked), znode.instance.making_steps, state.time_ms)
+        state.throttle.charge(method_key(name, asked), znode.instance.creation_steps, state.time_ms)
         if state.quotas is not None:
             state.quotas.admit(path, znode.data)
     answer = _command(state, txn, path, znode, token, asked, call, parent)
@@ -156,7 +156,7 @@ def _command(
     instance = znode.instance
     steps: int = instance.steps
     if steps > FREE_STEPS:
-        state.rests.charge(method_key(instance.name, asked), steps, state.time_ms)
+        state.throttle.charge(method_key(instance.name, asked), steps, state.time_ms)
     is_parked = answer == PARKED
     if is_parked:
         reason = why_not_parked(state, txn.session, path, znode, token, asked)
@@ -221,12 +221,12 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
         return _mismatch(znode, READ, session)
     else:
         require(znode.acl, READ, session)
-    time_ms, rests = max(state.time_ms, host.time_ms), host.query_rests
+    time_ms, throttle = max(state.time_ms, host.time_ms), host.query_throttle
     if path in state.frozen:
         return _frozen_answer(state, path, time_ms)
     if path in host.doubts:
         return _REPAIRING
-    if rests.until_us and rests.left_ms(method_key(name, asked), time_ms):
+    if throttle.until_us and throttle.left_ms(method_key(name, asked), time_ms):
         return _RESTING
     call = (
         pack_call(asked, time_ms, host.date_ms, state.zxid)
@@ -240,9 +240,9 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
         except Unusable as error:
             return _unconvertible(error)
     answer = host.query(instance, path, call)
-    steps: int = instance.steps + (instance.making_steps if znode is None else 0)
+    steps: int = instance.steps + (instance.creation_steps if znode is None else 0)
     if steps > FREE_STEPS:
-        rests.charge(method_key(name, asked), steps, time_ms)
+        throttle.charge(method_key(name, asked), steps, time_ms)
     return answer
 
 

@@ -57,7 +57,7 @@ def encode_classes(state: State) -> bytes:
 def encode_level_2(state: State) -> bytes:
     """All rows of level 2."""
     rows = [_row(_FROZEN, path, each.zxid, each.since_ms) for path, each in state.frozen.items()]
-    rows += [_row(_REST, method, us) for method, us in state.rests.until_us.items()]
+    rows += [_row(_REST, method, us) for method, us in state.throttle.until_us.items()]
     rows += [_row(_DOUBT, path, zxid) for path, zxid in state.host.doubts.items()]
     rows += [_row(_UNSEALED, path, zxid) for path, zxid in state.host.unsealed.items()]
     return encode_classes(state) + b"".join(rows)
@@ -91,7 +91,7 @@ def read_level_2(state: State, data: bytes) -> None:
         elif kind == _FROZEN:
             state.frozen[key] = Frozen(a, b)
         elif kind == _REST:
-            state.rests.until_us[key] = a
+            state.throttle.until_us[key] = a
         else:
             (state.host.doubts if kind == _DOUBT else state.host.unsealed)[key] = a
     state.note_classes()

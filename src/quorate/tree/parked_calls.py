@@ -140,7 +140,7 @@ def retry(state: State, watches: EventSink, path: bytes, date_ms: int) -> bool:
         set_timer(state, path, LOCKED_RETRY_MS)
         return False
     method = method_key(znode.instance.name, b"")
-    if left_ms := state.rests.left_ms(method, state.time_ms):
+    if left_ms := state.throttle.left_ms(method, state.time_ms):
         set_timer(state, path, left_ms)
         return False
     if znode.instance.is_outdated:
@@ -208,7 +208,9 @@ def wake(
             _unlist(waiting, asked, child_path)
             answered += 1
             break
-    state.rests.charge(method or method_key(instance.name, b""), steps - steps_used, state.time_ms)
+    state.throttle.charge(
+        method or method_key(instance.name, b""), steps - steps_used, state.time_ms
+    )
     return answered > 0
 
 

@@ -19,7 +19,7 @@ Format, version 1, all big-endian. A snapshot is a sequence of blocks::
     kind 5     = u32 sessions that have results, and records of     any number
                  some of them (``results.encode_results``)
     kind 6     = classes of feature level 1 (``object_tables.py``)  one, if there are any
-    kind 7     = classes of level 2, frozen objects and rests       one, if there are any
+    kind 7     = classes of level 2, frozen objects and throttles   one, if there are any
     kind 8     = a piece of ``Group.rows``                          in a group, one or more
     kind 9     = i64 mark, i64 log time of the next cut             one, after the first cut
     kind 4     = u64 znodes, u64 sessions                           exactly one, last

@@ -27,7 +27,7 @@ from typing import Final, NamedTuple
 from quorate.errors import ClassMissing, InvariantBroken
 from quorate.objects.active import ActiveClass
 from quorate.objects.host import Host
-from quorate.objects.time_share import Rests
+from quorate.objects.throttle import Throttle
 from quorate.objects.wire import pack_call
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
@@ -84,7 +84,7 @@ class State:
         classes: the active ones, by name (``classes.py``).
         is_audited: whether one of them runs at feature level 2.
         frozen: the objects whose copies are being compared (``audits.py``), oldest first.
-        rests: of the methods that have taken much time.
+        throttle: delays the methods that have taken much time.
         replaced: paths of objects that this transaction created, deleted or set.
         group: ``None`` on a single cluster.
         is_trying, is_finishing: a transaction across groups is being prepared, or finished.
@@ -151,7 +151,7 @@ class State:
         self.classes: dict[bytes, ActiveClass] = {}
         self.is_audited = False
         self.frozen: dict[bytes, Frozen] = {}
-        self.rests = Rests()
+        self.throttle = Throttle()
         self.host.forget_objects()
         self.replaced: dict[bytes, None] = {}
         self.znodes: Table = Table(self._packing, self.objects)

@@ -40,7 +40,7 @@ class Moody:
 
 
 def totals(members: Members, path: bytes = b"/o") -> list[int]:
-    return [tree.host.instances[path].living().total for tree in members.trees]
+    return [tree.host.instances[path].live_object().total for tree in members.trees]
 
 
 def test_equal_copies_are_sealed_once_and_left_alone() -> None:
@@ -183,7 +183,7 @@ def test_a_follower_has_a_call_audited_that_the_leader_has_put_off() -> None:
     members = Members(Moody)
     members.call("add", [1, 1, 1])
     members.wait()
-    members.tree.state.rests.charge(b"Moody.add", 1_000_000, members.time_ms)
+    members.tree.state.throttle.charge(b"Moody.add", 1_000_000, members.time_ms)
     assert isinstance(members.call("add", [1, 1, 1]), Later)
     members.wait(3_000)
     assert (totals(members), members.repaired()) == ([2] * 3, [1])

@@ -59,13 +59,13 @@ def test_a_refusal_is_undone_without_a_rebuild(level: int) -> None:
     """Before and after a change."""
     replicas = Replicas(Stock, level=level)
     replicas.call("put", "apple", 3)
-    living = replicas.instance().living
-    before = living()
+    live_object = replicas.instance().live_object
+    before = live_object()
     with pytest.raises(SoldOut):
         replicas.call("take", "pear")
     with pytest.raises(ValueError, match="'count is negative', -1"):
         replicas.call("put", "apple", -1)
-    assert living() is before
+    assert live_object() is before
     assert before == Stock({"apple": 3})
 
 
@@ -91,7 +91,7 @@ def test_a_bug_is_an_answer_and_changes_nothing(call: tuple, error: type, messag
     with pytest.raises(error, match=message):
         replicas.call(*call)
     assert replicas.get() == before
-    assert replicas.instance().living() == Awkward(jobs=[Job(), Job()])
+    assert replicas.instance().live_object() == Awkward(jobs=[Job(), Job()])
 
 
 def test_a_bug_is_reported_also_right_after_many_classes_were_activated() -> None:

@@ -18,8 +18,8 @@ import pytest
 
 import quorate
 from quorate.objects import codec, wire
-from quorate.objects.carrier import EXACT, untyped
 from quorate.objects.interface import Method, interface_of, raised
+from quorate.objects.value_codec import EXACT, untyped
 from quorate.objects.values import Unfit
 from support.object_replicas import Replicas
 
@@ -206,9 +206,11 @@ def test_an_earlier_release_gets_what_it_has_always_got(make: Make, hint: str, t
     expected = wire.RESULT + codec.encode(method.prepare("return", value))
     assert method.answer(value, SIZE_MAX, body) == expected
     asked, refusal = method.encode([value], {}), wire.failed("the arguments do not fit echo")
-    again = method.second_try(asked, refusal, [value], {})
+    again = method.plain_fallback(asked, refusal, [value], {})
     assert again == (b"echo " + body) * (EXACT in asked)
-    assert method.second_try(asked, wire.failed("a quota would be exceeded"), [value], {}) == b""
+    assert (
+        method.plain_fallback(asked, wire.failed("a quota would be exceeded"), [value], {}) == b""
+    )
 
 
 @pytest.mark.parametrize("hint", ["Cat", "Cat | None"])

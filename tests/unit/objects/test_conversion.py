@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from quorate.objects.values import Layout, Unfit
-from quorate.objects.values.lineage import FACTS_BYTES_MAX, SHAPES_MAX, Lineage
+from quorate.objects.values.lineage import FIELD_INFO_BYTES_MAX, SHAPES_MAX, Lineage
 from support.value_layouts import Load, box, load
 
 __all__ = ["load"]
@@ -362,8 +362,8 @@ def test_the_lineage_is_bounded_and_forgetting_is_safe(load: Load) -> None:
     lineage = stored.lineage
     for number in range(SHAPES_MAX):
         lineage = load(box("n: int = 0", f"f{number}: int = 0")).follow(lineage)
-    assert len(Lineage.read(lineage).facts) == SHAPES_MAX
+    assert len(Lineage.read(lineage).field_info) == SHAPES_MAX
     with pytest.raises(Unfit, match="gone would be lost"):
         load.layout.convert(stored.base, stored.shape, 1, lineage)
     wide = load(box(*(f"field_{number}: int = 0" for number in range(1_100))))
-    assert 0 < len(wide.follow(lineage)) <= FACTS_BYTES_MAX
+    assert 0 < len(wide.follow(lineage)) <= FIELD_INFO_BYTES_MAX

@@ -13,7 +13,7 @@ from quorate.objects import wire
 from quorate.objects.instance import Instance
 from quorate.objects.metering import STEPS_MAX
 from quorate.objects.shipped import Conflict, KeyValue, LeaseLost, Queue, RateLimiter
-from quorate.objects.time_share import Rests
+from quorate.objects.throttle import Throttle
 from quorate.objects.timers import Timers
 from quorate.objects.values import Layout
 from support.object_members import Members
@@ -139,11 +139,11 @@ def test_a_method_that_ran_out_of_steps_rests_while_others_run() -> None:
 
 def test_all_methods_rest_after_two_of_them_ran_out_of_steps_at_once() -> None:
     """But only for about as long as those took."""
-    rests = Rests()
+    throttle = Throttle()
     for method in (b"A.one", b"B.two"):
-        assert not rests.left_ms(method, 0)
-        rests.charge(method, STEPS_MAX, 0)
-    assert 0 < rests.left_ms(b"C.three", 0) < rests.left_ms(b"A.one", 0) // 5
+        assert not throttle.left_ms(method, 0)
+        throttle.charge(method, STEPS_MAX, 0)
+    assert 0 < throttle.left_ms(b"C.three", 0) < throttle.left_ms(b"A.one", 0) // 5
 
 
 @pytest.mark.parametrize("kind", ["ordinary", "full", "cyclic"])

@@ -95,7 +95,7 @@ def test_a_rate_limiter_allows_a_burst_and_then_its_rate():
         limiter.acquire("a", 5)
     limiter.now_ms = 2_000
     limiter.acquire("c")
-    assert list(limiter.instance.living().full_at_us) == ["c"]
+    assert list(limiter.instance.live_object().full_at_us) == ["c"]
 
 
 def test_a_permit_ends_with_its_lease():

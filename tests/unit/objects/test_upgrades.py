@@ -133,7 +133,9 @@ def test_many_objects_are_tried_and_converted_in_slices() -> None:
     assert ticks > 3
     assert len(members.tree.host.outdated) >= len(paths) - MARK_OBJECTS_MAX
     members.wait(1_000)
-    assert {each.instance.living().before for each in members.tree.state.objects.values()} == {1}
+    assert {each.instance.live_object().before for each in members.tree.state.objects.values()} == {
+        1
+    }
 
 
 def test_objects_leave_level_1_with_their_values_and_their_stat() -> None:

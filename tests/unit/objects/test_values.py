@@ -159,7 +159,7 @@ def test_a_value_comes_back_as_it_was(load: Load, hint: str, value: str) -> None
         assert picture(back) == picture(it)
         assert layout.save(back, MIB)[0] == base
         msgpack.decode(plain(base))
-        given = layout.from_shown(layout.shown(it))
+        given = layout.from_plain(layout.to_plain(it))
         if (hint, value) in HELD:
             assert picture(given) == picture(it)
 
@@ -213,7 +213,7 @@ def test_classes_of_libraries_and_of_attrs_are_held(load: Load) -> None:
         + box("job: Job = None", "part: Part = None")
     )
     it = layout.cls(Job(1, b"a", 2, 3), load.module.Part(4))
-    assert layout.load(layout.save(it, MIB)[0])[0] == layout.from_shown(layout.shown(it)) == it
+    assert layout.load(layout.save(it, MIB)[0])[0] == layout.from_plain(layout.to_plain(it)) == it
 
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="the statement is new in 3.12")
@@ -349,7 +349,7 @@ def test_get_agrees_with_the_encoding_of_level_1(load: Load) -> None:
             continue
         if not codec.why_unfit(layout.cls, "", may_be_any=False):
             compared += 1
-            assert layout.shown(it) == expected, hint
+            assert layout.to_plain(it) == expected, hint
     assert compared > 20
 
 
@@ -362,11 +362,11 @@ def test_get_shows_what_level_1_showed(load: Load) -> None:
     layout, it = holding(load, hint, value)
     dogs = [{"name": "", "tricks": 0, "age": 0}]
     expected = {"it": [dogs, [2, 300, -1], {(1, 0): "red"}, "1.0", "P1D", {}]}
-    assert msgpack.decode(layout.shown(it)) == expected
+    assert msgpack.decode(layout.to_plain(it)) == expected
     layout, it = holding(load, None, "{(1, 2): deque([{3}], 4)}")
     inner = msgpack.Ext(1, msgpack.encode([[3]]))
     expected = msgpack.encode({"it": {(1, 2): msgpack.Ext(3, msgpack.encode([[inner], 4]))}})
-    assert layout.shown(it) == plain(layout.save(it, MIB)[0]) == expected
+    assert layout.to_plain(it) == plain(layout.save(it, MIB)[0]) == expected
 
 
 @pytest.mark.parametrize("is_plain", [False, True])
@@ -384,10 +384,10 @@ def test_set_takes_kinds_from_the_defaults(load: Load, is_plain: bool) -> None:
         text = PLAIN + "".join(f"        self.{k} = {it}\n" for k, (_, it, _) in defaults.items())
     layout = load(PARTS + text)
     given = {name: each for name, (_, _, each) in defaults.items()}
-    it = layout.from_shown(msgpack.encode(given))
+    it = layout.from_plain(msgpack.encode(given))
     assert (it.a["x"]["z"], it.a["z"]["z"], it.b["z"], it.d, it.e.name) == (0, 0, 0, 1.5, "a")
     del it.a["x"]["z"], it.a["z"]
-    assert msgpack.decode(layout.shown(it)) == given | ({"it": None} if is_plain else {})
+    assert msgpack.decode(layout.to_plain(it)) == given | ({"it": None} if is_plain else {})
 
 
 @pytest.mark.parametrize(
@@ -405,13 +405,13 @@ def test_set_refuses_what_does_not_fit(load: Load, given: Any, message: str) -> 
     """An unknown field at any depth too."""
     layout, _ = holding(load, "list[Dog]", "[]")
     with pytest.raises(Unfit, match=message):
-        layout.from_shown(msgpack.encode(given))
+        layout.from_plain(msgpack.encode(given))
 
 
 def test_a_defaultdict_under_dict_survives_get_and_set(load: Load) -> None:
     """Nothing but a remark says what it was, and the methods rely on its factory."""
     layout, it = holding(load, "dict[str, dict[str, int]]", "{'a': defaultdict(int, b=1)}")
-    assert picture(layout.from_shown(layout.shown(it))) == picture(it)
+    assert picture(layout.from_plain(layout.to_plain(it))) == picture(it)
 
 
 @pytest.mark.long
@@ -421,13 +421,13 @@ def test_an_entangled_state_can_be_shown_and_set(load: Load) -> None:
         load, "Any", "functools.reduce(lambda it, _: twice(it), range(8), [0] * 9999)"
     )
     base = layout.save(it, MIB)[0]
-    assert layout.save(layout.from_shown(layout.shown(it)), MIB)[0] == base
+    assert layout.save(layout.from_plain(layout.to_plain(it)), MIB)[0] == base
 
 
 def test_a_key_with_mutable_parts_can_be_shown_and_set(load: Load) -> None:
     """No key of msgpack can hold them."""
     layout, it = holding(load, None, "{Node('a', Counter('ab')): 1, ring(): 2}")
-    assert picture(layout.from_shown(layout.shown(it))) == picture(it)
+    assert picture(layout.from_plain(layout.to_plain(it))) == picture(it)
 
 
 @pytest.mark.long

@@ -98,8 +98,8 @@ def test_a_mutable_value_of_the_module_is_reported(load: Load, text: str) -> Non
     it.it = eval(text, vars(module))
     assert tracker.growth([(it, "it")]) == -1
     base, tracker = layout.save(it, MIB)
-    assert tracker.has_variables
-    assert not layout.save(layout.load(base)[0], MIB)[1].has_variables
+    assert tracker.shares_globals
+    assert not layout.save(layout.load(base)[0], MIB)[1].shares_globals
 
 
 DEFAULTS: dict[str, list[int]] = {"tags": []}

@@ -11,8 +11,8 @@ import pytest
 from msgspec import msgpack
 
 import quorate
-from quorate.objects.carrier import Carrier
 from quorate.objects.classes import register
+from quorate.objects.value_codec import ValueCodec
 from quorate.objects.values import Unfit
 from quorate.objects.values.format import LOGGER
 
@@ -50,8 +50,8 @@ def doubled(levels: int, value: Any, pair: Any = lambda *both: list(both)) -> An
 
 
 def exactly(value: Any) -> Any:
-    carrier = Carrier(Any, "value", Box)
-    return carrier.take(carrier.pack_exact(value, MIB))
+    value_codec = ValueCodec(Any, "value", Box)
+    return value_codec.unpack_argument(value_codec.pack_exact(value, MIB))
 
 
 @pytest.mark.parametrize("value", [doubled(40, [1]), doubled(12, ["a" * 50_000])], ids=["n", "s"])
@@ -61,7 +61,7 @@ def test_shared_values_count_as_often_as_they_occur(value: Any) -> None:
         exactly(value)
     layout = register(Box).layout
     with pytest.raises(Unfit, match="shared values that stand for more than"):
-        layout.from_shown(layout.shown(Box(value)))
+        layout.from_plain(layout.to_plain(Box(value)))
 
 
 def test_sharing_that_is_cheap_to_compare_is_accepted() -> None:
@@ -86,8 +86,8 @@ def test_keys_with_one_hash_are_refused_in_plain_form() -> None:
     for read, given in [
         (take, {"ids": [[*COLLIDING, None]]}),
         (take, {"ids": [], "names": names}),
-        (kind.layout.from_shown, {"ids": COLLIDING}),
-        (kind.layout.from_shown, {"names": names}),
+        (kind.layout.from_plain, {"ids": COLLIDING}),
+        (kind.layout.from_plain, {"names": names}),
     ]:
         with pytest.raises(Unfit, match="with one hash"):
             read(msgpack.encode(given))
@@ -97,12 +97,12 @@ def test_a_client_names_only_loggers_that_the_class_has() -> None:
     """``logging`` would keep any other for ever."""
     layout = register(Box).layout
     for name in ("foreign.module", "foreign.1"):
-        assert layout.from_shown(msgpack.encode({"log": name})).log.name == name
+        assert layout.from_plain(msgpack.encode({"log": name})).log.name == name
     for given in (
         {"log": "foreign.new"},
         {"it": {"__type__": "Logger", "value": "foreign.new"}},
         {"__exact__": msgpack.encode({"ids": [2], "names": {}, "log": [LOGGER, "foreign.new"]})},
     ):
         with pytest.raises(Unfit):
-            layout.from_shown(msgpack.encode(given))
+            layout.from_plain(msgpack.encode(given))
     assert "foreign.new" not in logging.root.manager.loggerDict

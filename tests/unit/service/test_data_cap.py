@@ -179,7 +179,7 @@ def test_objects_count_between_audits_and_can_be_drained(level):
     for job in range(1, puts + 1):
         assert trio.send(call(Queue, b"/q", "take"), call(Queue, b"/q", "ack", (job, 1))) == [0, 0]
     state = trio.servers[2].service.tree.state
-    assert not state.objects[b"/q"].instance.living().jobs
+    assert not state.objects[b"/q"].instance.live_object().jobs
     assert trio.send(wire.delete(b"/q")) == [0]
     check_state(state)
 

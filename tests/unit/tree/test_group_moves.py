@@ -343,7 +343,7 @@ def cannot_be_saved(space: Namespace) -> None:
     activate(space.trees[2])
     space.clients[1].do(call(b"/p/o", "grow", 1))
     instance = space.trees[1].state.objects[b"/p/o"].instance
-    vars(instance.living())["jobs"] = object()  # as if through a global variable
+    vars(instance.live_object())["jobs"] = object()  # as if through a global variable
 
 
 def is_of_level_1(space: Namespace) -> None:

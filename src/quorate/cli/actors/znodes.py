@@ -17,7 +17,7 @@ from quorate.client import Client, NoAuth, NoNode
 from quorate.client.core.actors.store import PARTITIONS_MAX
 from quorate.errors import QuorateError, UsageError
 from quorate.objects import codec
-from quorate.objects.carrier import EXACT, untyped
+from quorate.objects.value_codec import EXACT, untyped
 from quorate.objects.values import plain
 from quorate.printable import printable
 from quorate.protocol import actor_layout as layout

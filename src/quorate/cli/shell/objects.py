@@ -18,8 +18,8 @@ from quorate.cli.shell.shell import Shell
 from quorate.client import CallFailed, NoAuth, Refused, Unsupported, UsageError
 from quorate.client.sync.recipes.objects import ObjectLink
 from quorate.objects import codec
-from quorate.objects.carrier import untyped
 from quorate.objects.declare import unversioned
+from quorate.objects.value_codec import untyped
 from quorate.objects.wire import DESCRIBE, RAISED, RESULT
 
 

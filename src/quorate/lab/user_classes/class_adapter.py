@@ -52,7 +52,7 @@ class ClassAdapter:
 
     def quorate_subject(self) -> Any:
         """The user's object."""
-        return self._instance.living()
+        return self._instance.live_object()
 
     def apply(self, payload: bytes, context: ApplyContext) -> Any:
         """Retry the parked calls that are due, run a call, and retry all if it succeeded."""

@@ -91,7 +91,7 @@ class ClassChecker:
 
     def _unfit_in(self, again: Callable[[], object]) -> list[str]:
         """The line since which the object could not be saved; else the one that returned."""
-        it = self._instance.living()
+        it = self._instance.live_object()
         before, found, events = fields_of(it), list[str](), 0
         last = ended = ""
 
@@ -132,11 +132,11 @@ class ClassChecker:
         instance = self._instance
         data = instance.data() or b""
         try:
-            again = Instance.of_data(instance.active, instance.path, data, NO_CALL).living()
+            again = Instance.of_data(instance.active, instance.path, data, NO_CALL).live_object()
         except Unusable as error:
             cause = where(error.__cause__) if error.__cause__ else ""
             return f"after {after}, set refuses what get returns: {error}{cause}"
-        lost = next(_lost(self._kind.name, instance.living(), again, set()), None)
+        lost = next(_lost(self._kind.name, instance.live_object(), again, set()), None)
         advice = "give it an annotation that names its type exactly"
         return lost and "\n".join([f"after {after}, {lost} after get and set", advice])
 

@@ -48,14 +48,14 @@ def with_constants(cls: type, code: Code) -> Code:
 def constants_of(cls: type, code: Code) -> dict[str, bytes]:
     """Encode the constants a class uses, by ``module:NAME``, ``module:A.x`` or ``module:f()``."""
     by_path = {file.path: file for file in code.files}
-    values = Values({it.__name__: by_path[str(it.__file__)] for it in code.modules})
+    values = ConstantEncoder({it.__name__: by_path[str(it.__file__)] for it in code.modules})
     search = _Search(code, values)
     search.follow(cls)
     encoded = {key: values.encoded(value) for key, value in sorted(search.found.items())}
     return {key: data for key, data in encoded.items() if data}
 
 
-class Values:
+class ConstantEncoder:
     """Encodes constants, with the same bytes in every process and for re-imported old code.
 
     Args:
@@ -101,7 +101,7 @@ class Values:
                 return b""
             records = sorted(filter(self._is_record, kinds), key=self._name)
             catalog = _catalog(records)
-            data = _without_names(Writer(catalog, VALUE_BYTES_MAX).packed(value, ""), catalog)
+            data = _without_names(Writer(catalog, VALUE_BYTES_MAX).pack(value, ""), catalog)
             return encode([list(map(self._name, records)), data])
         with suppress(Exception):
             if text := constant_of(value):
@@ -118,7 +118,7 @@ class Values:
 def decoded(data: bytes, find: Callable[[str, str], type]) -> Any:
     """Decode a constant; ``find(module, name)`` gives its classes. Raises if it is only a hash."""
     names, packed = decode(data)
-    return Reader(_catalog([find(*name) for name in names])).packed(packed)
+    return Reader(_catalog([find(*name) for name in names])).unpack(packed)
 
 
 def _catalog(kinds: list[type]) -> Catalog:
@@ -153,7 +153,7 @@ class _Search:
         found: the candidate constants, by keys such as ``module:NAME``.
     """
 
-    def __init__(self, code: Code, values: Values) -> None:
+    def __init__(self, code: Code, values: ConstantEncoder) -> None:
         self._values = values
         self._modules = {module.__name__: module for module in code.modules}
         self._pending: deque[tuple[ModuleType, Dotted]] = deque()

@@ -24,7 +24,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
-from quorate.objects.kept.constants import Values, constants_of, decoded
+from quorate.objects.kept.constants import ConstantEncoder, constants_of, decoded
 from quorate.objects.kept.needed import PUT_BACK, needed_parts, put_back_call
 from quorate.objects.kept.statements import computed, definitions
 from quorate.objects.own_files import (
@@ -151,7 +151,9 @@ class _Copy:
         self._trees = trees
         self._modules: dict[str, ModuleType] = {}
         self._builtins = {**vars(builtins), "__import__": self._import, PUT_BACK: self._put_back}
-        self._values = Values({self._prefix + name: it for name, it in self._files.items()})
+        self._values = ConstantEncoder(
+            {self._prefix + name: it for name, it in self._files.items()}
+        )
 
     def load_class(self, given: Sequence[tuple[str, str]] = ()) -> Any:
         """Import the class, restore the globals in ``given``, and verify all its constants."""

@@ -50,7 +50,7 @@ def needed_parts(
     needed = graph.needed((files[0].name, name))
     optional = set() if is_whole else needed - graph.essential(needed, given)
     runs, may_fail = {each.node for each in needed}, {each.node for each in optional}
-    after, trees = graph.last_makers(given), {}
+    after, trees = graph.last_writers(given), {}
     for file in files:
         if (body := graph.bodies.get(file.name)) is not None:
             body = body if is_whole else graph.cut(file, body, runs)
@@ -128,8 +128,8 @@ class _Graph:
                 self._aliases[each.file.name, name].append(target)
         self._changing_methods = {name for each in self._all for name in each.changing_methods}
         self._resolved: dict[tuple[str, Dotted], frozenset[_Key]] = {}
-        self._makers: defaultdict[_Key, list[Statement]] = defaultdict(list)
-        self._find_makers(self._program())
+        self._writers: defaultdict[_Key, list[Statement]] = defaultdict(list)
+        self._find_writers(self._program())
 
     # ---- names ---------------------------------------------------------------------------------
 
@@ -189,7 +189,7 @@ class _Graph:
                     keys.update(bound)
         return program
 
-    def _find_makers(self, program: set[Statement]) -> None:
+    def _find_writers(self, program: set[Statement]) -> None:
         started: set[str] = set()
         for each in self._all:
             module = each.file.name
@@ -201,11 +201,11 @@ class _Graph:
             if module in started:
                 keys = {key for key in keys if self._binders[key][0] is each}
             else:
-                keys |= self._filled(each)
+                keys |= self._mutated(each)
             for key in keys:
-                self._makers[key].append(each)
+                self._writers[key].append(each)
 
-    def _filled(self, statement: Statement) -> set[_Key]:
+    def _mutated(self, statement: Statement) -> set[_Key]:
         """The globals that a statement changes, itself or through the functions that it calls."""
         keys = self._changed(statement, statement.now)
         if any(name[0] in statement.binds for name in statement.now.changes):
@@ -236,7 +236,7 @@ class _Graph:
 
     def needed(self, first: _Key) -> set[Statement]:
         """Return the statements that must run, transitively, to define the global ``first``."""
-        return self._closure(list(self._makers[first]), set())
+        return self._closure(list(self._writers[first]), set())
 
     def essential(self, needed: set[Statement], given: Collection[_Key]) -> set[Statement]:
         """Return the statements still needed if ``given`` globals are restored, not computed."""
@@ -246,13 +246,13 @@ class _Graph:
             return needed
         return self._closure(classes, {key for key in keys if key[1] != "*"})
 
-    def last_makers(self, given: Collection[_Key]) -> dict[ast.stmt, list[_Key]]:
+    def last_writers(self, given: Collection[_Key]) -> dict[ast.stmt, list[_Key]]:
         """Map statements to the ``given`` globals that they write last in their ``if`` branch."""
         after = defaultdict(list)
         for key in given:
-            makers = [*self._makers.get((key[0], "*"), ()), *self._makers.get(key, ())]
-            makers.sort(key=self._order.__getitem__)
-            for each in {(it.file.name, it.conditions): it for it in makers}.values():
+            writers = [*self._writers.get((key[0], "*"), ()), *self._writers.get(key, ())]
+            writers.sort(key=self._order.__getitem__)
+            for each in {(it.file.name, it.conditions): it for it in writers}.values():
                 after[each.node].append(key)
         return after
 
@@ -266,7 +266,7 @@ class _Graph:
                 key for target in targets for key in self._imported(module, target)
             }
             for key in (now | later) - given:
-                for each in self._makers.get(key, ()):
+                for each in self._writers.get(key, ()):
                     is_after = each.file is user.file and self._order[each] > self._order[user]
                     # A later mutation affects a value that was already read; a rebinding does not.
                     is_idle = is_after and key not in later and key[1] in each.binds

@@ -18,11 +18,11 @@ Without any part, it is the present module as a whole.
 
 _FUNCTIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 _COMPREHENSIONS: Final = (ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
-_FILLING_METHOD: Final = re.compile(
+_MUTATING_METHOD: Final = re.compile(
     r"(add|append|clear|define|discard|extend|from|insert|load|move|pop|put|read|register|remove"
     r"|reverse|rotate|set|sort|subtract|(\w+_)?update)(_\w+|left|item|default)?"
 )
-_FILLING_FUNCTION: Final = re.compile(r"setattr|delattr|heap\w+|insort\w*|shuffle|total_ordering")
+_MUTATING_FUNCTION: Final = re.compile(r"setattr|delattr|heap\w+|insort\w*|shuffle|total_ordering")
 
 
 class Access:
@@ -124,30 +124,30 @@ class Statement:
                 access.changes.add(root)
             access.changes_local |= bool(root) and root[0] in hidden
 
-        def shown(names: Iterable[ast.AST]) -> list[Dotted]:
+        def global_roots(names: Iterable[ast.AST]) -> list[Dotted]:
             return [each for each in map(_root, names) if each and each[0] not in hidden]
 
         if isinstance(node, (ast.Attribute, ast.Subscript)) and type(node.ctx) is not ast.Load:
             change(node.value)
         elif isinstance(node, ast.AugAssign):
-            access.reads.update(shown([node.target]))
+            access.reads.update(global_roots([node.target]))
         elif isinstance(node, ast.Call):
-            access.calls.update(called := shown([node.func]))
+            access.calls.update(called := global_roots([node.func]))
             given = [*node.args, *(each.value for each in node.keywords)]
-            access.passes.update((name, each) for name in called for each in shown(given))
+            access.passes.update((name, each) for name in called for each in global_roots(given))
             name = getattr(node.func, "attr", None) or getattr(node.func, "id", "")
-            if node.args and _FILLING_FUNCTION.fullmatch(name):
+            if node.args and _MUTATING_FUNCTION.fullmatch(name):
                 change(node.args[0])
             elif isinstance(node.func, ast.Attribute):
-                if _FILLING_METHOD.fullmatch(name):
+                if _MUTATING_METHOD.fullmatch(name):
                     change(node.func.value)
-                access.methods.update((each, name) for each in shown([node.func.value]))
+                access.methods.update((each, name) for each in global_roots([node.func.value]))
         for decorator in getattr(node, "decorator_list", ()):
-            access.calls.update(shown([decorator]))
+            access.calls.update(global_roots([decorator]))
             if isinstance(method := getattr(decorator, "func", decorator), ast.Attribute):
                 change(method.value)
         if isinstance(node, ast.ClassDef):  # a base may list its subclasses
-            bases = shown([*node.bases, *(each.value for each in node.keywords)])
+            bases = global_roots([*node.bases, *(each.value for each in node.keywords)])
             access.calls.update(bases)
             access.changes.update(bases)
 

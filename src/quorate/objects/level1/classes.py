@@ -75,7 +75,7 @@ class Level1Class:
             return []
         if reason := codec.why_unfit(self.cls, self.name, may_be_any=False):
             raise InvalidClass(reason)
-        origins = [get_origin(hint) or hint for _, hint in codec.leaves(self.cls, "")]
+        origins = [get_origin(hint) or hint for _, hint in codec.walk_hint(self.cls, "")]
         return [origin for origin in origins if isinstance(origin, type)]
 
     # ---- state ---------------------------------------------------------------------------------
@@ -94,9 +94,9 @@ class Level1Class:
         vars(it).update(self._decode(data))
         return it
 
-    def check_depth(self, data: bytes, *, is_foreign: bool = False) -> None:
+    def check_depth(self, data: bytes, *, is_untrusted: bool = False) -> None:
         """Raise if a state is nested too deeply; ``is_untrusted``: a client has encoded it."""
-        if self._may_nest or is_foreign:
+        if self._may_nest or is_untrusted:
             codec.check_depth(data)
 
     def why_unfit(self, it: Any) -> str:

@@ -60,7 +60,7 @@ class Level1Instance:
         self.history = history
         self.error: BaseException | None = None
         self.retry_ms: int | None = None
-        self.refused_bytes = self.steps = self.making_steps = 0
+        self.refused_bytes = self.steps = self.creation_steps = 0
         self._checksum = self._calls_bytes = 0
         self._calls_max = 1
         self._it: Any = None
@@ -81,14 +81,14 @@ class Level1Instance:
             raise ValueError(_too_large(len(base)))
         kind.check_depth(base)
         instance = cls(active, path, History(kind, base, []))
-        instance.living()
+        instance.live_object()
         return instance
 
     @classmethod
     def of_data(cls, active: ActiveClass, path: bytes, data: bytes, call: bytes) -> Level1Instance:
         """Create an object from the data of a setData request; missing fields get defaults."""
         kind = active.code().level1
-        kind.check_depth(data, is_foreign=True)
+        kind.check_depth(data, is_untrusted=True)
         with HERE.of(call):
             return cls._of(active, path, kind, kind.load(data))
 
@@ -111,11 +111,11 @@ class Level1Instance:
 
     def converted(self, active: ActiveClass) -> Instance:
         """Return a copy of this object for feature level 2; raises ``Unusable``."""
-        it = self.living()
+        it = self.live_object()
         for each in fields(it) if is_dataclass(it) and hasattr(it, "__dict__") else ():
             if hasattr(it, each.name):  # decoding leaves a plain default on the class
                 vars(it).setdefault(each.name, getattr(it, each.name))
-        return Instance.made(active, self.path, active.since, lambda: it, BASE_BYTES_MAX)
+        return Instance.create(active, self.path, active.since, lambda: it, BASE_BYTES_MAX)
 
     # ---- bytes ---------------------------------------------------------------------------------
 
@@ -149,7 +149,7 @@ class Level1Instance:
         """Give a loaded object its class; raises ``ClassMissing``."""
         self.history = self.history._replace(kind=self.active.code().level1)
 
-    def living(self) -> Any:
+    def live_object(self) -> Any:
         """Return the instance of the user's class, rebuilt if necessary. Do not modify it."""
         if self._it is None:
             self._it = self._replayed()
@@ -167,7 +167,7 @@ class Level1Instance:
     def data(self) -> bytes | None:
         """Return the current state as msgpack; None if it cannot be encoded."""
         if self._data is None:
-            it = self.living()
+            it = self.live_object()
             try:
                 self._data = self.history.kind.encode(it)
             except MemoryError:
@@ -220,7 +220,7 @@ class Level1Instance:
 
     def _run(self, method: Method, meter: Meter, arguments: dict[str, Any], call: bytes) -> bytes:
         kind: Level1Class = self.history.kind
-        it = self.living()
+        it = self.live_object()
         HERE.of(call).meter = meter
         try:
             value = meter.callee(method.function)(it, **arguments)

@@ -15,7 +15,7 @@ from quorate.objects.metering import costs
 from quorate.objects.metering.kinds import (
     SCALARS,
     SIZED,
-    family,
+    builtin_base,
     fields_of,
     is_generated,
     is_instrumented,
@@ -78,7 +78,7 @@ class Budget:
         self.stop()
         raise OutOfSteps
 
-    def resume(self) -> None:
+    def enter_handler(self) -> None:
         """Run first in ``except`` and ``finally`` blocks, so user code cannot catch an abort."""
         error = sys.exception()
         if isinstance(error, GeneratorExit) and (self.is_spent or HERE.meter is not self):
@@ -99,29 +99,29 @@ class Budget:
 
     # ---- values --------------------------------------------------------------------------------
 
-    def made(self, value: Any) -> Any:
+    def charge_result(self, value: Any) -> Any:
         """Charge for the size of a value that has already been computed; return the value."""
         kind = type(value)
         if kind is not float and (kind is not int or value.bit_length() >= 512):
             self.charge(costs.size(value))
         return value
 
-    def shown(self, value: Any) -> Any:
+    def charge_text(self, value: Any) -> Any:
         """Charge for converting a value to a string; return the value."""
         kind = type(value)
         if not (len(value) < 16 if kind is str else kind is int and value.bit_length() < 256):
-            self.weigh(value, set(), is_copy=False)
+            self.charge_deep(value, set(), is_copy=False)
         return value
 
-    def padded(self, specification: str) -> str:
+    def charge_padding(self, specification: str) -> str:
         """Charge for the width and precision in a format specification; return it unchanged."""
         self.charge(10 + costs.padding(specification))
         return specification
 
-    def weigh(self, value: Any, around: set[int], *, is_copy: bool) -> None:
+    def charge_deep(self, value: Any, around: set[int], *, is_copy: bool) -> None:
         """Charge recursively for printing or deep-copying a value; ``around`` detects cycles."""
         kind = type(value)
-        base = family(kind)
+        base = builtin_base(kind)
         if kind in SCALARS or base in _TEXTS or isinstance(value, (Enum, type)):
             self.charge(8 + costs.size(value) + costs.square(costs.bits(value)))
             return
@@ -141,25 +141,25 @@ class Budget:
             parts = list(value.args) if isinstance(value, BaseException) else []
         around.add(id(value))
         for part in parts:
-            self.weigh(part, around, is_copy=is_copy)
+            self.charge_deep(part, around, is_copy=is_copy)
         if not is_copy or base in (tuple, frozenset):  # a copy keeps what is shared
             around.remove(id(value))
 
     # ---- iterables -----------------------------------------------------------------------------
 
-    def turns(self, items: Any, weight: int) -> Any:
+    def charge_loop(self, items: Any, weight: int) -> Any:
         """Charge ``weight`` steps per item of a comprehension; return the iterable to use."""
         count = costs.length(items)
         if count < 0:
-            return self.paced(items, weight)
+            return self.charge_blocks(items, weight)
         self.charge(count * weight)
         return items
 
-    def lazy(self, items: Any, weight: int = 1) -> Any:
+    def charge_lazily(self, items: Any, weight: int = 1) -> Any:
         """Wrap an iterable to charge for items as they are consumed, as a loop may stop early."""
         count = costs.length(items)
         if count < 0:
-            return self.paced(items, weight)
+            return self.charge_blocks(items, weight)
         if count <= 8:
             self.charge(count * weight)
             return self.ordered(items)
@@ -175,7 +175,7 @@ class Budget:
         self.charge(count * weight)
         yield items  # any further items were charged when they were appended
 
-    def paced(self, items: Any, weight: int) -> Iterator[Any]:
+    def charge_blocks(self, items: Any, weight: int) -> Iterator[Any]:
         """Wrap an iterable to charge ahead for blocks of items, so that iteration stays in C."""
         self.charge(12)
         return compress(items, chain.from_iterable(self._blocks(weight)))
@@ -187,20 +187,20 @@ class Budget:
             yield repeat(True, count)
             count = min(2 * count, 256)
 
-    def walked(self, items: Any, weight: int = 0) -> Any:
+    def charge_items(self, items: Any, weight: int = 0) -> Any:
         """Charge for an iterable that C code exhausts, plus ``weight`` per item; may wrap it."""
         count = costs.length(items)
         if count >= 0:
             self.charge(costs.walk(items, count) + count * weight)
         elif type(items) is GeneratorType and items.gi_code.co_consts[-1:] == (HERE,):
-            return self.paced(items, weight) if weight else items
+            return self.charge_blocks(items, weight) if weight else items
         elif hasattr(type(items), "__next__") or _is_only_iterable(items):
-            return self.paced(items, 2 + weight)
+            return self.charge_blocks(items, 2 + weight)
         return items
 
-    def delegated(self, items: Any) -> Any:
+    def charge_yield_from(self, items: Any) -> Any:
         """Wrap the operand of ``yield from`` to charge per item, unless it is a generator."""
-        return items if hasattr(type(items), "send") else self.lazy(items)
+        return items if hasattr(type(items), "send") else self.charge_lazily(items)
 
     def ordered(self, items: Any) -> Any:
         """Sort a set for a loop: the steps must not depend on the hash seed."""

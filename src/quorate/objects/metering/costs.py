@@ -11,7 +11,7 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Any, Final
 
-from quorate.objects.metering.kinds import SCALARS, SIZED, VALUES, family
+from quorate.objects.metering.kinds import SCALARS, SIZED, VALUES, builtin_base
 
 _SPECIFICATION: Final = re.compile(r"(?:.?[<>=^])?[-+ ]?z?#?(\d*)[,_]?(?:\.(\d+))?", re.DOTALL)
 _PERCENT: Final = re.compile(r"%(\([^)]*\))?[-+ #0]*(\*|\d*)(?:\.(\*|\d*))?.?", re.DOTALL)
@@ -23,7 +23,7 @@ def length(value: Any) -> int:
     kind = type(value)
     if kind in SIZED:
         return len(value)
-    base = family(kind)
+    base = builtin_base(kind)
     if base is range:
         return max(0, -int((value.start - value.stop) // value.step))
     return int(base.__len__(value)) if base in SIZED else -1
@@ -31,7 +31,7 @@ def length(value: Any) -> int:
 
 def size(value: Any) -> int:
     """Return the cost in steps of a shallow copy of ``value``."""
-    base = family(type(value))
+    base = builtin_base(type(value))
     if base is None or base is range:
         return 0
     if base is str:
@@ -56,7 +56,7 @@ def walk(value: Any, count: int) -> int:
 
 def search(items: Any, wanted: Any) -> int:
     """Return the cost in steps of a linear search for ``wanted`` in a sequence."""
-    if family(type(items)) in (str, bytes, bytearray):
+    if builtin_base(type(items)) in (str, bytes, bytearray):
         return length(items) >> 7
     return length(items) >> 2 if type(wanted) in SCALARS else length(items) * 2
 
@@ -74,7 +74,7 @@ def sort(count: int) -> int:
 
 def bits(number: Any) -> int:
     """Return the approximate bit length of an int, Fraction or Decimal; 0 for other values."""
-    base = family(type(number))
+    base = builtin_base(type(number))
     if base is int:
         return int.bit_length(number)
     if base is Fraction:

@@ -9,7 +9,7 @@ from typing import Any, Final
 from quorate.objects.context import HERE
 from quorate.objects.metering import costs
 from quorate.objects.metering.budget import Budget
-from quorate.objects.metering.kinds import IN_CODE, IN_DICT, MISSING, UNSEEN, family, place_of
+from quorate.objects.metering.kinds import IN_CODE, IN_DICT, MISSING, UNSEEN, builtin_base, place_of
 
 SMALL: Final = 64
 """A container with at most this many items is copied for a change that has no cheap inverse."""
@@ -26,12 +26,12 @@ class Journal(Budget):
             at that time. Their later changes need not be undone one by one.
     """
 
-    __slots__ = ("can_undo", "kept", "log", "touched")
+    __slots__ = ("backed_up", "can_undo", "log", "touched")
 
     can_undo: bool
     touched: list[tuple[Any, Any]]
     log: list[tuple[Any, ...]]
-    kept: dict[int, tuple[int, Any]]
+    backed_up: dict[int, tuple[int, Any]]
 
     @property
     def has_changed(self) -> bool:
@@ -40,56 +40,56 @@ class Journal(Budget):
 
     def undo(self) -> None:
         """Roll back all changes. Encode the result or exception first: it is rolled back too."""
-        log, kept = self.log, self.kept
+        log, backed_up = self.log, self.backed_up
         meter, HERE.meter = HERE.meter, None  # keys may have a __hash__ of the user's
         try:
             while log:
                 inverse, it, *arguments = log.pop()
-                if id(it) not in kept or len(log) < kept[id(it)][0]:
+                if id(it) not in backed_up or len(log) < backed_up[id(it)][0]:
                     inverse(it, *arguments)
         finally:
             HERE.meter = meter
-        kept.clear()
+        backed_up.clear()
 
-    def opaque(self, value: Any = None) -> Any:
+    def mark_opaque(self, value: Any = None) -> Any:
         """Record that the call may make changes that bypass the journal; return ``value``."""
         self.is_opaque = True
         return value
 
-    def fresh(self, it: Any) -> Any:
+    def mark_new(self, it: Any) -> Any:
         """Record that this call created the container, so its changes need no undo; return it."""
         if len(it) > SMALL:
-            self.kept[id(it)] = (0, it)
+            self.backed_up[id(it)] = (0, it)
         return it
 
-    def keep(self, it: Any) -> None:
+    def back_up(self, it: Any) -> None:
         """Save a shallow copy of a container for ``undo``, at most once per call."""
-        if id(it) not in self.kept:
-            base = family(type(it))
+        if id(it) not in self.backed_up:
+            base = builtin_base(type(it))
             self.charge(12 + costs.size(it) // (4 if type(it) is dict else 1))
             if type(it) in (dict, list, set, bytearray):
                 copy = it.copy()
             else:
                 copy = list(base.items(it) if isinstance(it, dict) else base.__iter__(it))
             self.log.append((_refill, it, copy))
-            self.kept[id(it)] = (len(self.log), it)
+            self.backed_up[id(it)] = (len(self.log), it)
 
-    def keep_if_small(self, it: Any) -> None:
+    def back_up_if_small(self, it: Any) -> None:
         """Back up a small container; for a large one without a backup, clear ``can_undo``."""
         if costs.length(it) <= SMALL:
-            self.keep(it)
-        elif id(it) not in self.kept:
+            self.back_up(it)
+        elif id(it) not in self.backed_up:
             self.can_undo = False
 
-    def key(self, it: Any, key: Any) -> None:
+    def before_set_key(self, it: Any, key: Any) -> None:
         """Record the old value of ``it[key]`` before an assignment, so that it can be undone."""
         old = dict.get(it, key, MISSING)
         if old is MISSING and dict.__len__(it) == SMALL:
-            self.keep(it)  # while that is cheap, so that later deletions can be undone
+            self.back_up(it)  # while that is cheap, so that later deletions can be undone
         self.log.append((restore_key, it, key, old))
         self.touched.append((it, key))
 
-    def attribute(self, it: Any, name: str) -> Any:
+    def before_setattr(self, it: Any, name: str) -> Any:
         """Record an attribute's old value before an assignment; return the instance."""
         place = place_of(type(it), name)
         if place is IN_DICT:
@@ -98,7 +98,7 @@ class Journal(Budget):
         elif place is IN_CODE:
             return it
         elif place is UNSEEN:
-            return self.opaque(it)
+            return self.mark_opaque(it)
         else:
             try:
                 old = place.__get__(it)
@@ -108,11 +108,11 @@ class Journal(Budget):
         self.touched.append((it, name))
         return it
 
-    def attribute_gone(self, it: Any, name: str) -> Any:
+    def before_delattr(self, it: Any, name: str) -> Any:
         """Record what is needed to undo ``del`` of an attribute; return the instance."""
         if place_of(type(it), name) is IN_DICT:
-            self.keep(it.__dict__)
-        return self.attribute(it, name)
+            self.back_up(it.__dict__)
+        return self.before_setattr(it, name)
 
 
 def restore_key(it: Any, key: Any, old: Any) -> None:
@@ -133,7 +133,7 @@ def _restore_slot(it: Any, slot: Any, old: Any) -> None:
 
 
 def _refill(it: Any, copy: Any) -> None:
-    base = family(type(it))
+    base = builtin_base(type(it))
     base.clear(it)
     if base is OrderedDict:
         for key, value in copy:

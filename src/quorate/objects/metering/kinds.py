@@ -86,7 +86,7 @@ def cached(function: Callable[..., T]) -> Callable[..., T]:
     return cache
 
 
-def forget() -> None:
+def clear_caches() -> None:
     """Clear the cached classifications, which instrumenting more functions makes stale."""
     for cache in _CACHES:
         cache.cache_clear()
@@ -123,7 +123,7 @@ def member(cls: type, name: str) -> Any:
 
 
 @cached
-def family(cls: type) -> Any:
+def builtin_base(cls: type) -> Any:
     """The built-in container or number that a class is or derives from; else None."""
     return next((base for base in cls.__mro__ if base in _FAMILIES), None)
 

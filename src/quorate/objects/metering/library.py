@@ -29,13 +29,13 @@ from quorate.objects.metering.kinds import is_generated, is_scalar, is_transpare
 from quorate.objects.metering.readers import mapping
 from quorate.objects.metering.rules import (
     Rule,
-    foreign,
+    consuming,
+    formatting,
     free,
     linear,
     named_rules,
     priced,
-    showing,
-    walking,
+    unknown_code,
 )
 
 if TYPE_CHECKING:
@@ -52,11 +52,11 @@ def _output(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> No
         arguments = tuple(dict(each) if type(each) is defaultdict else each for each in arguments)
     elif not any(named.get("file") is file for file in (None, sys.stdout, sys.stderr)):
         meter.is_opaque = True
-        showing(meter, function, *arguments, **named)
+        formatting(meter, function, *arguments, **named)
         return
     meter.charge(80)
     if not meter.is_replay:
-        with meter.apart(meter.steps_for_output) as other, contextlib.suppress(Exception):
+        with meter.separate(meter.steps_for_output) as other, contextlib.suppress(Exception):
             function(*arguments, **named)
         meter.steps_for_output -= other.used
         if other.log and other.can_undo:
@@ -68,7 +68,7 @@ def _cached(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> An
     if not all(map(is_scalar, (*arguments, *named.values()))):
         meter.is_opaque = True
     meter.charge(40)
-    with meter.apart(meter.spare) as other:
+    with meter.separate(meter.spare) as other:
         try:
             result = function(*arguments, **named)
         finally:
@@ -78,7 +78,7 @@ def _cached(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> An
 
 def _comparing(meter: Meter, function: Any, /, mycmp: Any) -> Any:
     """Meter ``cmp_to_key`` on the spare budget: the number of comparisons varies by Python."""
-    hooked = meter.hooked(mycmp)
+    hooked = meter.callback(mycmp)
 
     def compare(first: Any, second: Any) -> Any:
         left = meter.left
@@ -101,13 +101,13 @@ def _keyed(steps_for_each: int, position: int) -> Rule:
         meter.charge(30)
         given = [
             *arguments[:position],
-            *[meter.lazy(x, steps_for_each) for x in arguments[position:][:1]],
+            *[meter.charge_lazily(x, steps_for_each) for x in arguments[position:][:1]],
         ]
-        rest = map(meter.hooked, arguments[position + 1 :])
+        rest = map(meter.callback, arguments[position + 1 :])
         if "iterable" in named:
-            named["iterable"] = meter.lazy(named["iterable"], steps_for_each)
+            named["iterable"] = meter.charge_lazily(named["iterable"], steps_for_each)
         for name in named.keys() & {"key", "func"}:
-            named[name] = meter.hooked(named[name])
+            named[name] = meter.callback(named[name])
         return function(*given, *rest, **named)
 
     return rule
@@ -116,16 +116,16 @@ def _keyed(steps_for_each: int, position: int) -> Rule:
 def _accumulate(
     meter: Meter, function: Any, /, iterable: Any, func: Any = None, **named: Any
 ) -> Any:
-    return function(meter.lazy(iterable, 2), meter.hooked(func or operator.add), **named)
+    return function(meter.charge_lazily(iterable, 2), meter.callback(func or operator.add), **named)
 
 
 def _reduce(meter: Meter, function: Any, each: Any, items: Any, /, *more: Any, **named: Any) -> Any:
     meter.charge(8)
-    return function(meter.hooked(each), meter.walked(items, 1), *more, **named)
+    return function(meter.callback(each), meter.charge_items(items, 1), *more, **named)
 
 
 def _product(meter: Meter, _function: Any, items: Any, /, *, start: Any = 1) -> Any:
-    return functools.reduce(meter.callee(operator.mul), meter.walked(items, 1), start)
+    return functools.reduce(meter.callee(operator.mul), meter.charge_items(items, 1), start)
 
 
 def _bisect(meter: Meter, function: Any, /, *arguments: Any, key: Any = None, **named: Any) -> Any:
@@ -133,20 +133,21 @@ def _bisect(meter: Meter, function: Any, /, *arguments: Any, key: Any = None, **
     meter.charge(10 + costs.length(items).bit_length())
     if isinstance(items, defaultdict):
         meter.is_opaque = True
-    return function(*arguments, key=meter.hooked(key), **named)
+    return function(*arguments, key=meter.callback(key), **named)
 
 
 def _merging(meter: Meter, function: Any, /, *sources: Any, **named: Any) -> Any:
     meter.charge(8)
     if "key" in named:
-        named["key"] = meter.hooked(named["key"])
-    return function(*[meter.lazy(items, 2) for items in sources], **named)
+        named["key"] = meter.callback(named["key"])
+    return function(*[meter.charge_lazily(items, 2) for items in sources], **named)
 
 
 def _combining(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
     """Meter ``itertools`` products, permutations and combinations by input and tuple size."""
     given = [
-        each if isinstance(each, int | None) else tuple(meter.walked(each)) for each in arguments
+        each if isinstance(each, int | None) else tuple(meter.charge_items(each))
+        for each in arguments
     ]
     widths = [each for each in (*given, *named.values()) if isinstance(each, int)]
     if function is itertools.product:
@@ -154,7 +155,7 @@ def _combining(meter: Meter, function: Any, /, *arguments: Any, **named: Any) ->
     else:
         width = max([0, *(widths or map(costs.length, (*given, *named.values())))])
     meter.charge(15 + width)
-    return meter.paced(function(*given, **named), 2 + (width >> 2))
+    return meter.charge_blocks(function(*given, **named), 2 + (width >> 2))
 
 
 def _item_getter(meter: Meter, getter: Any, it: Any, /) -> Any:
@@ -187,20 +188,20 @@ def _deep(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
     is_text = function is json.dumps
     value = arguments[0] if arguments else named.get("obj", named.get("x"))
     before = meter.left
-    meter.weigh(value, set(), is_copy=not is_text)
+    meter.charge_deep(value, set(), is_copy=not is_text)
     indent = named.get("indent")
     width = indent if isinstance(indent, int) else max(0, costs.length(indent))
     meter.charge(60 + max(0, before - meter.left) * (max(0, width) >> 4 if is_text else 1))
     if len(arguments) > 1 or "memo" in named or "cls" in named:
         meter.is_opaque = True
     for name in named.keys() & {"default", "dict_factory", "tuple_factory"}:
-        named[name] = meter.hooked(named[name])
+        named[name] = meter.callback(named[name])
     return function(*arguments, **named)
 
 
 def _parse(meter: Meter, function: Any, /, s: Any, **named: Any) -> Any:
     meter.charge(40 + (max(0, costs.length(s)) >> 2))
-    return function(s, **{name: meter.hooked(value) for name, value in named.items()})
+    return function(s, **{name: meter.callback(value) for name, value in named.items()})
 
 
 def _shallow(meter: Meter, function: Any, it: Any, /, **named: Any) -> Any:
@@ -227,14 +228,14 @@ def for_generated(method: Any) -> Rule | None:
 def _initialize(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> None:
     for field in dataclasses.fields(method.__self__):
         meter.charge(10)
-        meter.attribute(method.__self__, field.name)
+        meter.before_setattr(method.__self__, field.name)
     method(*arguments, **named)
 
 
 _GENERATED: Final = {
     **named_rules(linear, "_asdict _replace __eq__ __lt__ __le__ __gt__ __ge__ __hash__"),
-    **named_rules(showing, "__repr__ __str__"),
-    "_make": walking(0),
+    **named_rules(formatting, "__repr__ __str__"),
+    "_make": consuming(0),
 }
 
 # ---- text and numbers --------------------------------------------------------------------------
@@ -252,7 +253,7 @@ def _matching(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> 
         new = next(iter(arguments[skip:]), named.get("repl"))
         if callable(new):
             hooked = meter.callee(new)
-            new = lambda found: meter.made(hooked(found))
+            new = lambda found: meter.charge_result(hooked(found))
         elif costs.length(new) > 16:
             pattern = re.compile(arguments[0], named.get("flags", 0)) if skip else function.__self__
             meter.charge(costs.product(new, sum(1 for _ in pattern.finditer(text))))
@@ -292,8 +293,8 @@ def _hashing(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> A
 
 def _statistic(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
     meter.charge(200 + 10 * max(0, n) if isinstance(n := named.get("n", 0), int) else 0)
-    given = [meter.walked(each, 10) for each in arguments]
-    return function(*given, **{name: meter.walked(each, 10) for name, each in named.items()})
+    given = [meter.charge_items(each, 10) for each in arguments]
+    return function(*given, **{name: meter.charge_items(each, 10) for name, each in named.items()})
 
 
 def _counts(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> Any:
@@ -333,7 +334,7 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
     **dict.fromkeys((copy.deepcopy, dataclasses.asdict, dataclasses.astuple, json.dumps), _deep),
     **dict.fromkeys((copy.copy, dataclasses.replace), _shallow),
     **dict.fromkeys((math.factorial, math.perm), priced(_choices)),
-    **dict.fromkeys((math.fsum, math.dist), walking(1)),
+    **dict.fromkeys((math.fsum, math.dist), consuming(1)),
     **dict.fromkeys(
         (math.gcd, math.lcm, math.isqrt, math.floor, math.ceil, math.trunc),
         priced(lambda *numbers: 2 * costs.square(sum(map(costs.bits, numbers)))),
@@ -365,13 +366,13 @@ PYTHON_METHODS: Final[dict[Any, Rule]] = {
     **dict.fromkeys((Counter.most_common, Counter.total, Counter.copy, Counter.elements), _counts),
     **dict.fromkeys((Random.randbytes, Random.randrange, Random.randint, Random.random), _draw),
     **dict.fromkeys((Random.choice, Random.sample, Random.uuid), _draw),
-    logging.Logger.getChild: foreign,
+    logging.Logger.getChild: unknown_code,
 }
 
 METHODS: Final[dict[Any, dict[str, Rule]]] = {
     re.Pattern: named_rules(_matching, f"{_SEARCHES} prefixmatch"),
     re.Match: named_rules(free, "start end span")
-    | named_rules(foreign, "group groups groupdict expand __getitem__"),
+    | named_rules(unknown_code, "group groups groupdict expand __getitem__"),
     MappingProxyType: named_rules(free, "get keys values items"),
     GeneratorType: named_rules(free, "send throw close __next__ __iter__"),
     **{

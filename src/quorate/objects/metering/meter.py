@@ -30,13 +30,13 @@ from quorate.objects.metering.budget import STEPS_MAX, OutOfSteps
 from quorate.objects.metering.journal import Journal
 from quorate.objects.metering.kinds import (
     MISSING,
+    builtin_base,
     cached,
-    family,
     is_instrumented,
     is_transparent,
     member,
 )
-from quorate.objects.metering.rules import Rule, foreign, free, linear, unbound
+from quorate.objects.metering.rules import Rule, free, linear, unbound, unknown_code
 from quorate.objects.values.factories import Template
 
 _OPERATORS: Final[dict[str, tuple[Any, Any, str]]] = {
@@ -73,7 +73,7 @@ class Meter(Journal):
         self.can_undo = True
         self.touched = []
         self.log = []
-        self.kept = {}
+        self.backed_up = {}
 
     # ---- calls ---------------------------------------------------------------------------------
 
@@ -92,30 +92,30 @@ class Meter(Journal):
                 return function
             if kind is not ModuleType:
                 rule = methods_of(kind).get(function.__name__) or self._unknown(it)
-            elif function in readers.REVEALING:
-                return self.opaque(function)
+            elif function in readers.FRAME_READERS:
+                return self.mark_opaque(function)
             else:
-                rule = _FUNCTIONS.get(function, foreign)
+                rule = _FUNCTIONS.get(function, unknown_code)
         elif kind is MethodType and type(plain := function.__func__) is FunctionType:
             constants = plain.__code__.co_consts
             if constants and constants[-1] is HERE:
                 return function
             rule = self._for_function(function, plain)
         elif isinstance(function, type):
-            rule, steps = maker_of(function)
+            rule, steps = constructor_rule(function)
             self.left -= steps  # checked with the next block
         else:
             return self._for_other(function)
         return function if rule is free else partial(rule, self, function)
 
-    def hooked(self, function: Any) -> Any:
+    def callback(self, function: Any) -> Any:
         """Wrap a callback, such as a sort key, for metering; return non-callables unchanged."""
         return self.callee(function) if callable(function) else function
 
     def _unknown(self, receiver: Any) -> Rule:
         if not isinstance(receiver, (type, ModuleType)) and not kinds.is_scalar(receiver):
             self.is_opaque = True
-        return foreign
+        return unknown_code
 
     def _for_function(self, function: Any, plain: Any) -> Rule:
         if function is plain and plain in _FUNCTIONS:
@@ -128,7 +128,7 @@ class Meter(Journal):
             self.is_opaque = True
         if function is plain:
             is_method = plain.__name__.startswith("__") and kinds.is_generated(plain)
-            return unbound if is_method or plain.__name__ == "__init__" else foreign
+            return unbound if is_method or plain.__name__ == "__init__" else unknown_code
         return library.for_generated(function) or self._unknown(function.__self__)
 
     def _for_other(self, function: Any) -> Any:
@@ -144,7 +144,7 @@ class Meter(Journal):
         elif kind is partial:
             return partial(self.callee(function.func), *function.args, **function.keywords)
         elif kind is GenericAlias or isinstance(typing.get_origin(function), type):
-            rule, _ = maker_of(typing.get_origin(function))
+            rule, _ = constructor_rule(typing.get_origin(function))
         elif kind is Template:  # builds a new constant
             self.charge(50 + 5 * len(function.data))
             rule = free
@@ -164,7 +164,7 @@ class Meter(Journal):
         return self.callee(found.__get__(it, type(it)) if hasattr(found, "__get__") else found)
 
     @contextmanager
-    def apart(self, steps: int = STEPS_MAX) -> Iterator[Meter]:
+    def separate(self, steps: int = STEPS_MAX) -> Iterator[Meter]:
         """Run a block under a separate meter, and suppress that meter's ``OutOfSteps``.
 
         This is for code that runs on some nodes only, such as logging and ``__del__``.
@@ -179,18 +179,18 @@ class Meter(Journal):
         finally:
             HERE.meter, HERE.has_read_time = self, has_read_time
 
-    def entered(self, manager: Any) -> Any:
+    def enter_with(self, manager: Any) -> Any:
         """Hook for ``with``: mark the journal as incomplete if ``manager`` runs unmetered code."""
         kind = type(manager)
         if kind is _MANAGER:
             is_seen = is_instrumented(getattr(manager, "func", None))
         else:
             is_seen = kind in (suppress, nullcontext) or is_transparent(kind)
-        return manager if is_seen else self.opaque(manager)
+        return manager if is_seen else self.mark_opaque(manager)
 
-    def entered_lazily(self, manager: Any) -> Any:
+    def enter_with_yield(self, manager: Any) -> Any:
         """Hook for a ``with`` around a ``yield``: skip ``__exit__`` if the call has ended."""
-        return _Guarded(self, self.entered(manager))
+        return _Guarded(self, self.enter_with(manager))
 
     # ---- subscripts ----------------------------------------------------------------------------
 
@@ -204,13 +204,13 @@ class Meter(Journal):
         if type(key) is not slice:
             return it[key]
         self.charge(4)
-        return self.made(self.fresh(it[key]) if kind is list else it[key])
+        return self.charge_result(self.mark_new(it[key]) if kind is list else it[key])
 
     def __setitem__(self, place: tuple[Any, Any], value: Any) -> None:
         it, key = place
         kind = type(it)
         if kind in _PLAIN_DICTS:
-            self.key(it, key)
+            self.before_set_key(it, key)
         elif kind is list and type(key) is int and -len(it) <= key < len(it):
             self.log.append((list.__setitem__, it, key, it[key]))
             self.touched.append((it, (value,)))
@@ -242,23 +242,23 @@ class Meter(Journal):
             and left.bit_length() + right.bit_length() < 192
         ):
             return _OPERATORS[name][0](left, right)
-        readers.operands(self, name, left, right)
-        return self.made(_OPERATORS[name][0](left, right))
+        readers.charge_operator(self, name, left, right)
+        return self.charge_result(_OPERATORS[name][0](left, right))
 
     def in_place(self, name: str, left: Any, right: Any) -> Any:
         """Apply and meter an operator such as ``+=``; the caller assigns the returned value."""
         if type(left) is int and type(right) is int and name in ("Add", "Sub"):
             left = left + right if name == "Add" else left - right
-            return left if left.bit_length() < 512 else self.made(left)
+            return left if left.bit_length() < 512 else self.charge_result(left)
         _, native, special = _OPERATORS[name]
         kind = type(left)
         if kind in kinds.SCALARS or (found := member(kind, special)) is MISSING:
             return self.binary(name, left, right)
         if is_instrumented(found):
             return native(left, right)
-        is_container = family(kind) in mutators.METHODS and is_transparent(kind)
+        is_container = builtin_base(kind) in mutators.METHODS and is_transparent(kind)
         if not is_container or (name == "Add" and hasattr(right, "__radd__")):
-            return native(self.opaque(left), right)
+            return native(self.mark_opaque(left), right)
         if isinstance(left, set) and not isinstance(right, (set, frozenset)):
             return native(left, right)
         self.charge(16)
@@ -268,10 +268,10 @@ class Meter(Journal):
         """Evaluate ``wanted in items``, and charge for the search."""
         kind = type(items)
         if kind is not dict and kind is not set:
-            items = readers.searched(self, items, wanted)
+            items = readers.charge_search(self, items, wanted)
         return wanted in items
 
-    def compared(self, value: Any) -> Any:
+    def charge_comparison(self, value: Any) -> Any:
         """Charge for a comparison by the length of its right operand; return that operand."""
         kind = type(value)
         if kind is not int and kind is not float and (kind is not str or len(value) >= 512):
@@ -310,12 +310,12 @@ def methods_of(cls: type) -> dict[str, Rule]:
         return readers.CLASS_METHODS
     if not is_transparent(cls):
         return {}
-    base = BaseException if issubclass(cls, BaseException) else family(cls)
+    base = BaseException if issubclass(cls, BaseException) else builtin_base(cls)
     return readers.METHODS[object] | readers.METHODS.get(base, {}) | mutators.METHODS.get(base, {})
 
 
 @cached
-def maker_of(cls: type) -> tuple[Rule, int]:
+def constructor_rule(cls: type) -> tuple[Rule, int]:
     """Return the metering rule for instantiating ``cls``, and the fixed cost in steps."""
     if cls in _FUNCTIONS:
         return _FUNCTIONS[cls], 0
@@ -325,7 +325,7 @@ def maker_of(cls: type) -> tuple[Rule, int]:
         return free, 8
     call = member(type(cls), "__call__")
     if cls in kinds.SCALARS or not is_transparent(cls) or type(call) is not WrapperDescriptorType:
-        return (free if is_instrumented(call) else foreign), 0
+        return (free if is_instrumented(call) else unknown_code), 0
     fields = getattr(cls, "__dataclass_fields__", None) or getattr(cls, "__attrs_attrs__", ())
     steps = 6 + 2 * len(fields)
     for name in ("__init__", "__new__"):

@@ -15,7 +15,7 @@ from quorate.objects.metering import sequences
 from quorate.objects.metering.journal import SMALL, restore_key
 from quorate.objects.metering.kinds import MISSING, is_instrumented, member
 from quorate.objects.metering.rules import Rule
-from quorate.objects.metering.sequences import gained, rearrange, receiver
+from quorate.objects.metering.sequences import note_added, rearrange, receiver
 
 if TYPE_CHECKING:
     from quorate.objects.metering.meter import Meter
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
 
 def _set_key(meter: Meter, method: Any, key: Any, value: Any, /) -> None:
     meter.charge(6)
-    meter.key(method.__self__, key)
+    meter.before_set_key(method.__self__, key)
     method(key, value)
 
 
 def _set_default(meter: Meter, method: Any, /, key: Any, default: Any = None) -> Any:
     meter.charge(6)
     if not dict.__contains__(method.__self__, key):
-        meter.key(method.__self__, key)
+        meter.before_set_key(method.__self__, key)
     return method(key, default)
 
 
@@ -43,19 +43,19 @@ def _remove_key(meter: Meter, method: Any, /, key: Any, *more: Any, **named: Any
     """
     it, base = receiver(meter, method)
     old = dict.get(it, key, MISSING)
-    if old is not MISSING and id(it) not in meter.kept:
+    if old is not MISSING and id(it) not in meter.backed_up:
         last = next(base.__reversed__(it))
         if dict.get(it, last) is old and (last is key or last == key):
             meter.log.append((restore_key, it, last, old))
         else:
-            meter.keep_if_small(it)
+            meter.back_up_if_small(it)
     return method(key, *more, **named)
 
 
 def _pop_item(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> Any:
     it, base = receiver(meter, method)
     if type(it) is not OrderedDict and base is OrderedDict:
-        meter.keep_if_small(it)  # it calls the methods of the subclass
+        meter.back_up_if_small(it)  # it calls the methods of the subclass
     key, value = pair = method(*arguments, **named)
     if not all((*arguments, *named.values())):
         meter.log.append((OrderedDict.move_to_end, it, key, False))
@@ -64,7 +64,7 @@ def _pop_item(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> An
 
 
 def _move_to_end(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> None:
-    meter.keep_if_small(receiver(meter, method)[0])
+    meter.back_up_if_small(receiver(meter, method)[0])
     method(*arguments, **named)
 
 
@@ -74,19 +74,19 @@ def _update(meter: Meter, method: Any, /, *sources: Any, **named: Any) -> Any:
     def noted(pairs: Any) -> Iterator[Any]:
         for pair in pairs:
             meter.charge(10)
-            pair = tuple(meter.walked(pair))
+            pair = tuple(meter.charge_items(pair))
             if len(pair) == 2:
-                meter.key(it, pair[0])
+                meter.before_set_key(it, pair[0])
             yield pair
 
     for source in sources:
         if type(source) is dict:
             if dict.__len__(it) < SMALL < len(source):
-                meter.keep(it)
-            for key in meter.walked(source, 3):
-                meter.key(it, key)
+                meter.back_up(it)
+            for key in meter.charge_items(source, 3):
+                meter.before_set_key(it, key)
         elif hasattr(source, "keys"):
-            keys = list(meter.walked(meter.callee(source.keys)()))
+            keys = list(meter.charge_items(meter.callee(source.keys)()))
             source = noted([(key, meter.load(source, key)) for key in keys])
         else:
             source = noted(source)
@@ -103,7 +103,7 @@ def _count(meter: Meter, method: Any, source: Any = None, /, **named: Any) -> No
     def noted(keys: Any) -> Iterator[Any]:
         for key in keys:
             meter.charge(12)
-            meter.key(it, key)
+            meter.before_set_key(it, key)
             yield key
 
     is_mapping = isinstance(source, Mapping)
@@ -113,12 +113,12 @@ def _count(meter: Meter, method: Any, source: Any = None, /, **named: Any) -> No
 
 def _combine_counts(meter: Meter, method: Any, other: Any, /) -> Any:
     it, _ = receiver(meter, method)
-    meter.keep(meter.walked(it))
+    meter.back_up(meter.charge_items(it))
     if not isinstance(other, dict):
-        return meter.opaque(method)(other)
-    keys = meter.walked(it if method.__name__ == "__iand__" else other, 3)
+        return meter.mark_opaque(method)(other)
+    keys = meter.charge_items(it if method.__name__ == "__iand__" else other, 3)
     meter.touched += [(it, key) for key in keys]
-    return (method if type(other) in (dict, Counter) else meter.opaque(method))(other)
+    return (method if type(other) in (dict, Counter) else meter.mark_opaque(method))(other)
 
 
 # ---- sets --------------------------------------------------------------------------------------
@@ -159,7 +159,7 @@ def _discard(meter: Meter, method: Any, value: Any, /) -> None:
         if not is_instrumented(member(type(value), "__eq__")) and set.__contains__(it, probe):
             meter.log.append((set.add, it, probe.found))
         else:
-            meter.keep_if_small(it)
+            meter.back_up_if_small(it)
     method(value)
 
 
@@ -185,12 +185,12 @@ def _each_member(change: Rule, name: str) -> Rule:
 def _mix(meter: Meter, method: Any, /, *sources: Any) -> None:
     """Meter and journal a set's ``intersection_update`` and ``symmetric_difference_update``."""
     it, _ = receiver(meter, method)
-    others = [meter.walked(source, 3) for source in sources]
+    others = [meter.charge_items(source, 3) for source in sources]
     others = [each if type(each) in (set, frozenset, dict) else list(each) for each in others]
-    meter.keep(meter.made(it))
+    meter.back_up(meter.charge_result(it))
     method(*others)
     for other in others:
-        gained(meter, it, (value for value in other if set.__contains__(it, value)))
+        note_added(meter, it, (value for value in other if set.__contains__(it, value)))
 
 
 def _in_place(name: str) -> Rule:
@@ -201,7 +201,7 @@ def _in_place(name: str) -> Rule:
         if base is set and not isinstance(other, (set, frozenset)):
             return method(other)  # returns NotImplemented
         if base is bytearray and not isinstance(other, (bytes, bytearray)):
-            return meter.opaque(method)(other)
+            return meter.mark_opaque(method)(other)
         METHODS[base][name](meter, getattr(base, name).__get__(it), other)
         return it
 

@@ -69,10 +69,10 @@ def instrument(cls: type, texts: Mapping[str, bytes], more: Iterable[type] = ())
         kinds.OWN_FILES.update(texts)
         for function, code in search.found:
             function.__code__ = code
-        kinds.forget()
+        kinds.clear_caches()
 
 
-class _Text:
+class _SourceFile:
     """One parsed source file, whose top-level statements are instrumented on demand."""
 
     def __init__(self, file: str, text: bytes) -> None:
@@ -130,7 +130,7 @@ class _Text:
         return self.compiled[statement]
 
 
-_text: Final = functools.lru_cache(maxsize=32)(_Text)
+_source_file: Final = functools.lru_cache(maxsize=32)(_SourceFile)
 
 
 def _linked(code: CodeType, by_mark: dict[str, CodeType]) -> CodeType:
@@ -199,7 +199,7 @@ class _Search:
             yield [names[name] for name in code.co_names if name.startswith("__attr_")]
         if code.co_filename not in self.texts or code.co_name == "__annotate__":
             return
-        node, new = _text(code.co_filename, self.texts[code.co_filename]).find(code)
+        node, new = _source_file(code.co_filename, self.texts[code.co_filename]).find(code)
         if not kinds.is_instrumented(function):
             self.found.append((function, new))
         for part in ast.walk(node):
@@ -220,7 +220,7 @@ class _Search:
             yield from (getattr(value, name) for name in _PARTS.get(base, ()))
         if issubclass(kind, (dict, MappingProxyType)):
             yield from list(value.items() if kind is MappingProxyType else dict.items(value))
-        elif (base := kinds.family(kind)) in (list, tuple, set, frozenset, deque):
+        elif (base := kinds.builtin_base(kind)) in (list, tuple, set, frozenset, deque):
             yield from list(base.__iter__(value))
         if kind.__module__ in ("typing", "types") and kind is not SimpleNamespace:
             with suppress(Exception):  # the value of an alias may name what is not there

@@ -13,10 +13,18 @@ from quorate.objects.metering.kinds import (
     ITEMS,
     KEYS,
     VALUES,
-    family,
+    builtin_base,
     member,
 )
-from quorate.objects.metering.rules import Rule, free, linear, named_rules, priced, showing, walking
+from quorate.objects.metering.rules import (
+    Rule,
+    consuming,
+    formatting,
+    free,
+    linear,
+    named_rules,
+    priced,
+)
 
 if TYPE_CHECKING:
     from quorate.objects.metering.meter import Meter
@@ -40,7 +48,7 @@ OPERATORS: Final = {
 # ---- operators ---------------------------------------------------------------------------------
 
 
-def operands(meter: Meter, name: str, left: Any, right: Any) -> None:
+def charge_operator(meter: Meter, name: str, left: Any, right: Any) -> None:
     """Charge in advance for a binary operator, whose result may be far larger than its input."""
     if name == "Pow":
         meter.charge(12 + costs.power(left, right))
@@ -51,7 +59,7 @@ def operands(meter: Meter, name: str, left: Any, right: Any) -> None:
         steps, named = costs.percent(template, right)
         meter.charge(15 + steps)
         for _ in range(max(1, named)):
-            meter.shown(right)
+            meter.charge_text(right)
         if named and isinstance(right, defaultdict):
             meter.is_opaque = True
     elif name in ("Mult", "FloorDiv", "Mod"):
@@ -60,15 +68,15 @@ def operands(meter: Meter, name: str, left: Any, right: Any) -> None:
         meter.charge(4)
 
 
-def searched(meter: Meter, items: Any, wanted: Any) -> Any:
+def charge_search(meter: Meter, items: Any, wanted: Any) -> Any:
     """Charge for ``wanted in items``; return the iterable to search."""
-    base = family(type(items))
+    base = builtin_base(type(items))
     if base in (list, tuple, deque, str, bytes, bytearray, VALUES):
         meter.charge(6 + costs.search(items, wanted))
     elif base is range and type(wanted) not in (int, bool):
-        meter.walked(items)
+        meter.charge_items(items)
     elif base is None and not hasattr(items, "__contains__"):
-        return meter.walked(items)
+        return meter.charge_items(items)
     return items
 
 
@@ -91,14 +99,14 @@ def _get_item(meter: Meter, method: Any, key: Any, /) -> Any:
     meter.charge(4)
     if isinstance(method.__self__, dict):
         return look_up(meter, method.__self__, key)
-    return meter.made(method(key)) if type(key) is slice else method(key)
+    return meter.charge_result(method(key)) if type(key) is slice else method(key)
 
 
 def _operator_method(name: str, *, is_reflected: bool) -> Rule:
     def rule(meter: Meter, method: Any, other: Any, /, *more: Any) -> Any:
         pair = (other, method.__self__) if is_reflected else (method.__self__, other)
-        operands(meter, name, *pair)
-        return meter.made(method(other, *more))
+        charge_operator(meter, name, *pair)
+        return meter.charge_result(method(other, *more))
 
     return rule
 
@@ -125,7 +133,7 @@ def _change_attribute(meter: Meter, function: Any, /, *arguments: Any) -> None:
     meter.charge(10)
     given = arguments if function in (setattr, delattr) else (function.__self__, *arguments)
     if len(given) > 1 and isinstance(given[1], str):
-        prepare = meter.attribute if len(given) > 2 else meter.attribute_gone
+        prepare = meter.before_setattr if len(given) > 2 else meter.before_delattr
         prepare(given[0], str.__str__(given[1]))
     function(*arguments)
 
@@ -136,7 +144,7 @@ def _initialize(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> 
     meter.charge(10)
     if method.__objclass__ is not object and (arguments or named or costs.length(it) > 0):
         meter.is_opaque = True
-        arguments = tuple(meter.walked(each, 1) for each in arguments)
+        arguments = tuple(meter.charge_items(each, 1) for each in arguments)
     method(*arguments, **named)
 
 
@@ -150,66 +158,70 @@ def _locals(meter: Meter, _function: Any, /) -> dict[str, Any]:
 
 
 def _sorted(meter: Meter, _function: Any, items: Any, /, *, key: Any = None, **named: Any) -> Any:
-    found = list(meter.walked(items))
+    found = list(meter.charge_items(items))
     meter.charge(12 + costs.sort(len(found)))
-    found.sort(key=meter.hooked(key), **named)
-    return meter.fresh(found)
+    found.sort(key=meter.callback(key), **named)
+    return meter.mark_new(found)
 
 
 def _extreme(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
     meter.charge(5)
     if "key" in named:
-        named["key"] = meter.hooked(named["key"])
+        named["key"] = meter.callback(named["key"])
     if len(arguments) == 1:
-        arguments = (meter.walked(arguments[0], int("key" in named)),)
+        arguments = (meter.charge_items(arguments[0], int("key" in named)),)
     return function(*arguments, **named)
 
 
 def _sum(meter: Meter, _function: Any, items: Any, /, start: Any = 0) -> Any:
     meter.charge(6)
     if isinstance(start, (list, tuple)):  # each addition copies
-        return functools.reduce(meter.callee(operator.add), meter.walked(items), start)
-    return meter.made(sum(meter.walked(items), start))
+        return functools.reduce(meter.callee(operator.add), meter.charge_items(items), start)
+    return meter.charge_result(sum(meter.charge_items(items), start))
 
 
 def _iter(meter: Meter, _function: Any, source: Any, /, *end: Any) -> Any:
     meter.charge(2)
-    return meter.paced(iter(meter.hooked(source), *end), 2) if end else iter(source)
+    return meter.charge_blocks(iter(meter.callback(source), *end), 2) if end else iter(source)
 
 
 def _zip(meter: Meter, _function: Any, /, *sources: Any, **named: Any) -> Any:
     meter.charge(6)
     rows = zip(*sources, **named)  # noqa: B905
-    return meter.paced(rows, len(sources) >> 1) if len(sources) > 4 else rows
+    return meter.charge_blocks(rows, len(sources) >> 1) if len(sources) > 4 else rows
 
 
 def mapping(meter: Meter, function: Any, each: Any, /, *sources: Any, **named: Any) -> Any:
     """Meter a function such as ``map`` or ``filter``, which calls ``each`` for every item."""
     meter.charge(8)
     weight = 6 if isinstance(each, type) else 2
-    return function(meter.hooked(each), *[meter.lazy(items, weight) for items in sources], **named)
+    return function(
+        meter.callback(each), *[meter.charge_lazily(items, weight) for items in sources], **named
+    )
 
 
 def _default_dict(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
     """Meter ``defaultdict(...)``. The factory is not wrapped, since it is saved with the state."""
     meter.charge(8)
-    return function(*arguments[:1], *[meter.walked(each, 1) for each in arguments[1:]], **named)
+    return function(
+        *arguments[:1], *[meter.charge_items(each, 1) for each in arguments[1:]], **named
+    )
 
 
 def _from_keys(meter: Meter, method: Any, iterable: Any, /, *more: Any, **named: Any) -> Any:
     meter.charge(8)
-    return method(meter.walked(iterable, 1), *more, **named)
+    return method(meter.charge_items(iterable, 1), *more, **named)
 
 
 def _copy(meter: Meter, method: Any, /) -> Any:
     meter.charge(10 + costs.size(method.__self__))
-    return meter.fresh(method()) if type(method.__self__) in (list, dict) else method()
+    return meter.mark_new(method()) if type(method.__self__) in (list, dict) else method()
 
 
 def _set_algebra(meter: Meter, method: Any, /, *others: Any) -> Any:
     it, is_test = method.__self__, method.__name__.startswith("is")
     meter.charge(10 + (0 if is_test or method.__name__ == "intersection" else costs.length(it)))
-    return method(*[meter.walked(other, 1) for other in others])
+    return method(*[meter.charge_items(other, 1) for other in others])
 
 
 # ---- numbers -------------------------------------------------------------------------------------
@@ -243,7 +255,7 @@ METHODS: Final[dict[Any, dict[str, Rule]]] = {
     object: {
         **named_rules(free, "__len__ __iter__ __reversed__ __hash__ __bool__"),
         **named_rules(linear, "__eq__ __ne__ __lt__ __le__ __gt__ __ge__"),
-        **named_rules(showing, "__repr__ __str__"),
+        **named_rules(formatting, "__repr__ __str__"),
         **named_rules(_change_attribute, "__setattr__ __delattr__"),
         **{f"__{v}__": _operator_method(k, is_reflected=False) for k, v in OPERATORS.items()},
         **{f"__r{v}__": _operator_method(k, is_reflected=True) for k, v in OPERATORS.items()},
@@ -266,9 +278,9 @@ METHODS: Final[dict[Any, dict[str, Rule]]] = {
 
 CLASS_METHODS: Final[dict[str, Rule]] = {
     "fromkeys": _from_keys,
-    "__new__": walking(1),
-    "from_bytes": walking(0),
-    "from_iterable": lambda meter, method, items, /: method(meter.lazy(items, 2)),
+    "__new__": consuming(1),
+    "from_bytes": consuming(0),
+    "from_iterable": lambda meter, method, items, /: method(meter.charge_lazily(items, 2)),
 }
 
 FUNCTIONS: Final[dict[Any, Rule]] = {
@@ -278,10 +290,10 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
     **dict.fromkeys((operator.eq, operator.ne, operator.lt, operator.le), linear),
     **dict.fromkeys((operator.gt, operator.ge, operator.neg, operator.index), linear),
     **dict.fromkeys((int, float, abs), priced(_number)),
-    **dict.fromkeys((str, repr, ascii, format), showing),
-    **dict.fromkeys((list, tuple, any, all), walking(0)),
-    **dict.fromkeys((set, frozenset, dict), walking(1)),
-    **dict.fromkeys((OrderedDict, Counter), walking(2, 25)),
+    **dict.fromkeys((str, repr, ascii, format), formatting),
+    **dict.fromkeys((list, tuple, any, all), consuming(0)),
+    **dict.fromkeys((set, frozenset, dict), consuming(1)),
+    **dict.fromkeys((OrderedDict, Counter), consuming(2, 25)),
     **dict.fromkeys((bytes, bytearray), text.make_bytes),
     **dict.fromkeys((min, max), _extreme),
     **dict.fromkeys((map, filter), mapping),
@@ -291,7 +303,7 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
         for name, word in OPERATORS.items()
         for i in ("", "i")
     },
-    deque: walking(0, 14),
+    deque: consuming(0, 14),
     defaultdict: _default_dict,
     getattr: _get_attribute,
     locals: _locals,
@@ -309,5 +321,5 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
     operator.contains: lambda meter, _, items, wanted, /: meter.contains(wanted, items),
 }
 
-REVEALING: Final = frozenset((vars, globals, eval, exec))
+FRAME_READERS: Final = frozenset((vars, globals, eval, exec))
 """Built-ins that read their caller's frame. They cannot be wrapped, so they bypass the journal."""

@@ -39,7 +39,7 @@ from quorate.objects.metering.syntax import (
 MARK: Final = "\0quorate:"
 """The prefix of the placeholder constant for ``HERE``; the function's line and column follow."""
 
-_PARTS: Final = 8
+_STEP: Final = 8
 """Syntax is weighed in eighths of a step. Step counts are replicated state; see costs.py."""
 
 _WEIGHTS: Final[dict[type, int]] = {
@@ -53,8 +53,8 @@ _WEIGHTS: Final[dict[type, int]] = {
     ast.ClassDef: 40_000,
 }
 _HOOK_WEIGHTS: Final = {
-    **dict.fromkeys(("callee", "in_place", "walked"), 28),
-    **dict.fromkeys(("attribute", "attribute_gone"), 48),
+    **dict.fromkeys(("callee", "in_place", "charge_items"), 28),
+    **dict.fromkeys(("before_setattr", "before_delattr"), 48),
 }
 _HOOK_WEIGHT: Final = 14
 
@@ -63,7 +63,7 @@ _UNCOUNTED: Final = frozenset(
 )
 """Methods charged to the spare budget: how often they run varies by Python and hash seed."""
 
-_PAID_BEFORE: Final = (ast.Mult, ast.Pow, ast.LShift, ast.Mod, ast.FloorDiv)
+_CHARGED_FIRST: Final = (ast.Mult, ast.Pow, ast.LShift, ast.Mod, ast.FloorDiv)
 _DISPLAYS: Final = (ast.Constant, ast.Tuple, ast.List, ast.Set, ast.Dict)
 _UNTOUCHED: Final = ("annotation", "returns", "type_params", "pattern")
 _METER: Final = "@meter"
@@ -76,10 +76,10 @@ def mark_of(function: Function) -> str:
 
 def rewritten(statement: ast.stmt) -> Any:
     """Return a copy of a top-level statement in which every function is instrumented."""
-    return ast.fix_missing_locations(_Plain("", {}).visit(statement))
+    return ast.fix_missing_locations(_PlainCopier("", {}).visit(statement))
 
 
-class _Plain:
+class _PlainCopier:
     """Copies a syntax tree without metering it, but instruments the functions defined in it."""
 
     def __init__(self, owner: str, done: dict[ast.AST, Any], *, is_function: bool = False) -> None:
@@ -108,7 +108,7 @@ class _Plain:
         return changed(node, **given)
 
     def cls(self, node: ast.ClassDef) -> Any:
-        return self.children(node, body=_Plain(node.name, self.done).visit(node.body))
+        return self.children(node, body=_PlainCopier(node.name, self.done).visit(node.body))
 
     def function(self, node: Function, **given: Any) -> Any:
         if node not in self.done:
@@ -118,23 +118,23 @@ class _Plain:
 
 def _both_bodies(node: Function, owner: str, done: dict[ast.AST, Any]) -> Any:
     here = attribute(ast.Constant(mark_of(node)), "meter")
-    plain = _Plain(owner, done, is_function=True)
+    plain = _PlainCopier(owner, done, is_function=True)
     if isinstance(node, ast.Lambda):
-        metered = _Metered(owner, done, here, may_assign=False)
+        metered = _MeteringCopier(owner, done, here, may_assign=False)
         value = metered.visit(node.body)
-        pay = metered.hook("charge", ast.Constant(2 + metered.weight // _PARTS))
+        pay = metered.hook("charge", ast.Constant(2 + metered.weight // _STEP))
         paid = ast.BoolOp(ast.Or(), [pay, value])
         return placed(ast.IfExp(is_none(here), plain.visit(node.body), paid), node.body)
     has_text = ast.get_docstring(node, clean=False) is not None
     head, body = node.body[:has_text], node.body[has_text:] or [placed(ast.Pass(), node)]
     head += [each for each in in_scope(body) if isinstance(each, (ast.Global, ast.Nonlocal))]
-    metered = _Metered(owner, done, variable(_METER), may_assign=True)
+    metered = _MeteringCopier(owner, done, variable(_METER), may_assign=True)
     overflow = ast.ExceptHandler(
         attribute(variable(_METER), "TOO_DEEP"), None, [metered.do("overflow")]
     )
-    second: list[Any] = [ast.Try(metered.block(body, 2 * _PARTS), [overflow], [], [])]
+    second: list[Any] = [ast.Try(metered.block(body, 2 * _STEP), [overflow], [], [])]
     if has(body, ast.Global):
-        second.insert(0, metered.do("opaque"))
+        second.insert(0, metered.do("mark_opaque"))
     if node.name in _UNCOUNTED:
         refund = metered.do("refund", variable("@left"))
         second = [
@@ -142,7 +142,7 @@ def _both_bodies(node: Function, owner: str, done: dict[ast.AST, Any]) -> Any:
             ast.Try(second, [], [], [refund]),
         ]
     elif node.name == "__del__":
-        apart = ast.withitem(metered.hook("apart"), ast.Name(_METER, ast.Store()))
+        apart = ast.withitem(metered.hook("separate"), ast.Name(_METER, ast.Store()))
         second = [ast.With([apart], second)]
     is_plain = is_none(ast.NamedExpr(ast.Name(_METER, ast.Store()), here))
     choice = ast.If(is_plain, [deletion(_METER), *plain.visit(body)], second)
@@ -152,7 +152,7 @@ def _both_bodies(node: Function, owner: str, done: dict[ast.AST, Any]) -> Any:
     ]
 
 
-class _Metered(_Plain):
+class _MeteringCopier(_PlainCopier):
     """Copies a function's body, inserting calls of the meter and summing the static cost."""
 
     def __init__(
@@ -161,7 +161,7 @@ class _Metered(_Plain):
         super().__init__(owner, done, is_function=True)
         self._meter, self.may_assign = meter, may_assign
         self.weight = 0
-        self.is_scan = False
+        self.in_comprehension = False
 
     @property
     def meter(self) -> ast.expr:
@@ -198,10 +198,10 @@ class _Metered(_Plain):
         outer, self.weight = self.weight, least
         new = self.statements(body)
         weight, self.weight = self.weight, outer
-        if not least and weight < 2 * _PARTS:
+        if not least and weight < 2 * _STEP:
             self.weight += weight
             return new
-        steps = ast.Constant(-(-weight // _PARTS))
+        steps = ast.Constant(-(-weight // _STEP))
         pay = ast.AugAssign(ast.Attribute(self.meter, "left", ast.Store()), ast.Sub(), steps)
         is_over = ast.Compare(attribute(self.meter, "left"), [ast.Lt()], [ast.Constant(0)])
         check = ast.If(is_over, [ast.Expr(ast.Call(attribute(self.meter, "fail"), [], []))], [])
@@ -230,46 +230,46 @@ class _Metered(_Plain):
     on_asyncfor = on_for
 
     def on_excepthandler(self, node: ast.ExceptHandler) -> Any:
-        resume = placed(self.do("resume"), node)
-        return self.children(node, body=[resume, *self.block(node.body, 10 * _PARTS)])
+        resume = placed(self.do("enter_handler"), node)
+        return self.children(node, body=[resume, *self.block(node.body, 10 * _STEP)])
 
     def on_try(self, node: ast.Try) -> Any:
         last = node.finalbody
         if last:
-            last = [placed(self.do("resume"), last[0]), *self.block(last)]
+            last = [placed(self.do("enter_handler"), last[0]), *self.block(last)]
         return self.children(node, finalbody=last)
 
     on_trystar = on_try
 
     def on_with(self, node: ast.With) -> Any:
-        name = "entered_lazily" if has(node.body, ast.Yield, ast.YieldFrom) else "entered"
+        name = "enter_with_yield" if has(node.body, ast.Yield, ast.YieldFrom) else "enter_with"
         items = [
             self.children(item, context_expr=self.hook(name, self.visit(item.context_expr)))
             for item in node.items
         ]
-        guard = ast.Try(self.block(node.body), [], [], [self.do("resume")])
+        guard = ast.Try(self.block(node.body), [], [], [self.do("enter_handler")])
         new = changed(
             node, items=[placed(item, node) for item in items], body=[placed(guard, node)]
         )
         return [new, self.do("charge", ast.Constant(0))]  # a manager may swallow OutOfSteps
 
     def on_asyncwith(self, node: ast.AsyncWith) -> Any:
-        return [self.do("opaque"), self.children(node)]
+        return [self.do("mark_opaque"), self.children(node)]
 
     def on_match(self, node: ast.Match) -> Any:
         parts = [part for case in node.cases for part in ast.walk(case.pattern)]
         self.weight += sum(_WEIGHTS.get(type(part), 0) for part in parts)
         subject = self.visit(node.subject)
         if any(isinstance(part, ast.MatchStar) or getattr(part, "rest", "") for part in parts):
-            subject = self.hook("made", subject)
+            subject = self.hook("charge_result", subject)
         if any("__dict__" in getattr(part, "kwd_attrs", ()) for part in parts):
-            subject = self.hook("opaque", subject)
+            subject = self.hook("mark_opaque", subject)
         return self.children(node, subject=subject)
 
     def on_assign(self, node: ast.Assign) -> Any:
         parts = getattr(node.targets[0], "elts", ())
         if len(node.targets) == 1 and any(isinstance(part, ast.Starred) for part in parts):
-            return self.children(node, value=self.hook("walked", self.visit(node.value)))
+            return self.children(node, value=self.hook("charge_items", self.visit(node.value)))
         return self.children(node)
 
     def on_annassign(self, node: ast.AnnAssign) -> Any:
@@ -299,11 +299,11 @@ class _Metered(_Plain):
         return [placed(self.hook("callee", self.visit(each)), each) for each in found]
 
     def cls(self, node: ast.ClassDef) -> Any:
-        inner = _Metered(node.name, self.done, self._meter, may_assign=False)
+        inner = _MeteringCopier(node.name, self.done, self._meter, may_assign=False)
         inner.is_function = False
         new = self.children(node, body=inner.statements(node.body))
         self.weight += inner.weight
-        return [self.do("opaque"), new]  # metaclasses and decorators may do anything
+        return [self.do("mark_opaque"), new]  # metaclasses and decorators may do anything
 
     # ---- expressions ---------------------------------------------------------------------------
 
@@ -321,12 +321,14 @@ class _Metered(_Plain):
 
     def on_keyword(self, node: ast.keyword) -> Any:
         value = self.visit(node.value)
-        return changed(node, value=value if node.arg else placed(self.hook("walked", value), node))
+        return changed(
+            node, value=value if node.arg else placed(self.hook("charge_items", value), node)
+        )
 
     def on_starred(self, node: ast.Starred) -> Any:
         value = self.visit(node.value)
         if isinstance(node.ctx, ast.Load):
-            value = placed(self.hook("walked", value), node)
+            value = placed(self.hook("charge_items", value), node)
         return changed(node, value=value)
 
     def on_list(self, node: Any) -> Any:
@@ -338,7 +340,9 @@ class _Metered(_Plain):
     def on_dict(self, node: ast.Dict) -> Any:
         self.weight += 5 * len(node.keys)
         values = [
-            self.visit(value) if key else placed(self.hook("walked", self.visit(value)), value)
+            self.visit(value)
+            if key
+            else placed(self.hook("charge_items", self.visit(value)), value)
             for key, value in zip(node.keys, node.values, strict=True)
         ]
         return self.children(node, values=values)
@@ -348,37 +352,37 @@ class _Metered(_Plain):
         if not isinstance(node.ctx, ast.Load):
             if name.startswith("__") and not name.endswith("__") and self.owner.strip("_"):
                 name = f"_{self.owner.lstrip('_')}{name}"
-            hook = "attribute" if isinstance(node.ctx, ast.Store) else "attribute_gone"
+            hook = "before_setattr" if isinstance(node.ctx, ast.Store) else "before_delattr"
             it = self.hook(hook, it, ast.Constant(name))
         elif name == "__dict__":
-            it = self.hook("opaque", it)
+            it = self.hook("mark_opaque", it)
         return changed(node, value=placed(it, node))
 
     def on_subscript(self, node: ast.Subscript) -> Any:
         it, key = self.visit(node.value), self.visit(node.slice)
         if isinstance(node.ctx, ast.Load):
             return self.hook("load", it, key)
-        self.weight += _HOOK_WEIGHTS["attribute"] + _HOOK_WEIGHT
+        self.weight += _HOOK_WEIGHTS["before_setattr"] + _HOOK_WEIGHT
         return ast.Subscript(self.meter, ast.Tuple([it, key], ast.Load()), node.ctx)
 
     def on_binop(self, node: ast.BinOp) -> Any:
         new = self.children(node)
-        if isinstance(node.op, _PAID_BEFORE):
+        if isinstance(node.op, _CHARGED_FIRST):
             self.weight += 6
             return self.hook("binary", ast.Constant(type(node.op).__name__), new.left, new.right)
         if not self.may_assign or not isinstance(node.op, (ast.Add, ast.Sub)):
-            return self.hook("made", new)
+            return self.hook("charge_result", new)
         # Skip the slower hook for results so small that they cost no steps in any Python version.
         result = ast.NamedExpr(ast.Name("@made", ast.Store()), new)
         size = ast.Call(attribute(result, "__sizeof__"), [], [])
         self.weight -= 8
         is_small = ast.Compare(size, [ast.Lt()], [ast.Constant(64)])
-        return ast.IfExp(is_small, variable("@made"), self.hook("made", variable("@made")))
+        return ast.IfExp(is_small, variable("@made"), self.hook("charge_result", variable("@made")))
 
     def on_unaryop(self, node: ast.UnaryOp) -> Any:
         new = self.children(node)
         is_free = isinstance(node.op, ast.Not) or isinstance(node.operand, ast.Constant)
-        return new if is_free else self.hook("made", new)
+        return new if is_free else self.hook("charge_result", new)
 
     def on_compare(self, node: ast.Compare) -> Any:
         new, test = self.children(node), node.ops[0]
@@ -388,19 +392,25 @@ class _Metered(_Plain):
         if isinstance(test, (ast.In, ast.NotIn)):
             found = self.hook("contains", new.left, new.comparators[0])
             return found if isinstance(test, ast.In) else ast.UnaryOp(ast.Not(), found)
-        if isinstance(test, (ast.Is, ast.IsNot)) or self.is_scan or literal(last) is not None:
+        if (
+            isinstance(test, (ast.Is, ast.IsNot))
+            or self.in_comprehension
+            or literal(last) is not None
+        ):
             return new
-        return changed(new, comparators=[placed(self.hook("compared", new.comparators[0]), last)])
+        return changed(
+            new, comparators=[placed(self.hook("charge_comparison", new.comparators[0]), last)]
+        )
 
     def on_formattedvalue(self, node: ast.FormattedValue) -> Any:
-        value = placed(self.hook("shown", self.visit(node.value)), node)
+        value = placed(self.hook("charge_text", self.visit(node.value)), node)
         specification: Any = node.format_spec
         if specification and has([specification], ast.FormattedValue):
-            padded = self.hook("padded", self.visit(specification))
+            padded = self.hook("charge_padding", self.visit(specification))
             specification = placed(ast.JoinedStr([ast.FormattedValue(padded, -1, None)]), node)
         elif specification:
             text = "".join(part.value for part in getattr(specification, "values", [specification]))
-            self.weight += _PARTS * (2 + costs.padding(text))
+            self.weight += _STEP * (2 + costs.padding(text))
         return changed(node, value=value, format_spec=specification)
 
     def on_joinedstr(self, node: Any) -> Any:
@@ -408,29 +418,34 @@ class _Metered(_Plain):
         return self.children(node)
 
     def on_yieldfrom(self, node: ast.YieldFrom) -> Any:
-        return changed(node, value=placed(self.hook("delegated", self.visit(node.value)), node))
+        return changed(
+            node, value=placed(self.hook("charge_yield_from", self.visit(node.value)), node)
+        )
 
     def on_listcomp(self, node: Any) -> Any:
         """Instrument a comprehension: each ``for`` clause is charged for its work per item."""
-        outer, was_scan, could_assign = self.weight, self.is_scan, self.may_assign
+        outer, was_inside, could_assign = self.weight, self.in_comprehension, self.may_assign
         is_lazy = isinstance(node, ast.GeneratorExp)
-        self.weight, self.is_scan = (
+        self.weight, self.in_comprehension = (
             (12 if isinstance(node, (ast.SetComp, ast.DictComp)) else 2),
             True,
         )
         new = self.children(node, generators=[])
         for loop in reversed(node.generators):
             target, tests = self.visit(loop.target), self.visit(loop.ifs)
-            steps = ast.Constant(-(-self.weight // _PARTS))
+            steps = ast.Constant(-(-self.weight // _STEP))
             self.weight, self.may_assign = 0, False  # Python allows no := in the iterable
             items = self.visit(loop.iter)
             self.may_assign = could_assign
             if loop.is_async:
                 tests.insert(0, placed(ast.UnaryOp(ast.Not(), self.hook("charge", steps)), node))
             else:
-                items = placed(self.hook("lazy" if is_lazy else "turns", items, steps), loop.iter)
+                items = placed(
+                    self.hook("charge_lazily" if is_lazy else "charge_loop", items, steps),
+                    loop.iter,
+                )
             new.generators.insert(0, changed(loop, target=target, iter=items, ifs=tests))
-        self.weight, self.is_scan = self.weight + outer, was_scan
-        return self.hook("fresh", new) if isinstance(node, (ast.ListComp, ast.DictComp)) else new
+        self.weight, self.in_comprehension = self.weight + outer, was_inside
+        return self.hook("mark_new", new) if isinstance(node, (ast.ListComp, ast.DictComp)) else new
 
     on_setcomp = on_dictcomp = on_generatorexp = on_listcomp

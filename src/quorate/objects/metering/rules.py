@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.objects.metering import costs
 from quorate.objects.metering.kinds import (
-    family,
+    builtin_base,
     is_scalar,
 )
 
@@ -33,12 +33,12 @@ def linear(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any
     return function(*arguments, **named)
 
 
-def foreign(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+def unknown_code(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
     """Meter a function without a rule; a mutable argument marks the journal as incomplete."""
     if not all(map(is_scalar, (*arguments, *named.values()))):
         meter.is_opaque = True
     meter.charge(18)
-    return meter.made(linear(meter, function, *arguments, **named))
+    return meter.charge_result(linear(meter, function, *arguments, **named))
 
 
 def unbound(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
@@ -54,7 +54,7 @@ def priced(price: Callable[..., int]) -> Rule:
 
     def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
         it = getattr(function, "__self__", None)
-        given = (it, *arguments) if family(type(it)) else arguments
+        given = (it, *arguments) if builtin_base(type(it)) else arguments
         try:
             steps = price(*given, **named)
         except (TypeError, ValueError, AttributeError):
@@ -65,26 +65,26 @@ def priced(price: Callable[..., int]) -> Rule:
     return rule
 
 
-def walking(weight: int, steps: int = 8) -> Rule:
+def consuming(weight: int, steps: int = 8) -> Rule:
     """Make a metering rule for a function that exhausts iterables; ``weight`` is added per item."""
 
     def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
         meter.charge(steps)
         if "iterable" in named:
-            named["iterable"] = meter.walked(named["iterable"], weight)
-        result = function(*[meter.walked(each, weight) for each in arguments], **named)
-        return meter.fresh(result) if function is list or function is dict else result
+            named["iterable"] = meter.charge_items(named["iterable"], weight)
+        result = function(*[meter.charge_items(each, weight) for each in arguments], **named)
+        return meter.mark_new(result) if function is list or function is dict else result
 
     return rule
 
 
-def showing(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+def formatting(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
     """Meter a function that converts its arguments to text, such as ``str`` or ``repr``."""
     meter.charge(5)
     for each in arguments or (getattr(function, "__self__", None),):
-        meter.shown(each)
+        meter.charge_text(each)
     if function is format and len(arguments) == 2 and isinstance(arguments[1], str):
-        meter.padded(arguments[1])
+        meter.charge_padding(arguments[1])
     return function(*arguments, **named)
 
 

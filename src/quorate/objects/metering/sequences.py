@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from quorate.objects.context import Random
 from quorate.objects.metering import costs
-from quorate.objects.metering.kinds import SIZED, family
+from quorate.objects.metering.kinds import SIZED, builtin_base
 from quorate.objects.metering.rules import Rule
 
 if TYPE_CHECKING:
@@ -22,15 +22,15 @@ def receiver(meter: Meter, method: Any) -> tuple[Any, Any]:
     """Charge the base cost of a mutating method; return its container and the built-in class."""
     meter.charge(12)
     it = method.__self__
-    return it, family(type(it))
+    return it, builtin_base(type(it))
 
 
-def gained(meter: Meter, it: Any, values: Any) -> None:
+def note_added(meter: Meter, it: Any, values: Any) -> None:
     """Record the values added to a container, so that their types and size get checked."""
     meter.touched.append((it, () if isinstance(it, bytearray) else tuple(values)))
 
 
-def _moved(meter: Meter, it: Any, at: int) -> int:
+def _charge_shift(meter: Meter, it: Any, at: int) -> int:
     """Charge for shifting items to insert or delete at ``at``; return the normalized index."""
     count = costs.length(it)
     at = max(0, at + count) if at < 0 else min(at, count)
@@ -56,20 +56,20 @@ def _append(meter: Meter, method: Any, value: Any, /) -> None:
         meter.log.append((base.append if is_left else base.appendleft, it, dropped))
     method(value)
     meter.log.append((base.popleft if is_left else base.pop, it))
-    gained(meter, it, (value,))
+    note_added(meter, it, (value,))
 
 
 def _extend(meter: Meter, method: Any, values: Any, /) -> None:
     it, base = receiver(meter, method)
     if base is bytearray or (base is list and type(values) in SIZED):
         if base is bytearray and isinstance(values, (bytes, bytearray)):
-            meter.made(values)
+            meter.charge_result(values)
         else:
-            values = tuple(meter.walked(values))
+            values = tuple(meter.charge_items(values))
         count = base.__len__(it)
         method(values)
         meter.log.append((base.__delitem__, it, slice(count, None)))
-        gained(meter, it, values)
+        note_added(meter, it, values)
         return
     append = (base.appendleft if method.__name__ == "extendleft" else base.append).__get__(it)
     rule = _append_to_list if base is list else _append
@@ -80,16 +80,16 @@ def _extend(meter: Meter, method: Any, values: Any, /) -> None:
 
 def _insert(meter: Meter, method: Any, at: Any, value: Any, /) -> None:
     it, base = receiver(meter, method)
-    at = _moved(meter, it, index(at))
+    at = _charge_shift(meter, it, index(at))
     method(at, value)
     meter.log.append((base.__delitem__, it, at))
-    gained(meter, it, (value,))
+    note_added(meter, it, (value,))
 
 
 def _pop(meter: Meter, method: Any, /, *where: Any) -> Any:
     it, base = receiver(meter, method)
     where = tuple(map(index, where))
-    at = _moved(meter, it, where[0] if where else 0 if method.__name__ == "popleft" else -1)
+    at = _charge_shift(meter, it, where[0] if where else 0 if method.__name__ == "popleft" else -1)
     value = method(*where)
     meter.log.append((base.insert, it, at, value))
     return value
@@ -110,14 +110,14 @@ def _set_item(meter: Meter, method: Any, at: Any, value: Any, /) -> None:
     it, base = receiver(meter, method)
     if type(at) is slice:
         is_text = base is bytearray and isinstance(value, (bytes, bytearray))
-        values = meter.made(value) if is_text else tuple(meter.walked(value))
+        values = meter.charge_result(value) if is_text else tuple(meter.charge_items(value))
         _splice(meter, it, at, lambda: method(at, values))
     else:
         at, values = index(at), (value,)
         old = base.__getitem__(it, at)
         method(at, value)
         meter.log.append((base.__setitem__, it, at, old))
-    gained(meter, it, values)
+    note_added(meter, it, values)
 
 
 def _delete_item(meter: Meter, method: Any, at: Any, /) -> None:
@@ -126,18 +126,18 @@ def _delete_item(meter: Meter, method: Any, at: Any, /) -> None:
         _splice(meter, it, at, lambda: method(at))
     else:
         at = index(at)
-        old, position = base.__getitem__(it, at), _moved(meter, it, at)
+        old, position = base.__getitem__(it, at), _charge_shift(meter, it, at)
         method(at)
         meter.log.append((base.insert, it, position, old))
 
 
 def _splice(meter: Meter, it: Any, where: slice, change: Callable[[], None]) -> None:
-    base, count = family(type(it)), costs.length(it)
-    old = meter.made(base.__getitem__(it, where))
+    base, count = builtin_base(type(it)), costs.length(it)
+    old = meter.charge_result(base.__getitem__(it, where))
     start, _, step = where.indices(count)
     meter.charge(16 + (count - start >> 7))
     if step != 1:
-        meter.keep(it)
+        meter.back_up(it)
     change()
     if step == 1:
         end = start + len(old) + costs.length(it) - count
@@ -155,24 +155,24 @@ def _rotate(meter: Meter, method: Any, count: Any = 1, /) -> None:
 def _repeat(meter: Meter, method: Any, count: Any, /) -> Any:
     it, base = receiver(meter, method)
     meter.charge(2 * costs.product(it, index(count)))
-    meter.keep(it)
+    meter.back_up(it)
     method(count)
-    gained(meter, it, () if base is bytearray else base.__iter__(it))
+    note_added(meter, it, () if base is bytearray else base.__iter__(it))
     return it
 
 
 def rearrange(meter: Meter, method: Any, /) -> None:
     """Meter ``clear`` and ``reverse``, backing up the container for undo."""
     it, _ = receiver(meter, method)
-    meter.keep(meter.made(it))
+    meter.back_up(meter.charge_result(it))
     method()
 
 
 def _sort(meter: Meter, method: Any, /, *, key: Any = None, reverse: Any = False) -> None:
     it, base = receiver(meter, method)
     meter.charge(costs.sort(base.__len__(it)))
-    meter.keep(it)
-    method(key=meter.hooked(key), reverse=reverse)
+    meter.back_up(it)
+    method(key=meter.callback(key), reverse=reverse)
 
 
 def _on_list(change: Rule) -> Rule:
@@ -182,7 +182,7 @@ def _on_list(change: Rule) -> Rule:
         meter.charge(12)
         if arguments and type(arguments[0]) is list:
             return change(meter, function, *arguments, **named)
-        return meter.opaque(function)(*arguments, **named)
+        return meter.mark_opaque(function)(*arguments, **named)
 
     return rule
 
@@ -190,25 +190,25 @@ def _on_list(change: Rule) -> Rule:
 def _heap(meter: Meter, function: Any, heap: list[Any], /, *values: Any) -> Any:
     if function is heapq.heapify:
         meter.charge(2 * len(heap))
-        meter.keep(heap)
+        meter.back_up(heap)
     else:
         meter.charge(len(heap).bit_length())
-        meter.keep_if_small(heap)
+        meter.back_up_if_small(heap)
     if values:
-        gained(meter, heap, values)
+        note_added(meter, heap, values)
     return function(heap, *values)
 
 
 def _insort(meter: Meter, function: Any, it: Any, /, x: Any, *bounds: Any, **named: Any) -> None:
     meter.charge(len(it).bit_length())
-    key = meter.hooked(named.pop("key", None))
+    key = meter.callback(named.pop("key", None))
     find = bisect.bisect_left if function is bisect.insort_left else bisect.bisect_right
     _insert(meter, it.insert, find(it, x if key is None else key(x), *bounds, key=key, **named), x)
 
 
 def _shuffle(meter: Meter, method: Any, items: list[Any], /) -> None:
     meter.charge(30 * len(items))
-    meter.keep(items)
+    meter.back_up(items)
     method(items)
 
 

@@ -18,12 +18,12 @@ def make_bytes(meter: Meter, function: Any, /, *arguments: Any, **named: Any) ->
     if isinstance(source, int):
         meter.charge(max(0, source) >> 6)
     elif arguments and not isinstance(source, (str, bytes, bytearray)):
-        arguments = (meter.walked(source), *arguments[1:])
+        arguments = (meter.charge_items(source), *arguments[1:])
     return linear(meter, function, *arguments, **named)
 
 
 def _join(meter: Meter, method: Any, items: Any, /) -> Any:
-    parts = list(meter.walked(items))
+    parts = list(meter.charge_items(items))
     total = len(parts) * len(method.__self__)
     if set(map(type, parts)) <= {str, bytes, bytearray}:
         total += sum(map(len, parts))
@@ -43,18 +43,18 @@ def _format(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> Any:
     for _, field, specification, _ in string.Formatter().parse(method.__self__):
         if field is None:
             continue
-        meter.padded(specification or "")
+        meter.charge_padding(specification or "")
         if "[" in field or isinstance(given, defaultdict):
             meter.is_opaque = True  # a lookup may add a key
         name = field.partition(".")[0].partition("[")[0]
         at = position if not name else int(name) if name.isdecimal() else len(arguments)
         position += not name
-        meter.shown(arguments[at] if at < len(arguments) else dict.get(values, name))
+        meter.charge_text(arguments[at] if at < len(arguments) else dict.get(values, name))
         if specification and "{" in specification:
             position += specification.count("{}")
             widths = [*arguments[at + 1 : position], *values.values()] if not name else arguments
             for width in (*widths, *(v for k, v in values.items() if f"{{{k}}}" in specification)):
-                meter.padded(str(width) if type(width) in (int, str) else "")
+                meter.charge_padding(str(width) if type(width) in (int, str) else "")
     return method(*arguments, **named)
 
 

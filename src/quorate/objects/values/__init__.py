@@ -15,7 +15,7 @@ unknown_fields  preserves the fields that only another version of an actor's cla
 """
 
 from quorate.objects.values.format import Unfit
-from quorate.objects.values.keys import EQUAL_HASHES_MAX, check_spread
+from quorate.objects.values.keys import EQUAL_HASHES_MAX, check_collisions
 from quorate.objects.values.layout import Layout, Packer, plain, plain_packed
 from quorate.objects.values.tracker import Tracker
 
@@ -25,7 +25,7 @@ __all__ = [
     "Packer",
     "Tracker",
     "Unfit",
-    "check_spread",
+    "check_collisions",
     "plain",
     "plain_packed",
 ]

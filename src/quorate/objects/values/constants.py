@@ -86,7 +86,7 @@ class _Finder:
                 label = _label(label, "#")
             catalog.labels.setdefault(id(it), label)
         elif kind is bytearray or kind in f.TAGS or (record and record.kind == f.RECORD):
-            catalog.variables[id(it)] = it
+            catalog.mutable_globals[id(it)] = it
 
     def _parts(self, it: Any) -> Parts:
         kind, catalog = type(it), self._catalog
@@ -111,7 +111,7 @@ class _Finder:
             try:
                 return _numbered(Keys(catalog, _SET_BYTES_MAX).in_order(it))
             except Unfit:  # without an order they have no labels, so they are copied
-                catalog.variables.update((id(each), each) for each in list(it))
+                catalog.mutable_globals.update((id(each), each) for each in list(it))
                 return ()
         if issubclass(kind, (list, tuple, deque)):
             return _numbered(list(it))

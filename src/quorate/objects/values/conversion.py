@@ -9,16 +9,16 @@ from typing import Any, Final
 
 from quorate.objects.declare import DROPS
 from quorate.objects.values import format as f
-from quorate.objects.values.defaults import complete, needed
-from quorate.objects.values.factories import Template, model_below, models_of
+from quorate.objects.values.defaults import complete, required_fields
+from quorate.objects.values.factories import Template, constant_defaults, default_item
 from quorate.objects.values.format import SCALARS, Unfit
-from quorate.objects.values.given import annotated_atom, new_mapping
 from quorate.objects.values.keys import Keys
 from quorate.objects.values.leaves import LEAVES
-from quorate.objects.values.lineage import Facts, is_default, is_same
+from quorate.objects.values.lineage import FieldInfo, is_default, is_same
+from quorate.objects.values.plain_decoder import annotated_atom, new_mapping
+from quorate.objects.values.plain_encoder import class_for_keys, plain_atom
 from quorate.objects.values.reader import StoredFactory, StoredMember, View, template
 from quorate.objects.values.records import ABSENT, Catalog, Record, member_names, plain_value
-from quorate.objects.values.shown import chosen, natural
 from quorate.objects.values.specs import ANY, Spec
 from quorate.objects.values.writer import Writer
 
@@ -63,7 +63,7 @@ class Converter:
     def __init__(
         self,
         catalog: Catalog,
-        facts: tuple[Facts | None, Facts],
+        field_info: tuple[FieldInfo | None, FieldInfo],
         orders: dict[int, list[Any]],
         previous: Catalog | None = None,
         *,
@@ -71,9 +71,9 @@ class Converter:
         drops_fields: bool = False,
     ) -> None:
         self._catalog, self._previous, self._orders = catalog, previous, orders
-        self._old_facts, self._facts = facts
+        self._old_info, self._field_info = field_info
         self._is_lenient, self._drops_fields = is_lenient, drops_fields
-        self._made: dict[int, Any] = {}
+        self._converted: dict[int, Any] = {}
         self._held: list[Any] = []
         self._root = next(iter(catalog.by_class.values()))
         self._depth = 0
@@ -86,7 +86,7 @@ class Converter:
         """
         name, state = self._stored(old)
         # The facts of a shape list the class of the object first, whatever its name was.
-        name = name or next(iter(self._old_facts or ()), "")
+        name = name or next(iter(self._old_info or ()), "")
         try:
             if self._is_lenient:
                 return self._view(old, f.RECORD, name, state)
@@ -98,18 +98,18 @@ class Converter:
 
     def value(self, old: Any, spec: Spec) -> Any:
         """Convert an argument or a result from other code to the annotation ``spec``."""
-        return self._fit(old, spec, ABSENT, Change.PERHAPS)
+        return self._convert(old, spec, ABSENT, Change.PERHAPS)
 
     def check_unread(self, old: View, read: Collection[str], new: Any) -> None:
         """Raise ``Unfit`` if ``upgrade`` has lost the value of a field that it has not read."""
         if "__dict__" in read:
             return
-        facts = next(iter((self._old_facts or {}).values()), {})
+        field_info = next(iter((self._old_info or {}).values()), {})
         dropped, state = getattr(self._root.cls, DROPS, ()), self._root.state(new)
         for field, value in vars(old).items():
             if field in read or field in dropped:
                 continue
-            if is_default(value, facts.get(field, (b"", b""))[0], self._catalog):
+            if is_default(value, field_info.get(field, (b"", b""))[0], self._catalog):
                 continue
             if field not in state or not is_same(value, state[field], self._catalog):
                 raise Unfit(
@@ -132,26 +132,26 @@ class Converter:
     def _named(self, name: str) -> Record | None:
         return self._catalog.by_name.get(name) or self._catalog.by_name.get(name.partition("#")[0])
 
-    def _successor(self, value: Any, name: str) -> Record | None:
+    def _current_class(self, value: Any, name: str) -> Record | None:
         """Return the class to convert a value to, such as ``Account`` for an ``AccountV1``."""
         record = self._catalog.by_class.get(type(value))
         is_older = self._previous is not None and type(value) in self._previous.by_class
         return self._named(name) or record if is_older else record or self._named(name)
 
-    def _lack(self, what: str, name: str, record: Record) -> Exception:
+    def _loss_error(self, what: str, name: str, record: Record) -> Exception:
         dropped = getattr(record.cls, DROPS, ())
         return _Dropped(what) if name in dropped else Lost(what)
 
-    def _fit(self, value: Any, spec: Spec, model: Any, change: Change) -> Any:
+    def _convert(self, value: Any, spec: Spec, default: Any, change: Change) -> Any:
         kind = type(value)
         if kind in SCALARS or kind in LEAVES:
             if not change or spec.is_any or value is None or kind in spec.atoms:
                 return value
-            return annotated_atom(natural(value, self._catalog), spec, self._catalog)
+            return annotated_atom(plain_atom(value, self._catalog), spec, self._catalog)
         if kind is StoredMember or (isinstance(value, Enum) and self._record_of(value)):
             return self._member(value, spec, change)
-        if id(value) in self._made:
-            return self._made[id(value)]
+        if id(value) in self._converted:
+            return self._converted[id(value)]
         if not (kind in f.TAGS or kind is View or self._record_of(value)):
             return value
         if self._depth >= f.DEPTH_MAX:
@@ -160,17 +160,17 @@ class Converter:
         self._held.append(value)
         try:
             if kind in f.MAPPINGS:
-                made = self._mapping(value, spec, model, change)
+                made = self._mapping(value, spec, default, change)
             elif kind in f.COLLECTIONS:
-                made = self._collection(value, spec, model, change)
+                made = self._collection(value, spec, default, change)
             else:
                 made = self._any_instance(value, spec, change)
         except _Dropped:
-            self._made.pop(id(value), None)
+            self._converted.pop(id(value), None)
             raise
         finally:
             self._depth -= 1
-        self._made[id(value)] = made
+        self._converted[id(value)] = made
         return made
 
     def _member(self, value: Any, spec: Spec, change: Change) -> Any:
@@ -179,7 +179,7 @@ class Converter:
             old = self._record_of(value)
             assert old is not None
             stored = StoredMember(old.name, member_names(value), plain_value(value))
-        record = self._successor(value, stored.enum)
+        record = self._current_class(value, stored.enum)
         found = ABSENT
         if record is not None and record.kind == f.MEMBER:
             found = record.member(stored.names, stored.value)
@@ -193,10 +193,12 @@ class Converter:
         if self._is_lenient:
             return value
         if record is None:
-            raise self._lack(f"the class {stored.enum}", stored.enum, self._root)
+            raise self._loss_error(f"the class {stored.enum}", stored.enum, self._root)
         known = record.cls.__members__ if record.kind == f.MEMBER else {}
         gone = [name for name in stored.names if name not in known] or [stored.name]
-        errors = [self._lack(f"the member {record.name}.{name}", name, record) for name in gone]
+        errors = [
+            self._loss_error(f"the member {record.name}.{name}", name, record) for name in gone
+        ]
         rest = [name for name in stored.names if name in known]
         lost = [error for error in errors if isinstance(error, Lost)]
         if lost or not rest:
@@ -207,7 +209,7 @@ class Converter:
 
     def _any_instance(self, value: Any, spec: Spec, change: Change) -> Any:
         name, state = self._stored(value)
-        record = self._successor(value, name)
+        record = self._current_class(value, name)
         record = record if record and record.kind != f.MEMBER else None
         is_constant = record and record.cls is type(value) and id(value) in self._catalog.labels
         if record and is_constant and spec.fields_of(record) is not None:
@@ -216,30 +218,30 @@ class Converter:
             if record is None or not self._fits(name, state, record):
                 return self._view(value, value.__quorate_form__[0], name, state)
             return self._instance(value, name, state, record, spec)
-        is_foreign = record is None or spec.fields_of(record) is None
+        is_mismatch = record is None or spec.fields_of(record) is None
         is_older = record is not None and record.name.partition("#")[0] != record.name
-        if is_foreign and (self._previous is not None or is_older or (change and record)):
-            record = chosen(spec, state, self._catalog) or record
+        if is_mismatch and (self._previous is not None or is_older or (change and record)):
+            record = class_for_keys(spec, state, self._catalog) or record
         if record is None:
-            raise self._lack(f"the class {name}", name, self._root)
+            raise self._loss_error(f"the class {name}", name, self._root)
         return self._instance(value, name, state, record, spec)
 
-    def _has_place(self, old_name: str, field: str, record: Record) -> bool:
+    def _can_hold(self, old_name: str, field: str, record: Record) -> bool:
         if field in record.attributes:
             return True
         if not record.has_dict or not (record.is_plain or "*" in record.attributes):
             return False
-        if self._old_facts is not None and old_name in self._old_facts:
-            return field not in self._old_facts[old_name]  # other code has set it
+        if self._old_info is not None and old_name in self._old_info:
+            return field not in self._old_info[old_name]  # other code has set it
         return "*" in record.attributes or field in self._catalog.assigned
 
     def _fits(self, name: str, state: dict[str, Any], record: Record) -> bool:
-        has_all = state.keys() >= needed(record, self._catalog)
-        return has_all and all(self._has_place(name, field, record) for field in state)
+        has_all = state.keys() >= required_fields(record, self._catalog)
+        return has_all and all(self._can_hold(name, field, record) for field in state)
 
     def _view(self, value: Any, kind: int, name: str, state: dict[str, Any]) -> View:
-        view = self._made[id(value)] = View(kind, name)
-        vars(view).update({k: self._fit(it, ANY, ABSENT, Change.NO) for k, it in state.items()})
+        view = self._converted[id(value)] = View(kind, name)
+        vars(view).update({k: self._convert(it, ANY, ABSENT, Change.NO) for k, it in state.items()})
         return view
 
     def _instance(
@@ -252,34 +254,39 @@ class Converter:
         aliases: Iterable[Any] = (),
     ) -> Any:
         is_present = type(value) is record.cls
-        old = {} if is_present else (self._old_facts or {}).get(name, {})
+        old = {} if is_present else (self._old_info or {}).get(name, {})
         it = object.__new__(record.cls) if record.kind == f.RECORD else None
         if it is not None:
-            self._made.update(dict.fromkeys(map(id, (value, *aliases)), it))
-        specs, models = spec.fields_of(record) or record.specs, models_of(record, self._catalog)
+            self._converted.update(dict.fromkeys(map(id, (value, *aliases)), it))
+        specs, defaults = (
+            spec.fields_of(record) or record.specs,
+            constant_defaults(record, self._catalog),
+        )
         kept: dict[str, Any] = {}
         for field, each in state.items():
-            default, kind = old.get(field, (b"", b""))
-            if not is_present and not self._has_place(name, field, record):
+            default_hash, kind = old.get(field, (b"", b""))
+            if not is_present and not self._can_hold(name, field, record):
                 if self._drops_fields:
                     continue
-                error = self._lack(f"the field {record.name}.{field}", field, record)
+                error = self._loss_error(f"the field {record.name}.{field}", field, record)
                 if isinstance(error, Lost) and not is_default(
-                    each, default, self._previous or self._catalog
+                    each, default_hash, self._previous or self._catalog
                 ):
                     raise error
                 continue
             inner = specs.get(field, ANY)
             if self._is_lenient or (is_present and inner.is_any):
                 change = Change.NO
-            elif kind and field in self._facts[record.name]:
-                change = Change.NO if kind == self._facts[record.name][field][1] else Change.YES
+            elif kind and field in self._field_info[record.name]:
+                change = (
+                    Change.NO if kind == self._field_info[record.name][field][1] else Change.YES
+                )
             else:
                 change = Change.PERHAPS
             try:
-                kept[field] = self._fit(each, inner, models.get(field, ABSENT), change)
+                kept[field] = self._convert(each, inner, defaults.get(field, ABSENT), change)
             except _Dropped:
-                if field in needed(record, self._catalog):
+                if field in required_fields(record, self._catalog):
                     raise
             except Unfit as error:
                 raise error.under(f".{field}") from None
@@ -288,7 +295,7 @@ class Converter:
 
     # ---- containers ----------------------------------------------------------------------------
 
-    def _all(self, items: Collection[Any], spec: Spec, model: Any, change: Change) -> list[Any]:
+    def _all(self, items: Collection[Any], spec: Spec, default: Any, change: Change) -> list[Any]:
         """Convert each item; an item that ``@drops`` discards becomes ABSENT."""
         kinds = set(map(type, items))
         if kinds <= SCALARS and (not change or spec.is_any or kinds <= set(spec.atoms)):
@@ -296,14 +303,14 @@ class Converter:
         found = []
         for each in items:
             try:
-                found.append(self._fit(each, spec, model, change))
+                found.append(self._convert(each, spec, default, change))
             except _Dropped:
                 found.append(ABSENT)
             except Unfit as error:
                 raise error.under("[]") from None
         return found
 
-    def _collection(self, value: Any, spec: Spec, model: Any, change: Change) -> Any:
+    def _collection(self, value: Any, spec: Spec, default: Any, change: Change) -> Any:
         old = kind = type(value)
         maxlen = getattr(value, "maxlen", None)
         if change:
@@ -316,21 +323,21 @@ class Converter:
                     state = dict(zip(record.fields, value, strict=True))
                     return self._instance(value, "", state, record, spec)
             if spec.is_any or spec.is_abstract:
-                is_guided = change is Change.YES and type(model) in f.COLLECTIONS
-                kind = type(model) if is_guided else old
+                follows_default = change is Change.YES and type(default) in f.COLLECTIONS
+                kind = type(default) if follows_default else old
             else:
                 kind = spec.collection or old
-            if type(model) is deque and (change is Change.YES or old is not deque):
-                maxlen = model.maxlen
+            if type(default) is deque and (change is Change.YES or old is not deque):
+                maxlen = default.maxlen
         if kind is deque and maxlen is not None and len(value) > maxlen:
             raise Unfit(f"has more items than its new maxlen; {_ADVICE}")
         it: Any = deque(maxlen=maxlen) if kind is deque else kind() if kind in (list, set) else None
         if it is not None:
-            self._made[id(value)] = it
+            self._converted[id(value)] = it
         items = self._ordered(value) if old in (set, frozenset) else value
         if spec.positions is not None and len(items) == len(spec.positions):
             pairs = zip(items, spec.positions, strict=True)
-            found = [self._fit(each, inner, ABSENT, change) for each, inner in pairs]
+            found = [self._convert(each, inner, ABSENT, change) for each, inner in pairs]
         else:
             found = self._all(items, spec.items or ANY, ABSENT, change)
             found = [each for each in found if each is not ABSENT]
@@ -350,24 +357,24 @@ class Converter:
         except Unfit:  # they are views, which have no order
             return sorted(members, key=repr)
 
-    def _mapping(self, value: Any, spec: Spec, model: Any, change: Change) -> Any:
+    def _mapping(self, value: Any, spec: Spec, default: Any, change: Change) -> Any:
         kind = type(value)
-        record = chosen(spec, value, self._catalog) if change else None
+        record = class_for_keys(spec, value, self._catalog) if change else None
         if record is not None and set(map(type, value)) <= {str}:
             return self._instance(value, "", value, record, spec)
-        it = new_mapping(spec, model) if change else {}
-        is_alike = kind is type(it) and not (type(model) is defaultdict and change is Change.YES)
+        it = new_mapping(spec, default) if change else {}
+        is_alike = kind is type(it) and not (type(default) is defaultdict and change is Change.YES)
         if is_alike or type(it) is dict:  # every kind is a dict
             is_defaulting = kind is defaultdict
             it = defaultdict(self._factory(value.default_factory)) if is_defaulting else kind()
-        self._made[id(value)] = it
+        self._converted[id(value)] = it
         keys = self._all(value, spec.keys or ANY, ABSENT, change)
         if spec.named:
             specs = [spec.named.get(key, ANY) for key in value]
             pairs = zip(value.values(), specs, strict=True)
             values = [self._all([each], inner, ABSENT, change)[0] for each, inner in pairs]
         else:
-            below = model_below(it) if change and type(model) is defaultdict else ABSENT
+            below = default_item(it) if change and type(default) is defaultdict else ABSENT
             values = self._all(value.values(), spec.values or ANY, below, change)
         if not SCALARS.issuperset(map(type, keys)) or change:
             _check_distinct([key for key in keys if key is not ABSENT])
@@ -381,10 +388,10 @@ class Converter:
             if self._is_lenient:
                 return factory
             try:
-                made = self._fit(factory(), ANY, ABSENT, Change.NO)
+                made = self._convert(factory(), ANY, ABSENT, Change.NO)
             except _Dropped:
                 return None
-            return template(Writer(self._catalog, _BYTES_MAX).packed(made, ""), self._catalog)
+            return template(Writer(self._catalog, _BYTES_MAX).pack(made, ""), self._catalog)
         older = self._previous and self._previous.by_class.get(factory)
         if factory in self._catalog.by_class and not older:
             return factory
@@ -393,7 +400,7 @@ class Converter:
             return factory
         if record := self._named(name):
             return record.cls
-        error = self._lack(f"the class {name}", name, self._root)
+        error = self._loss_error(f"the class {name}", name, self._root)
         if isinstance(error, Lost) and not self._is_lenient:
             raise error
         return factory if self._is_lenient else None

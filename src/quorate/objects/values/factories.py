@@ -25,7 +25,7 @@ BUILT_IN: Final[dict[str, type]] = {
 
 _REPEATS_MAX: Final = 100_000
 _LEVELS_MAX: Final = 8
-_INERT: Final = (
+_PURE_NODES: Final = (
     *(ast.Constant, ast.List, ast.Tuple, ast.Set, ast.Dict, ast.keyword, ast.Load, ast.Store),
     *(ast.UnaryOp, ast.unaryop, ast.BinOp, ast.Add, ast.Sub, ast.Mult, ast.Div, ast.Call),
     *(ast.Return, ast.Assign, ast.Expr, ast.Pass),
@@ -65,7 +65,7 @@ def is_constant(thing: Any, catalog: Catalog, level: int = 0) -> bool:
         return len(thing) <= 100 and all(is_constant(it, catalog, level + 1) for it in thing)
     if kind is FunctionType:
         takes = thing.__code__.co_argcount + thing.__code__.co_kwonlyargcount
-        return not takes and _is_inert(thing, catalog, level)
+        return not takes and _is_pure(thing, catalog, level)
     if not isinstance(thing, type):
         return False
     if thing is partial or BUILT_IN.get(thing.__name__) is thing:
@@ -76,16 +76,16 @@ def is_constant(thing: Any, catalog: Catalog, level: int = 0) -> bool:
     makers = [it for it in record.methods if it.name.endswith(("init__", "__new__", "__setattr__"))]
     namespace = vars(sys.modules[thing.__module__])
     return all(is_constant(it, catalog, level + 1) for it in record.factories.values()) and all(
-        _Inert(namespace, catalog, level).function(it) for it in makers
+        _PurityCheck(namespace, catalog, level).function(it) for it in makers
     )
 
 
-def models_of(record: Record, catalog: Catalog) -> dict[str, Any]:
+def constant_defaults(record: Record, catalog: Catalog) -> dict[str, Any]:
     """Return a class's provably constant default values, by attribute. Do not modify them.
 
     Other default factories are not run: they could read the clock, or never return.
     """
-    if record not in catalog.models:
+    if record not in catalog.defaults:
         makers = {k: it for k, it in record.factories.items() if is_constant(it, catalog)}
         if record.is_plain:
             makers = _constant_attributes(record, catalog)
@@ -93,11 +93,11 @@ def models_of(record: Record, catalog: Catalog) -> dict[str, Any]:
         for name, make in makers.items():
             with contextlib.suppress(Exception):
                 found[name] = make()
-        catalog.models[record] = found
-    return catalog.models[record]
+        catalog.defaults[record] = found
+    return catalog.defaults[record]
 
 
-def model_below(mapping: Any) -> Any:
+def default_item(mapping: Any) -> Any:
     """Return a sample value from a defaultdict's factory, as a hint of its type; else ABSENT."""
     factory = getattr(mapping, "default_factory", None)
     if factory is None or (isinstance(factory, type) and factory not in MAPPINGS):
@@ -121,20 +121,20 @@ def _constant_attributes(record: Record, catalog: Catalog) -> dict[str, Any]:
                 node: Any = maker.body
                 node.body = value
                 node.lineno = node.end_lineno = value.lineno
-                if _Inert(namespace, catalog, 0).function(node):
+                if _PurityCheck(namespace, catalog, 0).function(node):
                     code = compile(maker, function.__code__.co_filename, "eval")
                     found[name] = eval(code, function.__globals__)  # noqa: S307
     return found
 
 
-def _is_inert(function: Any, catalog: Catalog, level: int) -> bool:
+def _is_pure(function: Any, catalog: Catalog, level: int) -> bool:
     hidden = dict.fromkeys(function.__code__.co_freevars, ABSENT)
-    inert = _Inert(function.__globals__ | hidden, catalog, level)
+    purity = _PurityCheck(function.__globals__ | hidden, catalog, level)
     found = [it for it in syntax.functions_at(function) if not it.args.args]
-    return bool(found) and all(map(inert.function, found))
+    return bool(found) and all(map(purity.function, found))
 
 
-class _Inert:
+class _PurityCheck:
     """Checks from its syntax that a function only builds a small value from constants."""
 
     def __init__(self, namespace: dict[str, Any], catalog: Catalog, level: int) -> None:
@@ -168,7 +168,7 @@ class _Inert:
             if type(value) is int:
                 self._numbers.append(max(1, abs(value)))
             return is_constant(value, self._catalog, self._level + 1)
-        return isinstance(node, _INERT) and all(map(self._node, ast.iter_child_nodes(node)))
+        return isinstance(node, _PURE_NODES) and all(map(self._node, ast.iter_child_nodes(node)))
 
     def _value(self, node: ast.AST) -> Any:
         if isinstance(node, ast.Constant):

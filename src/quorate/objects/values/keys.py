@@ -22,7 +22,7 @@ EQUAL_HASHES_MAX: Final = 64
 _FLAT: Final = frozenset({*SCALARS, *LEAVES})
 
 
-class Signature(NamedTuple):
+class SortKey(NamedTuple):
     """A set member's sort key, whether that covers all that ``==`` compares, and its depth."""
 
     data: bytes
@@ -40,9 +40,9 @@ class Keys:
 
     def __init__(self, catalog: Catalog, size_max: int) -> None:
         self._catalog, self._size_max = catalog, size_max
-        self._signatures: dict[int, Signature] = {}
+        self._sort_keys: dict[int, SortKey] = {}
         self._size_bytes = 0
-        self.has_records = self.is_delicate = False
+        self.has_records = self.has_unstable = False
 
     def note(self, keys: Collection[Any]) -> None:
         """Update ``has_records`` and ``has_unstable`` for the keys of a dict."""
@@ -55,7 +55,7 @@ class Keys:
     def note_members(self, members: Iterable[Any]) -> None:
         """Update ``has_records`` and ``has_unstable`` for the members of a set."""
         for each in members:
-            self.is_delicate |= not self._signature(each, 0).is_whole
+            self.has_unstable |= not self._sort_key(each, 0).is_whole
 
     def check(self, mapping: Any) -> None:
         """Raise if a key no longer has the hash under which it was put in."""
@@ -70,20 +70,20 @@ class Keys:
         kinds = set(map(type, members))
         if len(kinds) == 1 and kinds <= {str, int, bytes}:
             return sorted(members)
-        signed = [(*self._signature(each, 0), each) for each in members]
-        signed.sort(key=itemgetter(0))
+        keyed = [(*self._sort_key(each, 0), each) for each in members]
+        keyed.sort(key=itemgetter(0))
         if self.has_records:
             _check_hashes(members)
-        if not all(map(itemgetter(1), signed)):
-            self.is_delicate = True
-            if len(set(map(itemgetter(0), signed))) < len(signed):
+        if not all(map(itemgetter(1), keyed)):
+            self.has_unstable = True
+            if len(set(map(itemgetter(0), keyed))) < len(keyed):
                 raise Unfit(
                     "has members that no immutable attribute tells apart, so they have no order; "
                     "give each a name or number, or use a list"
                 )
-        return list(map(itemgetter(3), signed))
+        return list(map(itemgetter(3), keyed))
 
-    def _signature(self, value: Any, depth: int) -> Signature:
+    def _sort_key(self, value: Any, depth: int) -> SortKey:
         """Return a sort key. Accepts any type, or the first error would depend on set order."""
         kind: Any = type(value)
         if kind in _FLAT:
@@ -91,27 +91,27 @@ class Keys:
         record = self._catalog.by_class.get(kind)
         name = record.name if record else kind.__name__
         if isinstance(value, Enum):
-            return Signature(encode([name, member_names(value), plain_value(value)]), True)
+            return SortKey(encode([name, member_names(value), plain_value(value)]), True)
         self.has_records |= record is not None and record.kind == f.RECORD
         is_opaque = depth and (kind.__hash__ is None or is_by_identity(kind))
         if is_opaque or not (record or kind is tuple or kind is frozenset):
-            return Signature(name.encode(), False)
-        found = self._signatures.get(id(value))
+            return SortKey(name.encode(), False)
+        found = self._sort_keys.get(id(value))
         if depth + (found.height if found else 1) > DEPTH_MAX:
             raise Unfit(TOO_DEEP)
         if found is None:
             inner = record.state(value).values() if record else value
-            parts = list(map(self._signature, inner, repeat(depth + 1)))
+            parts = list(map(self._sort_key, inner, repeat(depth + 1)))
             encoded = [part.data for part in (sorted(parts) if kind is frozenset else parts)]
             is_whole = record is None or record.is_value or kind.__hash__ is tuple.__hash__
-            found = self._signatures[id(value)] = Signature(
+            found = self._sort_keys[id(value)] = SortKey(
                 blake2b(encode([name, encoded]), digest_size=16).digest(),
                 is_whole and all(map(itemgetter(1), parts)),
                 1 + max(map(itemgetter(2), parts), default=0),
             )
         return found
 
-    def _flat(self, value: Any) -> Signature:
+    def _flat(self, value: Any) -> SortKey:
         leaf = LEAVES.get(type(value))
         try:
             data = encode((leaf.tag, *leaf.parts(value)) if leaf else value)
@@ -120,7 +120,7 @@ class Keys:
         self._size_bytes += len(data)
         if self._size_bytes > self._size_max:
             raise f.too_large(self._size_max + 1, self._size_max, "")
-        return Signature(data, True)
+        return SortKey(data, True)
 
 
 def is_by_identity(kind: Any) -> bool:
@@ -128,7 +128,7 @@ def is_by_identity(kind: Any) -> bool:
     return kind.__hash__ is object.__hash__ and kind.__eq__ is object.__eq__
 
 
-def check_spread(keys: Collection[Any]) -> None:
+def check_collisions(keys: Collection[Any]) -> None:
     """Guard against hash flooding: raise ``Unfit`` if too many keys have the same hash."""
     if len(keys) <= EQUAL_HASHES_MAX or SCALARS.issuperset(map(type, keys)):
         return  # few numbers share a hash, and the hashes of strings are randomized

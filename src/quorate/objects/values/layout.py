@@ -15,8 +15,9 @@ from quorate.objects.values import format as f
 from quorate.objects.values.constants import collect, collect_loggers
 from quorate.objects.values.conversion import Converter
 from quorate.objects.values.format import SCALARS, Unfit, encode
-from quorate.objects.values.given import Given
-from quorate.objects.values.lineage import Code, Facts, Lineage, facts_of, upgrade_hash
+from quorate.objects.values.lineage import FieldInfo, Lineage, NewCode, field_info_of, upgrade_hash
+from quorate.objects.values.plain_decoder import PlainDecoder
+from quorate.objects.values.plain_encoder import EXACT, NoPlainForm, PlainEncoder
 from quorate.objects.values.reader import Reader, reads_of
 from quorate.objects.values.records import (
     Catalog,
@@ -26,9 +27,8 @@ from quorate.objects.values.records import (
     kind_of,
     plain_value,
 )
-from quorate.objects.values.shown import EXACT, Entangled, Shower
 from quorate.objects.values.specs import Builder, Spec
-from quorate.objects.values.tracker import Seat, Tracker
+from quorate.objects.values.tracker import Location, Tracker
 from quorate.objects.values.writer import Writer
 
 _BYTES_MAX: Final = 1 << 24
@@ -70,9 +70,9 @@ class Layout:
         self.record = self.catalog.add(cls, PublicRecord if hides_private else Record)
         self.spec = Builder(self.catalog).root(cls, name, cls.__name__)
         collect(self.catalog)
-        self._seat = Seat(self.spec, 1, self.record, None)
-        self._facts = facts_of(self.catalog)
-        collect_loggers(self.catalog, list(self.catalog.models.values()))
+        self._root_location = Location(self.spec, 1, self.record, None)
+        self._field_info = field_info_of(self.catalog)
+        collect_loggers(self.catalog, list(self.catalog.defaults.values()))
         every = self.catalog.by_class
         self.records: Sequence[type] = [it for it in every if not issubclass(it, Enum)]
         described = [self._described(it) for _, it in sorted(self.catalog.by_name.items())]
@@ -86,7 +86,7 @@ class Layout:
             members = {} if is_standard(record.cls) else record.cls.__members__
             return [record.name, [[k, plain_value(it)] for k, it in sorted(members.items())]]
         bases = [self.catalog.by_class.get(base) for base in record.cls.__mro__[1:]]
-        kinds = [[name, kind] for name, (_, kind) in self._facts[record.name].items()]
+        kinds = [[name, kind] for name, (_, kind) in self._field_info[record.name].items()]
         names = [base.name for base in bases if base and base.name.partition("#")[0] != record.name]
         return [record.name, record.kind, names, record.fields, kinds]
 
@@ -116,14 +116,14 @@ class Layout:
         if self._is_flat and len(state := it.__dict__) < 32 and self._has_only_scalars(state):
             try:
                 if len(base := encode(state)) <= size_max:
-                    return base, Tracker(self.catalog, it, self._seat)
+                    return base, Tracker(self.catalog, it, self._root_location)
             except f.UNENCODABLE:
                 pass  # the writer below reports which field is at fault
         writer = Writer(self.catalog, size_max)
         base = writer.base(it, self.record, self.name)
         tracker = Tracker(self.catalog, it)
         tracker.start(self.spec, self.name, writer.forms, writer)
-        if writer.keys.is_delicate:
+        if writer.keys.has_unstable:
             self._check_keys(base)
         return base, tracker
 
@@ -155,7 +155,7 @@ class Layout:
         if self._is_flat and type(tree) is dict and self._has_only_scalars(tree):
             it: Any = object.__new__(self.cls)
             it.__dict__.update(tree)
-            return it, Tracker(self.catalog, it, self._seat)
+            return it, Tracker(self.catalog, it, self._root_location)
         reader = Reader(self.catalog)
         it = reader.base(tree, self.record, self.name)
         if reader.has_keyed_records or len(reader.forms) > f.NARROW_FORMS:
@@ -168,14 +168,16 @@ class Layout:
         """Let clients name, in ``from_plain``, the loggers that the new object ``it`` holds."""
         collect_loggers(self.catalog, it)
 
-    def shown(self, it: Any) -> bytes:
+    def to_plain(self, it: Any) -> bytes:
         """Encode a valid state as the plain msgpack that clients read with ``get``."""
         try:
-            return encode(Shower(self.catalog, is_untyped=self.record.is_plain).show(it, self.spec))
-        except Entangled:
+            return encode(
+                PlainEncoder(self.catalog, is_untyped=self.record.is_plain).to_plain(it, self.spec)
+            )
+        except NoPlainForm:
             return encode({EXACT: self.save(it, _BYTES_MAX)[0]})
 
-    def from_shown(self, data: bytes) -> Any:
+    def from_plain(self, data: bytes) -> Any:
         """Build an object from plain msgpack. Missing fields get defaults, which may run user code.
 
         Raises:
@@ -183,10 +185,10 @@ class Layout:
         """
         tree = f.parsed(data, self.name)
         if type(tree) is dict and type(tree.get(EXACT)) is bytes:
-            reader = Reader(self.catalog, is_foreign=True)
+            reader = Reader(self.catalog, is_untrusted=True)
             it = reader.base(f.parsed(tree[EXACT], self.name), self.record, self.name)
         else:
-            it = Given(self.catalog).root(tree, self.record, self.spec, self.name)
+            it = PlainDecoder(self.catalog).root(tree, self.record, self.spec, self.name)
         self.save(it, _BYTES_MAX)
         return it
 
@@ -202,18 +204,18 @@ class Layout:
         owner = next((base for base in self.cls.__mro__ if "upgrade" in vars(base)), object)
         return bool(self._upgrade) and not (self.previous and owner in self.previous.cls.__mro__)
 
-    def _chain(self) -> int:
+    def _last_upgrade_version(self) -> int:
         """Return the newest version in the ``@upgrades`` chain that defines ``upgrade``, or 0."""
         if self._has_own_upgrade:
             return self.version
-        return self.previous._chain() if self.previous else 0  # noqa: SLF001
+        return self.previous._last_upgrade_version() if self.previous else 0  # noqa: SLF001
 
     def follow(self, lineage: bytes) -> bytes:
         """Return the encoded ``Lineage`` after activating this code; pass ``b""`` at first."""
-        facts = {name: dict(fields) for name, fields in self._facts.items()}
-        chain = self._chain() if self.previous else None
-        code = Code(self.shape, self.version, self._upgrade, chain)
-        return Lineage.read(lineage).follow(code, facts)
+        field_info = {name: dict(fields) for name, fields in self._field_info.items()}
+        chain = self._last_upgrade_version() if self.previous else None
+        code = NewCode(self.shape, self.version, self._upgrade, chain)
+        return Lineage.read(lineage).follow(code, field_info)
 
     def convert(self, base: bytes, shape: int, version: int, lineage: bytes) -> Any:
         """Build an object of this version from a state that other code has saved.
@@ -234,32 +236,39 @@ class Layout:
         previous = self.previous
         if previous is not None and version <= previous.version:
             old = previous._convert(base, shape, version, known, is_newest=False)  # noqa: SLF001
-            it = self.after(previous, old)
+            it = self.from_previous(previous, old)
         else:
             if is_newest:
-                runs = known.runs(shape, is_chained=previous is not None)
+                runs_upgrade = known.runs_upgrade(shape, is_chained=previous is not None)
             else:
-                runs = previous is None and known.was_due(self._upgrade, shape)
-            it = self.fit(*self.views(base), known.facts.get(shape), runs=runs)
+                runs_upgrade = previous is None and known.upgrade_applies(self._upgrade, shape)
+            it = self.from_views(
+                *self.load_as_views(base), known.field_info.get(shape), runs_upgrade=runs_upgrade
+            )
         self.save(it, _BYTES_MAX)
         return it
 
-    def fit(
-        self, old: Any, orders: dict[int, list[Any]], old_facts: Facts | None, *, runs: bool
+    def from_views(
+        self,
+        old: Any,
+        orders: dict[int, list[Any]],
+        old_info: FieldInfo | None,
+        *,
+        runs_upgrade: bool,
     ) -> Any:
         """Build an object from a state that was decoded without classes, by ``load_as_views``."""
-        facts = old_facts, self._facts
-        converter = Converter(self.catalog, facts, orders, is_lenient=runs)
+        field_info = old_info, self._field_info
+        converter = Converter(self.catalog, field_info, orders, is_lenient=runs_upgrade)
         it = converter.root(old, self.spec, self.name)
-        if runs:
+        if runs_upgrade:
             with reads_of(it) as read:
                 new = self._upgraded(it)
-            converter = Converter(self.catalog, facts, {})
+            converter = Converter(self.catalog, field_info, {})
             it = converter.root(new, self.spec, self.name, it)
             converter.check_unread(old, read, it)
         return it
 
-    def views(self, base: bytes) -> tuple[Any, dict[int, list[Any]]]:
+    def load_as_views(self, base: bytes) -> tuple[Any, dict[int, list[Any]]]:
         """Decode any version's state as ``View`` objects; also return the order of each set."""
         reader = Reader(self.catalog, as_views=True)
         return reader.base(f.parsed(base, self.name), None, self.name), reader.orders
@@ -271,10 +280,10 @@ class Layout:
             raise TypeError(f"upgrade returned a {type(new).__name__}")
         return new
 
-    def after(self, previous: Layout, old: Any) -> Any:
+    def from_previous(self, previous: Layout, old: Any) -> Any:
         """Convert ``old``, an object of the previous version of the class, to this version."""
-        facts = previous._facts, self._facts
-        converter = Converter(self.catalog, facts, {}, previous.catalog)
+        field_info = previous._field_info, self._field_info
+        converter = Converter(self.catalog, field_info, {}, previous.catalog)
         new = self._upgraded(old) if self._has_own_upgrade else old
         return converter.root(new, self.spec, self.name, old)
 
@@ -285,18 +294,18 @@ def plain(base: bytes) -> bytes:
     reader = Reader(catalog, as_views=True)
     view = reader.base(f.parsed(base, "the state"), None, "the state")
     try:
-        return encode(Shower(catalog, is_untyped=reader.is_untyped).show(view, None))
-    except Entangled:
+        return encode(PlainEncoder(catalog, is_untyped=reader.is_untyped).to_plain(view, None))
+    except NoPlainForm:
         return encode({EXACT: base})
 
 
 def plain_packed(data: bytes) -> bytes:
     """Convert the output of ``Packer.pack`` to plain msgpack, without classes. Raises Unfit."""
     catalog = Catalog(())
-    view = Reader(catalog, as_views=True).packed(data, "the value")
+    view = Reader(catalog, as_views=True).unpack(data, "the value")
     try:
-        return encode(Shower(catalog, is_untyped=False).show(view, None))
-    except Entangled:
+        return encode(PlainEncoder(catalog, is_untyped=False).to_plain(view, None))
+    except NoPlainForm:
         return encode({EXACT: data})
 
 
@@ -313,13 +322,13 @@ class Packer:
 
     def pack(self, value: Any, size_max: int) -> bytes:
         """Encode a value. Raises Unfit."""
-        data = Writer(self._catalog, size_max).packed(value, self._where)
+        data = Writer(self._catalog, size_max).pack(value, self._where)
         self._check(value)
         return data
 
     def unpack(self, data: bytes) -> Any:
         """Decode an untrusted value, and check it against the annotation. Raises Unfit."""
-        value = Reader(self._catalog, is_foreign=True).packed(data, self._where)
+        value = Reader(self._catalog, is_untrusted=True).unpack(data, self._where)
         self._check(value)
         return value
 
@@ -328,15 +337,15 @@ class Packer:
 
         ``may_drop`` is for a node's result: trust the data, and discard unknown fields.
         """
-        reader = Reader(self._catalog, as_views=True, is_foreign=not may_drop)
-        view = reader.packed(data, self._where)
-        facts = None, facts_of(self._catalog)
-        converter = Converter(self._catalog, facts, reader.orders, drops_fields=may_drop)
+        reader = Reader(self._catalog, as_views=True, is_untrusted=not may_drop)
+        view = reader.unpack(data, self._where)
+        field_info = None, field_info_of(self._catalog)
+        converter = Converter(self._catalog, field_info, reader.orders, drops_fields=may_drop)
         return self._built(converter.value, view)
 
-    def from_shown(self, data: bytes) -> Any:
+    def from_plain(self, data: bytes) -> Any:
         """Decode untrusted plain msgpack into a value of the annotated type. Raises Unfit."""
-        return self._built(Given(self._catalog).value, f.parsed(data, self._where))
+        return self._built(PlainDecoder(self._catalog).value, f.parsed(data, self._where))
 
     def _built(self, build: Callable[[Any, Spec], Any], source: Any) -> Any:
         try:

@@ -20,37 +20,37 @@ from msgspec import Struct, msgpack
 
 from quorate.objects.values import format as f
 from quorate.objects.values import syntax
-from quorate.objects.values.factories import models_of
+from quorate.objects.values.factories import constant_defaults
 from quorate.objects.values.format import Unfit, encode
+from quorate.objects.values.plain_encoder import NoPlainForm, PlainEncoder, factory_of
 from quorate.objects.values.records import ABSENT, Catalog
-from quorate.objects.values.shown import Entangled, Shower, factory_of
 from quorate.objects.values.specs import ANY
 
 SHAPES_MAX: Final = 16
 UPGRADES_MAX: Final = 64
-FACTS_BYTES_MAX: Final = 32_768
+FIELD_INFO_BYTES_MAX: Final = 32_768
 
-Facts = dict[str, dict[str, tuple[bytes, bytes]]]
+FieldInfo = dict[str, dict[str, tuple[bytes, bytes]]]
 """By class and attribute: the hash of its constant default (or empty), and that of its type."""
 
 _NO_ERA: Final = -1
 
 
-class Binding(Struct, array_like=True):
+class Transition(Struct, array_like=True):
     """The eras (generations of the stored data) that an ``upgrade`` converts from and to.
 
     Attributes:
         awaits_version: the ``upgrade`` will run when the declared version rises.
-        is_doubtful: it may be a new conversion, or an edit of one that has already run.
+        is_ambiguous: it may be a new conversion, or an edit of one that has already run.
     """
 
     source: int = _NO_ERA
     target: int = _NO_ERA
     awaits_version: bool = False
-    is_doubtful: bool = False
+    is_ambiguous: bool = False
 
 
-class Code(NamedTuple):
+class NewCode(NamedTuple):
     """What ``Lineage.follow`` needs to know about the code that is being activated.
 
     Attributes:
@@ -73,8 +73,8 @@ class Lineage(Struct, array_like=True):
 
     shape: int = 0
     version: int = 0
-    facts: dict[int, Facts] = {}
-    upgrades: dict[bytes, Binding] = {}
+    field_info: dict[int, FieldInfo] = {}
+    upgrades: dict[bytes, Transition] = {}
     upgrade: bytes = b""
     era: int = 0
     era_max: int = 0
@@ -85,46 +85,46 @@ class Lineage(Struct, array_like=True):
         """Decode a lineage; empty data is that of a class that has never been active."""
         return _decode(data) if data else Lineage()
 
-    def follow(self, code: Code, facts: Facts) -> bytes:
+    def follow(self, code: NewCode, field_info: FieldInfo) -> bytes:
         """Record that the cluster has activated ``code``; return the updated lineage, encoded."""
         shape = code.shape
-        self.era, binding = self._next(code)
+        self.era, transition = self._next(code)
         self.era_max = max(self.era_max, self.era)
         self.shape, self.version, self.upgrade = shape, code.version, code.upgrade
         _remember(self.eras, shape, (code.version, self.era))
         if code.upgrade:
-            _remember(self.upgrades, code.upgrade, binding)
+            _remember(self.upgrades, code.upgrade, transition)
         # Defaults are no part of a shape, so its objects may have any of those that it had.
-        for name, earlier in self.facts.pop(shape, {}).items():
-            for field, (default, kind) in facts.get(name, {}).items():
+        for name, earlier in self.field_info.pop(shape, {}).items():
+            for field, (default_hash, kind) in field_info.get(name, {}).items():
                 older = earlier.get(field, (b"", b""))[0]
-                if default not in _hashes(older):
-                    older = (older + default)[-4 * _HASH_BYTES :]
-                facts[name][field] = older, kind
-        kept = [*self.facts.items(), (shape, facts)][-SHAPES_MAX:]
-        while len(encode(kept)) > FACTS_BYTES_MAX:
+                if default_hash not in _hashes(older):
+                    older = (older + default_hash)[-4 * _HASH_BYTES :]
+                field_info[name][field] = older, kind
+        kept = [*self.field_info.items(), (shape, field_info)][-SHAPES_MAX:]
+        while len(encode(kept)) > FIELD_INFO_BYTES_MAX:
             del kept[0]
-        self.facts = dict(kept)
+        self.field_info = dict(kept)
         return encode(self)
 
-    def _next(self, code: Code) -> tuple[int, Binding]:
+    def _next(self, code: NewCode) -> tuple[int, Transition]:
         """Return the era (data generation) of new code, and the eras its ``upgrade`` connects."""
         known = self.upgrades.get(code.upgrade)
         if not self.shape:  # its ``upgrade`` is for an era that this cluster has not seen
             era = int(bool(code.upgrade or code.chain))
-            return era, Binding(0, era, awaits_version=code.version == 1)
+            return era, Transition(0, era, awaits_version=code.version == 1)
         era = self._era_of(code)
-        is_return = era != self.era
-        new = Binding(self.era, era if is_return else self.era_max + 1)
+        is_rollback = era != self.era
+        new = Transition(self.era, era if is_rollback else self.era_max + 1)
         if code.chain is not None and code.chain > self.version:
             return new.target, new
         if code.chain is not None or not code.upgrade:
-            return era, known or Binding()
-        if is_return:
+            return era, known or Transition()
+        if is_rollback:
             return era, known or new
-        last = self.upgrades.get(self.upgrade, Binding())
+        last = self.upgrades.get(self.upgrade, Transition())
         if code.shape != self.shape:
-            if known is not None and known.source == era and not known.is_doubtful:
+            if known is not None and known.source == era and not known.is_ambiguous:
                 return known.target, known  # the upgrade is deployed again after a rollback
             if code.version > self.version and (known is None or known.awaits_version):
                 return new.target, new
@@ -134,9 +134,9 @@ class Lineage(Struct, array_like=True):
             return era, known
         # The edit may be a bug fix, so run it on the objects on which the last ``upgrade`` failed.
         last = known or last
-        return era, Binding(last.source, last.target, awaits_version=True, is_doubtful=True)
+        return era, Transition(last.source, last.target, awaits_version=True, is_ambiguous=True)
 
-    def _era_of(self, code: Code) -> int:
+    def _era_of(self, code: NewCode) -> int:
         """Return the era (data generation) that ``code`` expects, ignoring a new ``upgrade``."""
         if code.shape in self.eras:
             return self.eras[code.shape][1]
@@ -145,27 +145,27 @@ class Lineage(Struct, array_like=True):
         earlier = [each for each in reversed(self.eras.values()) if each[0] <= code.version]
         return max(earlier, key=lambda each: each[0], default=(0, 0))[1]
 
-    def was_due(self, upgrade: bytes, shape: int) -> bool:
+    def upgrade_applies(self, upgrade: bytes, shape: int) -> bool:
         """Whether the ``upgrade`` method with this hash applies to states saved with ``shape``."""
-        binding = self.upgrades.get(upgrade)
-        return bool(binding and shape in self.eras and binding.source == self.eras[shape][1])
+        transition = self.upgrades.get(upgrade)
+        return bool(transition and shape in self.eras and transition.source == self.eras[shape][1])
 
-    def runs(self, shape: int, *, is_chained: bool) -> bool:
+    def runs_upgrade(self, shape: int, *, is_chained: bool) -> bool:
         """Whether the active code's ``upgrade`` must run on an object saved with ``shape``.
 
         Raises:
             Unfit: neither running nor skipping ``upgrade`` is known to be safe.
         """
         version, era = self.eras.get(shape, (0, _NO_ERA if self.era_max else 0))
-        binding = Binding() if is_chained else self.upgrades.get(self.upgrade, Binding())
+        transition = Transition() if is_chained else self.upgrades.get(self.upgrade, Transition())
         if era == self.era:
-            if binding.is_doubtful:
+            if transition.is_ambiguous:
                 raise Unfit(
                     "upgrade has changed, and may have run already; raise @quorate.version "
                     "to run this upgrade, or remove it"
                 )
             return False
-        if (binding.source, binding.target) == (era, self.era):
+        if (transition.source, transition.target) == (era, self.era):
             return True
         if era < self.era:
             raise Unfit(
@@ -201,8 +201,8 @@ def _hashes(joined: bytes) -> list[bytes]:
 
 def _value_hash(value: Any, catalog: Catalog) -> bytes:
     try:
-        return _hash(encode(Shower(catalog, is_untyped=False).show(value, None)))
-    except (Entangled, Unfit, TypeError, OverflowError, UnicodeError):
+        return _hash(encode(PlainEncoder(catalog, is_untyped=False).to_plain(value, None)))
+    except (NoPlainForm, Unfit, TypeError, OverflowError, UnicodeError):
         return b""
 
 
@@ -216,29 +216,31 @@ def is_same(one: Any, other: Any, catalog: Catalog) -> bool:
     return is_default(one, _value_hash(other, catalog), catalog)
 
 
-def facts_of(catalog: Catalog) -> Facts:
+def field_info_of(catalog: Catalog) -> FieldInfo:
     """Hash the default and the type of each field in the catalog; the root class comes first."""
-    facts: Facts = {}
+    field_info: FieldInfo = {}
     for record in catalog.in_order():
         if record.kind == f.MEMBER:
             continue
-        name, models = record.name, models_of(record, catalog)
-        facts[name] = {}
+        name, defaults = record.name, constant_defaults(record, catalog)
+        field_info[name] = {}
         for field in sorted(record.attributes):
-            model = models.get(field, ABSENT)
-            kind = [record.specs.get(field, ANY).tokens(catalog), *_container(model, catalog)]
-            default = b"" if model is ABSENT else _value_hash(model, catalog)
-            facts[name][field] = default, _hash(encode(kind))
-    return facts
+            default = defaults.get(field, ABSENT)
+            kind = [record.specs.get(field, ANY).tokens(catalog), *_container(default, catalog)]
+            default_hash = b"" if default is ABSENT else _value_hash(default, catalog)
+            field_info[name][field] = default_hash, _hash(encode(kind))
+    return field_info
 
 
-def _container(model: Any, catalog: Catalog) -> list[Any]:
-    if type(model) is defaultdict:
+def _container(default: Any, catalog: Catalog) -> list[Any]:
+    if type(default) is defaultdict:
         try:
-            return [f.DEFAULTDICT, factory_of(model, catalog)]
+            return [f.DEFAULTDICT, factory_of(default, catalog)]
         except Unfit:
             return []
-    return [f.TAGS[type(model)], getattr(model, "maxlen", None)] if type(model) in f.TAGS else []
+    return (
+        [f.TAGS[type(default)], getattr(default, "maxlen", None)] if type(default) in f.TAGS else []
+    )
 
 
 def upgrade_hash(cls: type) -> bytes:

@@ -16,7 +16,7 @@ from msgspec.msgpack import Ext
 from quorate.objects.values import format as f
 from quorate.objects.values.factories import BUILT_IN, Template
 from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit
-from quorate.objects.values.keys import check_spread, is_by_identity
+from quorate.objects.values.keys import check_collisions, is_by_identity
 from quorate.objects.values.leaves import LEAF_BY_TAG, LEAVES
 from quorate.objects.values.records import ABSENT, Catalog, Record, member_form, member_names
 
@@ -113,10 +113,10 @@ class Reader:
         catalog: Catalog,
         *,
         as_views: bool = False,
-        is_foreign: bool = False,
+        is_untrusted: bool = False,
     ) -> None:
         self._catalog, self._as_views = catalog, as_views
-        self._is_foreign = is_foreign
+        self._is_foreign = is_untrusted
         self._hashed = self._size = self._repeated = 0
         self._sizes: dict[int, int] = {}
         self._numbered: list[Any] = []
@@ -131,9 +131,9 @@ class Reader:
         """Build a replicated object from its saved state, which msgpack has parsed to ``tree``."""
         return self._guarded(place, self._root, tree, record)
 
-    def packed(self, data: bytes, place: str = "") -> Any:
+    def unpack(self, data: bytes, place: str = "") -> Any:
         """Decode a single value from ``Writer.pack``; ``place`` names the value in errors."""
-        return self._guarded(place, self._packed, f.parsed(data, place))
+        return self._guarded(place, self._unpack, f.parsed(data, place))
 
     def _guarded(self, place: str, read: Callable[..., Any], *arguments: Any) -> Any:
         try:
@@ -167,7 +167,7 @@ class Reader:
             if self._hashed > _HASHED_MAX:
                 raise Unfit("has keys that take too long to hash")
         if self._is_foreign:
-            check_spread(list(map(_as_key, keys)) if self._as_views else keys)
+            check_collisions(list(map(_as_key, keys)) if self._as_views else keys)
         while keys and not self.has_keyed_records:
             kinds = set(map(type, keys)) - SCALARS
             records = filter(None, map(self._catalog.by_class.get, kinds))
@@ -181,7 +181,7 @@ class Reader:
             record.check(tuple(tree))
         return self._instance((f.RECORD, record or "", tuple(tree)), list(tree.values()), 1)
 
-    def _packed(self, tree: Any) -> Any:
+    def _unpack(self, tree: Any) -> Any:
         if type(tree) is not list:
             raise TypeError
         self._read_forms(tree[1:])
@@ -237,7 +237,7 @@ class Reader:
             self._mapping(tag, rest, depth) if tag in _MAPPINGS else self._items(tag, rest, depth)
         )
 
-    def _weighed(self, tree: Any, depth: int) -> Any:
+    def _untrusted_value(self, tree: Any, depth: int) -> Any:
         """Decode an untrusted value, refusing shared references that expand to too many values."""
         number, before = len(self._numbered), self._size
         it = self._value(tree, depth)
@@ -341,9 +341,9 @@ class Reader:
         if type(written) is list:
             return StoredFactory(*written) if self._as_views else self._record(*written).cls
         if self._is_foreign:  # the template must be readable when it is used
-            inner = Reader(self._catalog, is_foreign=True)
+            inner = Reader(self._catalog, is_untrusted=True)
             inner._depth, inner._repeated = depth + 1, self._repeated
-            inner.packed(written)
+            inner.unpack(written)
             self._repeated = inner._repeated
         return template(written, self._catalog, as_views=self._as_views)
 
@@ -355,7 +355,7 @@ class Reader:
         if self._is_foreign:
             self._size += len(trees)
             if not kinds <= _NUMBERS:
-                return list(map(self._weighed, trees, repeat(depth + 1)))
+                return list(map(self._untrusted_value, trees, repeat(depth + 1)))
         if kinds <= SCALARS:
             return trees
         if len(trees) >= _MANY and kinds == {list} and depth < DEPTH_MAX:
@@ -424,7 +424,7 @@ def _members(members: frozenset[Any]) -> set[Any]:
 
 
 def _read(catalog: Catalog, as_views: bool, data: bytes) -> Any:
-    return Reader(catalog, as_views=as_views).packed(data)
+    return Reader(catalog, as_views=as_views).unpack(data)
 
 
 def template(data: bytes, catalog: Catalog, *, as_views: bool = False) -> Template:

@@ -298,10 +298,10 @@ class Catalog:
         for module in modules:  # now, before someone edits a file
             syntax.tree_of(module)
         self.templates: dict[Any, bytes] = {}
-        self.models: dict[Record, dict[str, Any]] = {}
+        self.defaults: dict[Record, dict[str, Any]] = {}
         self.constants: dict[bytes, Any] = {}
         self.labels: dict[int, bytes] = {}
-        self.variables: dict[int, Any] = {}
+        self.mutable_globals: dict[int, Any] = {}
         self.loggers: dict[str, Any] = {}
         self.has_sharing = False
 

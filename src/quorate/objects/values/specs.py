@@ -249,7 +249,7 @@ class Builder:
         self._catalog = catalog
         self._made: list[tuple[Any, Spec]] = []
         self._level = 0
-        self._is_open = False  # whether some place may hold anything
+        self._allows_any = False  # whether some place may hold anything
 
     def root(self, hint: Any, where: str, suffix_of: str = "") -> Spec:
         """Compile the annotation of a state or argument; add all classes it allows to the catalog.
@@ -269,9 +269,11 @@ class Builder:
             advice = "import or define it in the module"
             raise InvalidClass(f"{where}: in an annotation, {error}; {advice}") from None
         own = self._catalog.own_classes()
-        least = _suffix(suffix_of)
-        own.sort(key=lambda it: (_suffix(it.__name__) < least, _suffix(it.__name__)))
-        while more := [it for it in own if it not in self._catalog.by_class and self._is_near(it)]:
+        least = _version_in(suffix_of)
+        own.sort(key=lambda it: (_version_in(it.__name__) < least, _version_in(it.__name__)))
+        while more := [
+            it for it in own if it not in self._catalog.by_class and self._may_occur(it)
+        ]:
             for cls in more:
                 made = len(self._made)
                 try:
@@ -279,12 +281,12 @@ class Builder:
                 except (InvalidClass, NameError, TypeError):  # no annotation asks for this class
                     del self._made[made:]
                     self._catalog.add(cls)
-                    self._level, self._is_open = 0, True
+                    self._level, self._allows_any = 0, True
         return spec
 
-    def _is_near(self, cls: type) -> bool:
+    def _may_occur(self, cls: type) -> bool:
         """Whether instances of ``cls`` could satisfy an annotation that does not name ``cls``."""
-        if self._is_open or kind_of(cls) != RECORD:
+        if self._allows_any or kind_of(cls) != RECORD:
             return True
         other = Record(cls)
         return any(
@@ -300,7 +302,7 @@ class Builder:
             if known == members:
                 return spec
         if any(_is_anything(hint) for hint, _ in members):
-            self._is_open = True
+            self._allows_any = True
             for hint, _ in members:
                 if not _is_anything(hint):
                     self._spec([hint], where)  # for the classes that it names
@@ -376,7 +378,7 @@ class Builder:
             advice = "use built-in values, dataclasses, and classes from the same files"
             raise InvalidClass(f"{where}: {shown} cannot be encoded; {advice}")
         record = self._catalog.add(cls)
-        self._is_open |= record.is_plain
+        self._allows_any |= record.is_plain
         if kind == MEMBER:
             with contextlib.suppress(TypeError):
                 spec.tests.append(msgspec.msgpack.Decoder(cls).decode)
@@ -391,9 +393,9 @@ class Builder:
 
     def _unbound(self, record: Record, where: str) -> None:
         """Compile a generic class without arguments; its type variables admit no more classes."""
-        was_open = self._is_open
+        allowed_any = self._allows_any
         self._spec([record.cls], where)
-        self._is_open = was_open
+        self._allows_any = allowed_any
 
     def _collections(self, spec: Spec, found: Sequence[Any], where: str) -> None:
         if not found:
@@ -431,7 +433,7 @@ def _is_anything(hint: Any) -> bool:
     return bool(is_protocol or cls in (Any, object, abc.Hashable, typing.Self))
 
 
-def _suffix(name: str) -> float:
+def _version_in(name: str) -> float:
     """Return the version in a name: 1 for ``StockV1``; infinity (newest) if it has none."""
     digits = re.search(r"\d+$", name.removeprefix(unversioned(name)))
     return int(digits[0]) if digits else float("inf")

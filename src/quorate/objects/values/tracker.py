@@ -35,17 +35,19 @@ _values_of: Final = methodcaller("values")
 Pending = deque[tuple[Collection[Any], Spec, int, str]]
 
 
-class Seat:
+class Location:
     """The annotation and depth at which a value occurs; ``other`` links further occurrences."""
 
     __slots__ = ("depth", "fields", "other", "record", "spec")
 
-    def __init__(self, spec: Spec, depth: int, record: Record | None, other: Seat | None) -> None:
+    def __init__(
+        self, spec: Spec, depth: int, record: Record | None, other: Location | None
+    ) -> None:
         self.spec, self.depth, self.record, self.other = spec, depth, record, other
         fields = spec.fields_of(record) if record else None
         self.fields = spec.named if fields is None else fields
 
-    def is_like(self, other: Seat) -> bool:
+    def is_like(self, other: Location) -> bool:
         """Whether both locations impose the same type checks on a value."""
         return self.fields is other.fields if self.record else self.spec is other.spec
 
@@ -62,21 +64,22 @@ class Tracker:
     """
 
     __slots__ = (
-        *("_catalog", "_forms", "_held", "_is_blind", "_owed_bytes", "_paid", "_required"),
-        *("_flat_seats", "_paid_ints", "_revisits", "_root", "_seats", "has_variables"),
+        *("_catalog", "_counted", "_counted_ints", "_flat_locations", "_forms", "_held"),
+        *("_locations", "_needs_full_save", "_owed_bytes", "_required", "_revisits", "_root"),
+        "shares_globals",
     )
 
-    def __init__(self, catalog: Catalog, root: Any, seat: Seat | None = None) -> None:
+    def __init__(self, catalog: Catalog, root: Any, location: Location | None = None) -> None:
         self._catalog, self._root = catalog, root
-        self._seats: dict[int, Seat] = {id(root): seat} if seat else {}
+        self._locations: dict[int, Location] = {id(root): location} if location else {}
         self._held: list[Any] = []
         self._forms: set[Any] = set()
-        self._paid: dict[Any, int] = {}
-        self._paid_ints: dict[Any, None] = {}  # root fields already counted as a 64-bit int
+        self._counted: dict[Any, int] = {}
+        self._counted_ints: dict[Any, None] = {}  # root fields already counted as a 64-bit int
         self._required: dict[str, list[Any]] = {}
-        self._flat_seats: dict[Any, Seat] = {}
+        self._flat_locations: dict[Any, Location] = {}
         self._owed_bytes = self._revisits = 0
-        self._is_blind = self.has_variables = False
+        self._needs_full_save = self.shares_globals = False
 
     def start(
         self, spec: Spec, place: str, forms: Iterable[Any], writer: Writer | None = None
@@ -84,97 +87,101 @@ class Tracker:
         """Check the whole state, just saved or loaded, against ``spec``. Raises Unfit."""
         self._forms.update(forms)
         if writer is not None:
-            self.has_variables = writer.has_variables
-            self._is_blind = writer.keys.is_delicate or writer.has_variables
+            self.shares_globals = writer.shares_globals
+            self._needs_full_save = writer.keys.has_unstable or writer.shares_globals
             self._owed_bytes = 2 * writer.tagged * (len(self._forms) > f.NARROW_FORMS)
-        self._admit(deque([([self._root], spec, 1, place)]))
+        self._check_all(deque([([self._root], spec, 1, place)]))
 
     # ---- changes -------------------------------------------------------------------------------
 
     def growth(self, touched: Iterable[tuple[Any, Any]]) -> int:
         """Return an upper bound on the bytes that changes add; -1 if a full save must decide."""
-        if self._is_blind:
+        if self._needs_full_save:
             return -1
-        seats, total = self._seats, self._owed_bytes
-        hard: dict[tuple[int, int], Any] = {}
+        locations, total = self._locations, self._owed_bytes
+        general: dict[tuple[int, int], Any] = {}
         try:
             for pair in touched:
                 it, key = pair
-                if it is self._root and key in self._paid_ints:
+                if it is self._root and key in self._counted_ints:
                     value = it.__dict__.get(key)
                     if type(value) is int and _INT_MIN <= value <= _INT_MAX:
                         continue
-                seat = seats.get(id(it))
-                if seat is None:
+                location = locations.get(id(it))
+                if location is None:
                     if isinstance(it, tuple):  # is not tracked, but a subclass can have attributes
-                        return self.forget()
+                        return self.invalidate()
                     continue
-                if seat.other is not None:
+                if location.other is not None:
                     size_bytes = -1
-                elif seat.record is None:
-                    size_bytes = self._item(it, key, seat)
+                elif location.record is None:
+                    size_bytes = self._item_growth(it, key, location)
                 else:
-                    size_bytes = self._attribute(it, key, seat, seat.record)
+                    size_bytes = self._attribute_growth(it, key, location, location.record)
                 if size_bytes < 0:
-                    hard[id(it), id(key)] = pair
+                    general[id(it), id(key)] = pair
                 else:
                     total += size_bytes
                     if total > _GROWTH_BYTES_MAX:
-                        return self.forget()
-            if hard:
-                total += self._any(hard.values(), touched)
+                        return self.invalidate()
+            if general:
+                total += self._general_growth(general.values(), touched)
         except Exception:
-            return self.forget()
+            return self.invalidate()
         if self._required and not self._has_required():
-            return self.forget()
+            return self.invalidate()
         self._owed_bytes = 0
         return total
 
     @property
-    def is_blind(self) -> bool:
+    def needs_full_save(self) -> bool:
         """Whether changes cannot be tracked, so that a command must encode the whole state."""
-        return self._is_blind
+        return self._needs_full_save
 
-    def forget(self) -> int:
+    def invalidate(self) -> int:
         """Stop tracking and release the values. Return -1, as ``growth`` will from now on."""
-        self._is_blind = True
-        self._seats, self._held, self._required = {}, [], {}
+        self._needs_full_save = True
+        self._locations, self._held, self._required = {}, [], {}
         return -1
 
     def _has_required(self) -> bool:
         return all(all(map(contains, its, repeat(key))) for key, its in self._required.items())
 
-    def _attribute(self, it: Any, key: Any, seat: Seat, record: Record) -> int:
+    def _attribute_growth(self, it: Any, key: Any, location: Location, record: Record) -> int:
         """Fast path: bound the bytes that a scalar in an attribute adds; -1 for other values."""
         is_root = it is self._root
         state = it.__dict__ if is_root and not record.slots else record.state(it)
         value = state.get(key, ABSENT)
         kind = type(value)
-        if kind not in SCALARS or kind not in seat.fields.get(key, ANY).types:
+        if kind not in SCALARS or kind not in location.fields.get(key, ANY).types:
             return -1
         if not is_root:
             is_known = not record.is_value and (record, tuple(state)) in self._forms
             return len(encode(value)) + _HEAD_BYTES if is_known else -1
         if kind is int and not _INT_MIN <= value <= _INT_MAX:
             return -1
-        paid_bytes = self._paid.get(key)
-        if paid_bytes is None:
-            if not (key in seat.fields or (record.is_plain and type(key) is str)):
+        counted_bytes = self._counted.get(key)
+        if counted_bytes is None:
+            if not (key in location.fields or (record.is_plain and type(key) is str)):
                 return -1
-            paid_bytes = -len(encode(key)) - _HEAD_BYTES
+            counted_bytes = -len(encode(key)) - _HEAD_BYTES
         if kind is int and not record.slots:
-            self._paid_ints[key] = None
+            self._counted_ints[key] = None
         size_bytes = _NUMBER_BYTES if kind in _NUMBERS else len(encode(value))
-        if size_bytes <= paid_bytes:
+        if size_bytes <= counted_bytes:
             return 0
-        self._paid[key] = size_bytes
-        return size_bytes - paid_bytes
+        self._counted[key] = size_bytes
+        return size_bytes - counted_bytes
 
-    def _item(self, it: Any, key: Any, seat: Seat) -> int:
+    def _item_growth(self, it: Any, key: Any, location: Location) -> int:
         """Fast path: bound the bytes that a new item in a container adds; -1 if not simple."""
-        kind, spec = type(it), seat.spec
+        kind, spec = type(it), location.spec
         if kind in f.MAPPINGS:
-            if type(key) not in SCALARS or spec.named or not (kind is dict or _is_bare(it, key)):
+            if (
+                type(key) not in SCALARS
+                or spec.named
+                or not (kind is dict or _is_item_change(it, key))
+            ):
                 return -1
             value = it.get(key, ABSENT)
             if value is ABSENT:
@@ -183,69 +190,71 @@ class Tracker:
             if type(key) not in keys.types:
                 return -1
             if type(value) not in SCALARS:
-                return self._flat(value, values, seat.depth + 1, key)
+                return self._flat_growth(value, values, location.depth + 1, key)
             if type(value) in values.types:
                 return len(encode((key, value))) + _HEAD_BYTES
         elif kind is bytearray:
-            paid_bytes = self._paid.get(id(it), 0)
-            self._paid[id(it)] = max(paid_bytes, len(it) + _HEAD_BYTES)
-            return self._paid[id(it)] - paid_bytes
+            counted_bytes = self._counted.get(id(it), 0)
+            self._counted[id(it)] = max(counted_bytes, len(it) + _HEAD_BYTES)
+            return self._counted[id(it)] - counted_bytes
         elif len(key) == 1:
             items = spec.items or ANY
             if type(key[0]) not in SCALARS:
-                return -1 if kind is set else self._flat(key[0], items, seat.depth + 1)
+                return -1 if kind is set else self._flat_growth(key[0], items, location.depth + 1)
             if type(key[0]) in items.types:
                 return len(encode(key)) + _HEAD_BYTES
         return -1
 
-    def _flat(self, it: Any, spec: Spec, depth: int, key: Any = None) -> int:
+    def _flat_growth(self, it: Any, spec: Spec, depth: int, key: Any = None) -> int:
         """Fast path: bound the bytes that a new instance of only scalars adds; -1 for other values.
 
         ``_general_growth`` covers this case too, but such commands would take twice the CPU.
         """
         catalog, number = self._catalog, id(it)
         record = catalog.by_class.get(type(it))
-        if record is None or record.kind != f.RECORD or number in self._seats:
+        if record is None or record.kind != f.RECORD or number in self._locations:
             return -1
-        if number in catalog.labels or number in catalog.variables:
+        if number in catalog.labels or number in catalog.mutable_globals:
             return -1
         state = record.state(it)
-        likeness = (id(spec), depth, record, *state, *map(type, state.values()))
-        seat = self._flat_seats.get(likeness)
-        if seat is None:
+        cache_key = (id(spec), depth, record, *state, *map(type, state.values()))
+        location = self._flat_locations.get(cache_key)
+        if location is None:
             fields = spec.fields_of(record)
             if fields is None or depth > DEPTH_MAX or (record, tuple(state)) not in self._forms:
                 return -1
             for name, value in state.items():
                 if type(value) not in SCALARS or type(value) not in fields.get(name, ANY).types:
                     return -1
-            seat = self._flat_seats[likeness] = Seat(spec, depth, record, None)
-        self._seats[number] = seat
+            location = self._flat_locations[cache_key] = Location(spec, depth, record, None)
+        self._locations[number] = location
         self._held.append(it)
         return len(encode((key, *state.values()))) + 3 * _HEAD_BYTES
 
-    def _any(self, pairs: Iterable[tuple[Any, Any]], touched: Iterable[tuple[Any, Any]]) -> int:
+    def _general_growth(
+        self, pairs: Iterable[tuple[Any, Any]], touched: Iterable[tuple[Any, Any]]
+    ) -> int:
         """Validate arbitrary changes and bound the bytes they add; raise if a save must decide."""
-        writer = Writer(self._catalog, _GROWTH_BYTES_MAX, self._seats)
+        writer = Writer(self._catalog, _GROWTH_BYTES_MAX, self._locations)
         pending: Pending = deque()
         values: list[Any] = []
         keys: list[Any] = []
         total = 2 * _HEAD_BYTES  # for the keys FORMS and UNTYPED
         for it, key in pairs:
-            seat: Seat | None = self._seats[id(it)]
-            assert seat is not None
-            record, put = seat.record, key
+            location: Location | None = self._locations[id(it)]
+            assert location is not None
+            record, put = location.record, key
             if record is not None:
                 state = record.state(it)
                 record.check(tuple(state))
                 if it is not self._root and (record, tuple(state)) not in self._forms:
                     total += len(encode([record.name, *state])) + 2 * _HEAD_BYTES
                     self._add_forms([(record, tuple(state))])
-                self._is_blind |= record.is_value or key in ("__class__", "__dict__")
+                self._needs_full_save |= record.is_value or key in ("__class__", "__dict__")
                 put = [state[key]] if key in state else []
                 values += [key] if it is self._root else []
             elif type(it) in f.MAPPINGS:
-                self._is_blind |= not _is_bare(it, key)
+                self._needs_full_save |= not _is_item_change(it, key)
                 keys.append(key)  # also if it seems to be gone: its hash may have changed
                 put = [it[key]] if key in it else []
             elif type(it) is bytearray:
@@ -254,17 +263,19 @@ class Tracker:
                 writer.keys.note_members(put)
             values += put
             total += _HEAD_BYTES
-            while seat is not None and put:
-                pending += [(*each, seat.depth + 1, "") for each in _places(it, key, put, seat)]
-                seat = seat.other
+            while location is not None and put:
+                pending += [
+                    (*each, location.depth + 1, "") for each in _inserted(it, key, put, location)
+                ]
+                location = location.other
         total += writer.size_of(values, keys)
         self._add_forms(writer.forms)
-        self._is_blind |= writer.keys.is_delicate or writer.has_variables
+        self._needs_full_save |= writer.keys.has_unstable or writer.shares_globals
         if writer.keys.has_records:  # one of them may have changed after it was put in
             records = (self._catalog.by_class.get(type(it)) for it, _ in touched)
-            self._is_blind |= any(record and record.is_value for record in records)
-        self._admit(pending)
-        if self._is_blind:
+            self._needs_full_save |= any(record and record.is_value for record in records)
+        self._check_all(pending)
+        if self._needs_full_save:
             raise Unfit("")
         return total
 
@@ -273,14 +284,14 @@ class Tracker:
         before = len(self._forms)
         self._forms.update(forms)
         is_wide = len(self._forms) > f.NARROW_FORMS
-        self._is_blind |= is_wide and (was_narrow or len(self._forms) > before)
+        self._needs_full_save |= is_wide and (was_narrow or len(self._forms) > before)
 
     # ---- checks --------------------------------------------------------------------------------
 
-    def _admit(self, pending: Pending) -> None:
+    def _check_all(self, pending: Pending) -> None:
         """Type-check values breadth first, in batches of one type, and record their locations."""
         self._revisits = 0
-        self._paid_ints.clear()  # the root may get a second location
+        self._counted_ints.clear()  # the root may get a second location
         while pending:
             values, spec, depth, place = pending.popleft()
             kinds = set(map(type, values))
@@ -291,20 +302,22 @@ class Tracker:
                 alike = values if len(kinds) == 1 else [it for it in values if type(it) is kind]
                 record = self._catalog.by_class.get(kind)
                 if kind in f.TAGS or (record is not None and record.kind != f.MEMBER):
-                    self._is_blind |= depth > DEPTH_MAX
+                    self._needs_full_save |= depth > DEPTH_MAX
                     if not (kind is frozenset or issubclass(kind, tuple)):
-                        alike = self._seat(alike, spec, depth, record, pending, place)
+                        alike = self._locate(alike, spec, depth, record, pending, place)
                     if alike:
                         found = self._parts(alike, kind, record, spec, place)
-                        pending += [(its, inner, depth + 1, way) for its, inner, way in found]
+                        pending += [(its, inner, depth + 1, path) for its, inner, path in found]
                     continue
                 if kind not in spec.types and not all(map(spec.accepts, alike)):
                     raise Unfit(MISFIT, place)
                 if kind is bytearray:
-                    self._is_blind |= bool(spec.limits) or not (spec.is_any or kind in spec.types)
-                    self._seat(alike, spec, 0, None, pending, place)
+                    self._needs_full_save |= bool(spec.limits) or not (
+                        spec.is_any or kind in spec.types
+                    )
+                    self._locate(alike, spec, 0, None, pending, place)
 
-    def _seat(
+    def _locate(
         self,
         values: Collection[Any],
         spec: Spec,
@@ -314,28 +327,28 @@ class Tracker:
         place: str,
     ) -> Collection[Any]:
         """Record that ``values`` occur under ``spec`` at ``depth``; return those yet to check."""
-        seats, first = self._seats, Seat(spec, depth, record, None)
+        locations, first = self._locations, Location(spec, depth, record, None)
         new = dict.fromkeys(map(id, values), first)
-        if len(new) == len(values) and seats.keys().isdisjoint(new):
-            seats.update(new)
+        if len(new) == len(values) and locations.keys().isdisjoint(new):
+            locations.update(new)
             self._held += values
             return values
         fresh = []
         for it in values:
-            seat = head = seats.get(id(it))
-            while seat is not None and not seat.is_like(first):
-                seat = seat.other
+            location = head = locations.get(id(it))
+            while location is not None and not location.is_like(first):
+                location = location.other
             if it is self._root and depth > 1:  # it is always written first
-                if seat is None:
+                if location is None:
                     pending.append(([it], spec, 1, place))
                 continue
-            if seat is not None:
-                if seat.depth >= depth or self._is_blind:
+            if location is not None:
+                if location.depth >= depth or self._needs_full_save:
                     continue
                 self._revisits += 1
-                self._is_blind |= self._revisits > 4 * len(seats) + DEPTH_MAX  # a cycle
-            other = head.other if head is not None and head is seat else head
-            seats[id(it)] = first if other is None else Seat(spec, depth, record, other)
+                self._needs_full_save |= self._revisits > 4 * len(locations) + DEPTH_MAX  # a cycle
+            other = head.other if head is not None and head is location else head
+            locations[id(it)] = first if other is None else Location(spec, depth, record, other)
             fresh.append(it)
         self._held += fresh
         return fresh
@@ -346,7 +359,7 @@ class Tracker:
         """Return the children of values of one type, as ``(children, spec, path)`` groups."""
         if record is not None:
             fields = spec.fields_of(record)
-            if fields is None and _stands_in(record, spec):
+            if fields is None and _is_compatible(record, spec):
                 fields = spec.named
             if fields is not None:
                 columns = _columns(record, alike)
@@ -355,7 +368,7 @@ class Tracker:
                 raise Unfit(MISFIT, place)
         is_mutable = not (kind is frozenset or issubclass(kind, tuple))
         if spec.lengths is not None:
-            self._is_blind |= is_mutable
+            self._needs_full_save |= is_mutable
             if not all(spec.lengths[0] <= len(it) <= spec.lengths[1] for it in alike):
                 raise Unfit(MISFIT, place)
         if kind in f.MAPPINGS:
@@ -366,7 +379,7 @@ class Tracker:
             raise Unfit(MISFIT, place)
         if not all(spec.positions_min <= size <= len(spec.positions) for size in map(len, alike)):
             raise Unfit(MISFIT, place)
-        self._is_blind |= is_mutable
+        self._needs_full_save |= is_mutable
         return [
             ([it[index] for it in alike if len(it) > index], inner, f"{place}[]")
             for index, inner in enumerate(spec.positions)
@@ -389,7 +402,7 @@ class Tracker:
         return [*found, (others, spec.values, f"{place}[]")]
 
 
-def _stands_in(record: Record, spec: Spec) -> bool:
+def _is_compatible(record: Record, spec: Spec) -> bool:
     """Whether a class, such as ``AccountV1``, has the fields to pass for the annotated one."""
     fields = set(record.fields)
     return not fields.isdisjoint(spec.named) and spec.required <= fields
@@ -414,17 +427,17 @@ def _columns(record: Record, alike: Collection[Any]) -> Iterable[tuple[str, Coll
     return sorted(found.items())
 
 
-def _places(it: Any, key: Any, put: Any, seat: Seat) -> list[tuple[Any, Spec]]:
+def _inserted(it: Any, key: Any, put: Any, location: Location) -> list[tuple[Any, Spec]]:
     """Return the keys and values that a change has inserted, with the specs they must satisfy."""
-    spec = seat.spec
-    if seat.record is not None:
-        return [(put, seat.fields.get(key, ANY))]
+    spec = location.spec
+    if location.record is not None:
+        return [(put, location.fields.get(key, ANY))]
     if type(it) in f.MAPPINGS:
         return [([key], spec.keys or ANY), (put, spec.named.get(key) or spec.values or ANY)]
     return [(put, spec.items or ANY)]
 
 
-def _is_bare(mapping: Any, key: Any) -> bool:
+def _is_item_change(mapping: Any, key: Any) -> bool:
     """Whether a journalled change of ``key`` must mean ``mapping[key]``, not an attribute."""
     if type(mapping) is defaultdict:
         return not (type(key) is str and key == "default_factory")

@@ -52,19 +52,19 @@ class Writer:
         self._catalog, self._size_max, self._known = catalog, size_max, known
         self._numbers: dict[int, int] = {}
         self._least_bytes = 0
-        self._is_careful = self._is_state = False
+        self._locates_error = self._is_state = False
         self._table: list[tuple[Any, ...]] = []
         self.forms: dict[tuple[Any, ...], int] = {}
         self.tagged = 0
         self.keys = Keys(catalog, size_max)
-        self._has_tuples = self.has_variables = False
+        self._has_tuples = self.shares_globals = False
 
     def base(self, it: Any, record: Record, place: str) -> bytes:
         """Encode an object's state. Replaces its defaultdicts' lambdas by ``Template`` objects."""
         self._is_state = True
         return self._bytes(place, it, record)
 
-    def packed(self, value: Any, place: str) -> bytes:
+    def pack(self, value: Any, place: str) -> bytes:
         """Encode a single value, followed by the table of the classes and enum members it uses."""
         return self._bytes(place, value, None)
 
@@ -79,11 +79,11 @@ class Writer:
             error.place = place + error.place
             raise
         except f.UNENCODABLE:
-            if self._is_careful:
+            if self._locates_error:
                 raise Unfit("has a value that cannot be encoded", place) from None
-            careful = Writer(self._catalog, self._size_max)  # checks each scalar, to name the field
-            careful._is_careful = True
-            return careful._bytes(place, value, record)
+            locator = Writer(self._catalog, self._size_max)  # checks each scalar, to name the field
+            locator._locates_error = True
+            return locator._bytes(place, value, record)
         if len(data) > self._size_max:
             raise f.too_large(len(data), self._size_max, place)
         return data
@@ -121,7 +121,7 @@ class Writer:
         if kind in SCALARS:
             if kind in _TEXTS:
                 self._spend(len(value))
-            if self._is_careful:
+            if self._locates_error:
                 _check_scalar(value)
             return value
         if kind in LEAVES:
@@ -141,7 +141,7 @@ class Writer:
                 self._catalog.has_sharing |= key in self._numbers
                 return Ext(0, self._numbers.get(key, 0).to_bytes(4))
             self._numbers[key] = len(self._numbers)
-            self.has_variables |= key in self._catalog.variables
+            self.shares_globals |= key in self._catalog.mutable_globals
         if kind is bytearray:
             self._spend(len(value))
             return (f.BYTEARRAY, value)
@@ -230,7 +230,7 @@ class Writer:
         """Convert the items of a container; return ``values`` itself if all are scalars."""
         self._spend(len(values))
         kinds = kinds or set(map(type, values))
-        if not self._is_careful:
+        if not self._locates_error:
             if kinds <= SCALARS:
                 self._spend(_text_bytes(values, kinds))
                 return values
@@ -255,7 +255,7 @@ class Writer:
             numbers = dict(zip(map(id, values), count(len(self._numbers))))
             if len(numbers) < len(values) or not self._numbers.keys().isdisjoint(numbers):
                 return None
-            for own in (self._catalog.labels, self._catalog.variables):
+            for own in (self._catalog.labels, self._catalog.mutable_globals):
                 if not own.keys().isdisjoint(numbers.keys()):
                     return None
             names, columns = columns_of(record, values)
@@ -345,6 +345,6 @@ def template_of(factory: Any, catalog: Catalog) -> bytes:
     if not (callable(factory) and is_constant(factory, catalog)):
         raise refusal
     try:
-        return Writer(catalog, _TEMPLATE_BYTES_MAX).packed(factory(), "")
+        return Writer(catalog, _TEMPLATE_BYTES_MAX).pack(factory(), "")
     except Exception as error:
         raise refusal from error

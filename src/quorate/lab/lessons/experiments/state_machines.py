@@ -164,7 +164,7 @@ class Account:
 
 def _apply(instance: Instance, call: bytes) -> Cell:
     answer = instance.command(call)
-    state = f"{instance.living().balance:3} #{crc32(instance.record()) % 0x10000:04x}"
+    state = f"{instance.live_object().balance:3} #{crc32(instance.record()) % 0x10000:04x}"
     if answer[:1] == RESULT:
         return Cell(f"{state} ok", "good")
     return Cell(f"{state} {type(instance.error).__name__}", "warning")
@@ -190,7 +190,7 @@ def _replay(_: Progress) -> Result:
         confirm(
             all(one == other for _, one, other in rows[_SNAPSHOT_AT:])
             and [row[1].tone for row in rows].count("warning") == 3
-            and whole.living().balance == (100 - 39 - 1) // 2,
+            and whole.live_object().balance == (100 - 39 - 1) // 2,
             "An exception is a result like any other: both replicas raise it, undo the command "
             "and continue. A snapshot and the later entries give the same state as the whole log.",
         ),

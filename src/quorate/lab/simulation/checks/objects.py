@@ -192,7 +192,7 @@ class ObjectChecker:
             instance = state.objects[path].instance
             if instance.is_outdated:
                 continue
-            if (origin := instance.living().origin) != it.origin:
+            if (origin := instance.live_object().origin) != it.origin:
                 self._keep(path, self.text(**set_fields(origin)))
             elif type(it) is not self.text:
                 self.plain[path] = self.current(path) or it
@@ -210,10 +210,10 @@ class ObjectChecker:
         for path, it in self.plain.items():
             instance = objects[path].instance
             if not instance.is_audited:  # level 1 separates shared references at every base
-                living = instance.living()
+                living = instance.live_object()
                 it.alias = it.tally if living.alias is living.tally else list(living.alias)
             if not instance.is_outdated:
-                found = _seen(instance.living())
+                found = _seen(instance.live_object())
                 self.objects_behave_like_plain_ones(f"{path.decode()} is", found, _seen(it))
         self.no_parked_call_could_run()
 

@@ -37,18 +37,20 @@ def fit(
         for name in kept:
             if name in fields and name not in dropped:
                 raise Unfit(f"has the field {name}; add it to {previous.cls.__name__}", layout.name)
-        return layout.after(previous, old), {k: v for k, v in kept.items() if k not in dropped}
+        return layout.from_previous(previous, old), {
+            k: v for k, v in kept.items() if k not in dropped
+        }
     if previous is not None and version < layout.version:
         raise Unfit(f"has version {version}, which this code cannot convert", layout.name)
-    runs = version < layout.version and hasattr(layout.cls, "upgrade")
-    view, orders = layout.views(base)
+    runs_upgrade = version < layout.version and hasattr(layout.cls, "upgrade")
+    view, orders = layout.load_as_views(base)
     rest = {name: part for name, part in kept.items() if name not in dropped}
-    for name in [name for name in kept if name in fields or runs]:
-        part, more = layout.views(kept[name])
+    for name in [name for name in kept if name in fields or runs_upgrade]:
+        part, more = layout.load_as_views(kept[name])
         vars(view)[name] = vars(part)[name]
         orders.update(more)
         rest.pop(name, None)
-    if not runs and (unknown := [name for name in vars(view) if name not in fields]):
+    if not runs_upgrade and (unknown := [name for name in vars(view) if name not in fields]):
         lacking = [name for name in unknown if name not in dropped]
         if lacking and (new := [name for name in fields if name not in vars(view)]):
             raise Unfit(
@@ -57,13 +59,13 @@ def fit(
                 f'removes the field, write @quorate.drops("{lacking[0]}")',
                 layout.name,
             )
-        rest |= _cut(base, lacking, layout.name)
+        rest |= _extract(base, lacking, layout.name)
         for name in unknown:
             del vars(view)[name]
-    return layout.fit(view, orders, None, runs=runs), rest
+    return layout.from_views(view, orders, None, runs_upgrade=runs_upgrade), rest
 
 
-def _cut(base: bytes, names: list[str], place: str) -> dict[str, bytes]:
+def _extract(base: bytes, names: list[str], place: str) -> dict[str, bytes]:
     tree = f.parsed(base, place)
     if names and any(_references(tree)):  # references are numbered across all fields
         raise Unfit(

@@ -21,13 +21,21 @@ from msgspec.msgpack import Ext
 
 from quorate.objects.values import format as f
 from quorate.objects.values.defaults import complete
-from quorate.objects.values.factories import BUILT_IN, model_below, models_of
+from quorate.objects.values.factories import BUILT_IN, constant_defaults, default_item
 from quorate.objects.values.format import SCALARS, Unfit, encode
-from quorate.objects.values.keys import check_spread
+from quorate.objects.values.keys import check_collisions
 from quorate.objects.values.leaves import LEAVES
+from quorate.objects.values.plain_encoder import (
+    CLASS,
+    EXTENSIONS,
+    MAP,
+    TYPE,
+    UP,
+    class_for_keys,
+    is_typed_by_default,
+)
 from quorate.objects.values.reader import Reader
 from quorate.objects.values.records import ABSENT, UNKNOWN_LOGGER, Catalog, Record, plain_value
-from quorate.objects.values.shown import CLASS, EXTENSIONS, MAP, TYPE, UP, chosen, guided
 from quorate.objects.values.specs import ANY, Spec
 
 _BY_MSGSPEC: Final = (datetime, date, time, timedelta, UUID, Decimal, bytearray)
@@ -68,25 +76,25 @@ def annotated_atom(data: Any, spec: Spec, catalog: Catalog) -> Any:
     return data
 
 
-def new_mapping(spec: Spec, model: Any) -> Any:
+def new_mapping(spec: Spec, default: Any) -> Any:
     """Return an empty mapping of the type that a field's default or annotation implies."""
-    kind = type(model) if type(model) in f.MAPPINGS - {dict} else spec.mapping or dict
+    kind = type(default) if type(default) in f.MAPPINGS - {dict} else spec.mapping or dict
     if kind is not defaultdict:
         return kind()
-    if type(model) is defaultdict:
-        return defaultdict(model.default_factory)
+    if type(default) is defaultdict:
+        return defaultdict(default.default_factory)
     values = spec.values or ANY
     kinds = [it for it in (*values.atoms, values.collection, values.mapping) if it]
     is_clear = len(kinds) == 1 and kinds[0] is not defaultdict and kinds[0].__name__ in BUILT_IN
     return defaultdict(kinds[0] if is_clear else None)
 
 
-class Given:
+class PlainDecoder:
     """Builds one typed value from parsed plain msgpack, guided by annotations and defaults."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
-        self._above: list[Any] = []
+        self._ancestors: list[Any] = []
         self._refuses_ties = False
 
     def root(self, data: Any, record: Record, spec: Spec, place: str) -> Any:
@@ -105,38 +113,40 @@ class Given:
         self._refuses_ties = True
         return self._value(data, spec)
 
-    def _value(self, data: Any, spec: Spec, model: Any = ABSENT) -> Any:
+    def _value(self, data: Any, spec: Spec, default: Any = ABSENT) -> Any:
         kind, catalog = type(data), self._catalog
         if kind is tuple and data[:1] == (MAP,):
             data, kind = dict(zip(data[1::2], data[2::2], strict=False)), dict
-        if len(self._above) > f.DEPTH_MAX:  # ``save`` counts exactly
+        if len(self._ancestors) > f.DEPTH_MAX:  # ``save`` counts exactly
             raise Unfit(f.TOO_DEEP)
         if kind is dict:
-            return self._map(data, spec, model)
+            return self._map(data, spec, default)
         if kind is Ext:
             if not 0 <= data.code < len(EXTENSIONS):
                 raise Unfit("has an unknown extension of msgpack")
             return self._collection(EXTENSIONS[data.code], spec, *f.parsed(data.data, ""))
-        record = catalog.by_class.get(type(model))
-        if guided(spec, model, catalog) and (record is None or record.kind == f.MEMBER):
-            found = atom(type(model), data, catalog) if data is not None else ABSENT
+        record = catalog.by_class.get(type(default))
+        if is_typed_by_default(spec, default, catalog) and (
+            record is None or record.kind == f.MEMBER
+        ):
+            found = atom(type(default), data, catalog) if data is not None else ABSENT
             if found is not ABSENT:
                 return found
         if kind in (list, tuple):
-            return self._array(data, spec, model)
+            return self._array(data, spec, default)
         return data if spec.is_any or data is None else annotated_atom(data, spec, catalog)
 
-    def _all(self, items: Collection[Any], spec: Spec, model: Any = ABSENT) -> list[Any]:
+    def _all(self, items: Collection[Any], spec: Spec, default: Any = ABSENT) -> list[Any]:
         kinds = set(map(type, items))
-        if model is ABSENT and kinds <= SCALARS and (spec.is_any or kinds <= set(spec.atoms)):
+        if default is ABSENT and kinds <= SCALARS and (spec.is_any or kinds <= set(spec.atoms)):
             return list(items)
         try:
-            return [self._value(each, spec, model) for each in items]
+            return [self._value(each, spec, default) for each in items]
         except Unfit as error:
             raise error.under("[]") from None
 
-    def _array(self, data: Any, spec: Spec, model: Any) -> Any:
-        classes = [type(model)] if spec.is_any else list(spec.records) * (not spec.collection)
+    def _array(self, data: Any, spec: Spec, default: Any) -> Any:
+        classes = [type(default)] if spec.is_any else list(spec.records) * (not spec.collection)
         for record in filter(None, map(self._catalog.by_class.get, classes)):
             if record.kind == f.NAMED_TUPLE and len(data) <= len(record.fields):
                 return self._instance(dict(zip(record.fields, data, strict=False)), record, spec)
@@ -144,21 +154,21 @@ class Given:
             return self._collection(type(data), spec, data)
         if spec.collection is None:
             return annotated_atom(data, spec, self._catalog)
-        kind = deque if type(model) is deque and spec.is_abstract else spec.collection
+        kind = deque if type(default) is deque and spec.is_abstract else spec.collection
         if type(data) is tuple:  # in a key
             kind = frozenset if kind in (set, frozenset) else tuple
-        return self._collection(kind, spec, data, getattr(model, "maxlen", None))
+        return self._collection(kind, spec, data, getattr(default, "maxlen", None))
 
     def _collection(self, kind: type, spec: Spec, items: Any, maxlen: Any = None) -> Any:
         it: Any = deque(maxlen=maxlen) if kind is deque else [] if kind is list else None
-        self._above.append(it)
+        self._ancestors.append(it)
         if spec.positions is not None and len(items) <= len(spec.positions):
             found = list(map(self._value, items, spec.positions))
         else:
             found = self._all(items, spec.items or ANY)
-        self._above.pop()
+        self._ancestors.pop()
         if kind in (set, frozenset):
-            check_spread(found)
+            check_collisions(found)
         if it is None:
             return kind(found)
         if kind is deque and maxlen is not None and len(found) > maxlen:
@@ -166,13 +176,13 @@ class Given:
         it.extend(found)
         return it
 
-    def _map(self, data: dict[Any, Any], spec: Spec, model: Any) -> Any:
+    def _map(self, data: dict[Any, Any], spec: Spec, default: Any) -> Any:
         catalog = self._catalog
         if UP in data:
             levels = data[UP]
-            if not 0 < levels <= len(self._above) or self._above[-levels] is None:
+            if not 0 < levels <= len(self._ancestors) or self._ancestors[-levels] is None:
                 raise Unfit(f"has an {UP} that leads to no list, dict or instance")
-            return self._above[-levels]
+            return self._ancestors[-levels]
         if TYPE in data:
             return self._typed(data[TYPE], data["value"], data, spec)
         if CLASS in data:
@@ -180,12 +190,16 @@ class Given:
             if record is None or record.kind == f.MEMBER:
                 raise Unfit(f"has a {CLASS} that this code lacks")
             return self._instance({k: it for k, it in data.items() if k != CLASS}, record, spec)
-        record = catalog.by_class.get(type(model)) if spec.is_any else chosen(spec, data, catalog)
+        record = (
+            catalog.by_class.get(type(default))
+            if spec.is_any
+            else class_for_keys(spec, data, catalog)
+        )
         if record is not None and record.kind == f.RECORD:
             if self._refuses_ties and len(spec.records) > 1:
                 self._check_tie(data, spec)
             return self._instance(data, record, spec)
-        return self._mapping(new_mapping(spec, model), data, spec)
+        return self._mapping(new_mapping(spec, default), data, spec)
 
     def _check_tie(self, data: dict[Any, Any], spec: Spec) -> None:
         names = sorted(
@@ -203,7 +217,7 @@ class Given:
         if kind in SCALARS:
             return value
         if kind is defaultdict:
-            factory = Reader(self._catalog, is_foreign=True).factory(data["factory"], 1)
+            factory = Reader(self._catalog, is_untrusted=True).factory(data["factory"], 1)
             return self._mapping(defaultdict(factory), value, spec)
         if kind in (dict, Counter, OrderedDict):
             return self._mapping(kind(), value, spec)
@@ -217,21 +231,21 @@ class Given:
         return found
 
     def _mapping(self, it: Any, data: dict[Any, Any], spec: Spec) -> Any:
-        self._above.append(it)
+        self._ancestors.append(it)
         keys = self._all(data, spec.keys or ANY)
-        check_spread(keys)
+        check_collisions(keys)
         if spec.named:
             values = [self._field(key, each, spec.named, {}) for key, each in data.items()]
         else:
-            values = self._all(data.values(), spec.values or ANY, model_below(it))
-        self._above.pop()
+            values = self._all(data.values(), spec.values or ANY, default_item(it))
+        self._ancestors.pop()
         for key, value in zip(keys, values, strict=True):
             it[key] = value
         return it
 
-    def _field(self, name: Any, data: Any, specs: dict[str, Spec], models: dict[str, Any]) -> Any:
+    def _field(self, name: Any, data: Any, specs: dict[str, Spec], defaults: dict[str, Any]) -> Any:
         try:
-            return self._value(data, specs.get(name, ANY), models.get(name, ABSENT))
+            return self._value(data, specs.get(name, ANY), defaults.get(name, ABSENT))
         except Unfit as error:
             raise error.under(f".{name}") from None
 
@@ -241,11 +255,14 @@ class Given:
                 raise Unfit("has a field whose name is not a str")
             if name not in record.attributes and not self._may_have(record, name):
                 raise Unfit("is not a field of the class", f".{name[:100]}")
-        specs, models = spec.fields_of(record) or record.specs, models_of(record, self._catalog)
+        specs, defaults = (
+            spec.fields_of(record) or record.specs,
+            constant_defaults(record, self._catalog),
+        )
         it = object.__new__(record.cls) if record.kind == f.RECORD else None
-        self._above.append(it)
-        state = {name: self._field(name, each, specs, models) for name, each in data.items()}
-        self._above.pop()
+        self._ancestors.append(it)
+        state = {name: self._field(name, each, specs, defaults) for name, each in data.items()}
+        self._ancestors.pop()
         return complete(it, record, state, self._catalog)
 
     def _may_have(self, record: Record, name: str) -> bool:

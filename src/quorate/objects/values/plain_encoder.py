@@ -27,7 +27,7 @@ from uuid import UUID
 from msgspec.msgpack import Ext
 
 from quorate.objects.values import format as f
-from quorate.objects.values.factories import model_below, models_of
+from quorate.objects.values.factories import constant_defaults, default_item
 from quorate.objects.values.format import SCALARS, encode
 from quorate.objects.values.leaves import LEAVES
 from quorate.objects.values.reader import StoredMember, View
@@ -43,11 +43,11 @@ _REPEAT_WORK: Final = 64  # a shared value costs no bytes in the base, but time 
 _NATIVE: Final = (datetime, date, time, timedelta, UUID)
 
 
-class Entangled(Exception):
+class NoPlainForm(Exception):
     """Plain msgpack cannot express a state: it expands too far, or a key has mutable parts."""
 
 
-def natural(value: Any, catalog: Catalog) -> Any:
+def plain_atom(value: Any, catalog: Catalog) -> Any:
     """Convert a non-container value, such as an enum member, to one that msgspec can encode."""
     kind = type(value)
     if isinstance(value, Enum):
@@ -66,7 +66,7 @@ def natural(value: Any, catalog: Catalog) -> Any:
     return bytes(value) if kind is bytearray else value
 
 
-def chosen(spec: Spec, names: Iterable[Any], catalog: Catalog) -> Record | None:
+def class_for_keys(spec: Spec, names: Iterable[Any], catalog: Catalog) -> Record | None:
     """Return the class in ``spec`` whose fields best match a map's keys; None for a mapping."""
     given = set(names)
     options = [
@@ -92,11 +92,11 @@ def only_atom(spec: Spec) -> Any:
     return found.pop() if len(found) == 1 else None
 
 
-def guided(spec: Spec, model: Any, catalog: Catalog) -> bool:
+def is_typed_by_default(spec: Spec, default: Any, catalog: Catalog) -> bool:
     """Whether a field has no useful annotation, so its type is inferred from its default."""
-    kind = type(model)
+    kind = type(default)
     is_typed = kind in LEAVES or kind in catalog.by_class or kind in (*f.MAPPINGS, bytearray)
-    return spec.is_any and kind is not dict and (is_typed or isinstance(model, Logger))
+    return spec.is_any and kind is not dict and (is_typed or isinstance(default, Logger))
 
 
 def factory_of(mapping: Any, catalog: Catalog) -> Any:
@@ -104,67 +104,67 @@ def factory_of(mapping: Any, catalog: Catalog) -> Any:
     return Writer(catalog, _WORK_MAX).factory(mapping.default_factory)
 
 
-class Shower:
+class PlainEncoder:
     """Converts one state to plain values, with type markers where annotations are ambiguous."""
 
     def __init__(self, catalog: Catalog, *, is_untyped: bool) -> None:
         self._catalog, self._is_untyped = catalog, is_untyped
-        self._above: list[int] = []
+        self._ancestors: list[int] = []
         self._seen: set[int] = set()
         self._work, self._is_key = 0, False
         self._choices: dict[Any, Record | None] = {}
 
-    def show(self, value: Any, spec: Spec | None, model: Any = ABSENT) -> Any:
+    def to_plain(self, value: Any, spec: Spec | None, default: Any = ABSENT) -> Any:
         """Convert a value for msgspec; with ``spec`` None, add no type markers."""
         kind: Any = type(value)
         if kind in SCALARS:
             self._spend(len(value) if kind is str or kind is bytes else 0)
             if (
-                model is ABSENT
+                default is ABSENT
                 or value is None
-                or not (spec and guided(spec, model, self._catalog))
+                or not (spec and is_typed_by_default(spec, default, self._catalog))
             ):
                 return value
             return {TYPE: kind.__name__, "value": value}
         record = self._catalog.by_class.get(kind)
         if not (kind in f.TAGS or kind is View or (record and record.kind != f.MEMBER)):
-            return self._atom(value, spec, model)
-        if self._is_key and (kind.__hash__ is None or id(value) in self._above):
-            raise Entangled
-        if id(value) in self._above and not isinstance(value, (tuple, frozenset)):
-            return {UP: len(self._above) - self._above.index(id(value))}
-        if len(self._above) >= f.DEPTH_MAX:
-            raise Entangled
+            return self._atom(value, spec, default)
+        if self._is_key and (kind.__hash__ is None or id(value) in self._ancestors):
+            raise NoPlainForm
+        if id(value) in self._ancestors and not isinstance(value, (tuple, frozenset)):
+            return {UP: len(self._ancestors) - self._ancestors.index(id(value))}
+        if len(self._ancestors) >= f.DEPTH_MAX:
+            raise NoPlainForm
         if not isinstance(value, (tuple, frozenset)):
             self._spend(_REPEAT_WORK * (id(value) in self._seen))
             self._seen.add(id(value))
-        self._above.append(id(value))
+        self._ancestors.append(id(value))
         if kind in f.MAPPINGS:
-            found = self._mapping(value, spec, model)
+            found = self._mapping(value, spec, default)
         elif kind in f.COLLECTIONS:
-            found = self._collection(value, spec, model)
+            found = self._collection(value, spec, default)
         else:
-            found = self._instance(value, record, spec, model)
-        self._above.pop()
+            found = self._instance(value, record, spec, default)
+        self._ancestors.pop()
         return found
 
     def _spend(self, work: int) -> None:
         self._work += work
         if self._work > _WORK_MAX:
-            raise Entangled
+            raise NoPlainForm
 
-    def _all(self, values: Any, spec: Spec | None, model: Any = ABSENT) -> Any:
+    def _all(self, values: Any, spec: Spec | None, default: Any = ABSENT) -> Any:
         self._spend(len(values))
         kinds = set(map(type, values))
-        if spec is not None and guided(spec, model, self._catalog):
-            return list(map(self.show, values, repeat(spec), repeat(model)))
+        if spec is not None and is_typed_by_default(spec, default, self._catalog):
+            return list(map(self.to_plain, values, repeat(spec), repeat(default)))
         if kinds <= {int, float, bool, type(None)}:
             return values
         if kinds <= {str, bytes}:
             self._spend(sum(map(len, values)))
             return values
         rows = self._rows(values, kinds, spec) if spec and len(values) > 8 else None
-        return rows or list(map(self.show, values, repeat(spec), repeat(model)))
+        return rows or list(map(self.to_plain, values, repeat(spec), repeat(default)))
 
     def _rows(self, values: Any, kinds: set[type], spec: Spec) -> list[Any] | None:
         """Fast path: convert uniform records of scalars to dicts by column; else return None."""
@@ -176,38 +176,42 @@ class Shower:
             return None
         if any(it.is_any for it in (spec, *record.specs.values())) or record.is_plain:
             return None
-        if tuple(self.show(values[0], spec)) != names:
+        if tuple(self.to_plain(values[0], spec)) != names:
             return None
         rows = zip(*[self._all(each, None) for each in columns], strict=True)
         return list(map(dict, map(zip, repeat(names), rows)))
 
-    def _atom(self, value: Any, spec: Spec | None, model: Any) -> Any:
-        kind, found = type(value), natural(value, self._catalog)
+    def _atom(self, value: Any, spec: Spec | None, default: Any) -> Any:
+        kind, found = type(value), plain_atom(value, self._catalog)
         self._spend(len(found) if type(found) in (str, bytes) else 0)
         if spec is None:
             return found
         is_aware = kind is datetime and value.tzinfo is not None
         if spec.is_any:
-            is_clear = is_aware or (kind is type(model) and guided(spec, model, self._catalog))
+            is_inferable = is_aware or (
+                kind is type(default) and is_typed_by_default(spec, default, self._catalog)
+            )
         elif (
             kind in _NATIVE or kind.__name__ in ("Decimal", "bytearray") or isinstance(value, Enum)
         ):
             # As at feature level 1, unless the place has another type that looks the same.
             rivals = [it for it in (*spec.atoms, *spec.records) if it is not kind]
             is_named = len(rivals) < len(spec.atoms) + len(spec.records)
-            is_clear = not is_named or is_aware or not any(_alike(it, found) for it in rivals)
+            is_inferable = (
+                not is_named or is_aware or not any(_looks_like(it, found) for it in rivals)
+            )
         else:
-            is_clear = only_atom(spec) in (kind, Logger) and not (spec.items or spec.positions)
-        if is_clear:
+            is_inferable = only_atom(spec) in (kind, Logger) and not (spec.items or spec.positions)
+        if is_inferable:
             return found
         record = self._catalog.by_class.get(kind)
         return {TYPE: record.name if record else kind.__name__, "value": found}
 
-    def _collection(self, value: Any, spec: Spec | None, model: Any) -> Any:
+    def _collection(self, value: Any, spec: Spec | None, default: Any) -> Any:
         kind = type(value)
         if spec is not None and spec.positions is not None:
             self._spend(len(value))
-            items = list(map(self.show, value, spec.positions))
+            items = list(map(self.to_plain, value, spec.positions))
         else:
             items = self._all(list(value), spec and (spec.items or ANY))
         if kind in (set, frozenset):
@@ -219,11 +223,11 @@ class Shower:
             if self._is_untyped and not self._is_key:
                 return Ext(EXTENSIONS.index(kind), encode(arguments))
             return items if spec is None else {TYPE: kind.__name__, "value": arguments}
-        if spec is not None and kind is deque and value.maxlen != getattr(model, "maxlen", None):
+        if spec is not None and kind is deque and value.maxlen != getattr(default, "maxlen", None):
             return {TYPE: kind.__name__, "value": [items, value.maxlen]}
         return items
 
-    def _mapping(self, value: Any, spec: Spec | None, model: Any) -> Any:
+    def _mapping(self, value: Any, spec: Spec | None, default: Any) -> Any:
         kind, keys = type(value), list(value)
         if not SCALARS.issuperset(map(type, keys)):
             keys = [self._key(key, spec and (spec.keys or ANY)) for key in keys]
@@ -231,84 +235,86 @@ class Shower:
             self._all(keys, None)
         if spec is not None and spec.named:
             self._spend(len(value))
-            values = [self.show(it, spec.named.get(key, ANY)) for key, it in value.items()]
+            values = [self.to_plain(it, spec.named.get(key, ANY)) for key, it in value.items()]
         else:
-            below = ABSENT if spec is None else model_below(value)
+            below = ABSENT if spec is None else default_item(value)
             values = self._all(list(value.values()), spec and (spec.values or ANY), below)
         found = dict(zip(keys, values, strict=True))
         if len(found) < len(keys):
-            raise Entangled
+            raise NoPlainForm
         if spec is None:
             return found
-        is_clear = found.keys().isdisjoint((CLASS, TYPE, UP, EXACT))
+        is_inferable = found.keys().isdisjoint((CLASS, TYPE, UP, EXACT))
         if kind is defaultdict:
             factory = factory_of(value, self._catalog)
-            is_same = type(model) is kind and factory == factory_of(model, self._catalog)
-            if not (is_clear and is_same):
+            is_same = type(default) is kind and factory == factory_of(default, self._catalog)
+            if not (is_inferable and is_same):
                 return {TYPE: kind.__name__, "value": found, "factory": factory}
         elif spec.is_any or spec.mapping is not dict:
-            expected = type(model) if type(model) in f.MAPPINGS else spec.mapping or dict
-            is_clear &= kind is expected or kind is dict
-            is_clear &= not (kind is dict and type(model) in self._catalog.by_class and spec.is_any)
-        return found if is_clear else {TYPE: kind.__name__, "value": found}
+            expected = type(default) if type(default) in f.MAPPINGS else spec.mapping or dict
+            is_inferable &= kind is expected or kind is dict
+            is_inferable &= not (
+                kind is dict and type(default) in self._catalog.by_class and spec.is_any
+            )
+        return found if is_inferable else {TYPE: kind.__name__, "value": found}
 
     def _key(self, key: Any, spec: Spec | None) -> Any:
         if type(key) is tuple and (spec is None or spec.is_any):
             self._spend(len(key))
-            if len(self._above) >= f.DEPTH_MAX:
-                raise Entangled
-            self._above.append(id(key))
+            if len(self._ancestors) >= f.DEPTH_MAX:
+                raise NoPlainForm
+            self._ancestors.append(id(key))
             found = tuple([self._key(each, spec) for each in key])
-            self._above.pop()
+            self._ancestors.pop()
             return found
         self._is_key = True
-        shown = self.show(key, spec)
+        plain = self.to_plain(key, spec)
         self._is_key = False
-        return _frozen(shown)
+        return _as_key(plain)
 
-    def _instance(self, value: Any, record: Record | None, spec: Spec | None, model: Any) -> Any:
+    def _instance(self, value: Any, record: Record | None, spec: Spec | None, default: Any) -> Any:
         if record is None or spec is None:
             state = record.state(value) if record else vars(value)
             items = self._all(list(state.values()), None)
             is_tuple = (record.kind if record else value.__quorate_form__[0]) == f.NAMED_TUPLE
             return items if is_tuple else dict(zip(state, items, strict=True))
-        state, is_root = record.state(value), len(self._above) == 1
+        state, is_root = record.state(value), len(self._ancestors) == 1
         if len(state) < len(record.fields):
             state = {name: getattr(value, name) for name in record.fields} | state
         fields = spec.fields_of(record) or record.specs
-        models = models_of(record, self._catalog)
+        defaults = constant_defaults(record, self._catalog)
         self._spend(len(state))
         found = {
-            name: self.show(it, fields.get(name, ANY), models.get(name, ABSENT))
+            name: self.to_plain(it, fields.get(name, ANY), defaults.get(name, ABSENT))
             for name, it in state.items()
         }
         if spec.is_any:
-            is_clear = type(model) is record.cls
+            is_inferable = type(default) is record.cls
         elif record.kind == f.NAMED_TUPLE:
-            is_clear = record.cls not in spec.records or spec.positions is not None
+            is_inferable = record.cls not in spec.records or spec.positions is not None
         else:
             key = (spec, tuple(state))
             if key not in self._choices:
-                self._choices[key] = chosen(spec, state, self._catalog)
-            is_clear = is_root or self._choices[key] is record or spec.fields_of(record) is None
-        if not is_clear:
+                self._choices[key] = class_for_keys(spec, state, self._catalog)
+            is_inferable = is_root or self._choices[key] is record or spec.fields_of(record) is None
+        if not is_inferable:
             return {CLASS: record.name, **found}
         return list(found.values()) if record.kind == f.NAMED_TUPLE else found
 
 
-def _alike(kind: type, shown: Any) -> bool:
+def _looks_like(kind: type, plain: Any) -> bool:
     """Whether the plain value ``plain`` could be mistaken for an encoded value of ``kind``."""
-    is_number = type(shown) in (int, float)
+    is_number = type(plain) in (int, float)
     if issubclass(kind, Enum):
-        return any(plain_value(each) == shown for each in kind)
+        return any(plain_value(each) == plain for each in kind)
     if kind in (int, float):
         return is_number
     if kind in (bytes, bytearray):
-        return type(shown) is bytes
-    return (kind is str or kind in LEAVES) and not is_number and type(shown) is not bytes
+        return type(plain) is bytes
+    return (kind is str or kind in LEAVES) and not is_number and type(plain) is not bytes
 
 
-def _frozen(shown: Any) -> Any:
-    if type(shown) is dict:
-        return (MAP, *map(_frozen, chain.from_iterable(shown.items())))
-    return tuple(map(_frozen, shown)) if type(shown) is list else shown
+def _as_key(plain: Any) -> Any:
+    if type(plain) is dict:
+        return (MAP, *map(_as_key, chain.from_iterable(plain.items())))
+    return tuple(map(_as_key, plain)) if type(plain) is list else plain

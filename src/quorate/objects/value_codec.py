@@ -27,15 +27,15 @@ from quorate.objects.plain_form import (
     shape_of,
     unknown_field,
 )
-from quorate.objects.values import EQUAL_HASHES_MAX, Packer, Unfit, check_spread, plain_packed
+from quorate.objects.values import EQUAL_HASHES_MAX, Packer, Unfit, check_collisions, plain_packed
 
 EXACT: Final = b"\xc1"
 
 _VIEWS: Final = (abc.KeysView, abc.ValuesView, abc.ItemsView, range)
-_OPEN: Final = (abc.Iterable, abc.Collection, abc.Reversible)
+_ITERABLES: Final = (abc.Iterable, abc.Collection, abc.Reversible)
 
 
-class Carrier:
+class ValueCodec:
     """Encodes and decodes the values of one parameter of a method, or of its result.
 
     Args:
@@ -56,10 +56,10 @@ class Carrier:
         self.hint, self._where, self._owner = hint, where, owner
         self.is_plain = not codec.why_unfit(hint, where, may_be_any=True)
         self.shape = shape_of(hint) if self.is_plain else UNKNOWN
-        self.decode = codec.decoder(hint).decode if self.is_plain else self._packer.from_shown
+        self.decode = codec.decoder(hint).decode if self.is_plain else self._packer.from_plain
         self.keys = [codec.decoder(it).decode for it in _key_hints(hint)] if self.is_plain else []
         self.flat_record = self.shape.mapping if _is_flat_record(self.shape) else None
-        self._is_open = (get_origin(hint) or hint) in _OPEN
+        self._takes_iterable = (get_origin(hint) or hint) in _ITERABLES
 
     @cached_property
     def _packer(self) -> Packer:
@@ -71,10 +71,10 @@ class Carrier:
         """Encode a value as plain msgpack if that suffices, else with its types. Raises Unfit."""
         data = b""
         if self.is_plain:
-            data, writer = self._written(value, size_max, is_untyped=self.hint is Any)
+            data, writer = self._encode_plain(value, size_max, is_untyped=self.hint is Any)
             if data and (writer.is_coerced or (writer.is_exact and not prefers_exact)):
                 return data
-        elif self._is_open and isinstance(value, _VIEWS):
+        elif self._takes_iterable and isinstance(value, _VIEWS):
             value = list(islice(value, size_max))
         try:
             return self.pack_exact(value, size_max)
@@ -110,7 +110,7 @@ class Carrier:
 
     def pack_argument(self, value: Any, size_max: int) -> bytes:
         """Like ``pack``, but send an iterator or set as a list if any iterable is accepted."""
-        if self._is_open and isinstance(value, (abc.Iterator, abc.Set)):
+        if self._takes_iterable and isinstance(value, (abc.Iterator, abc.Set)):
             value = list(islice(value, size_max))
         return self.pack(value, size_max)
 
@@ -121,15 +121,15 @@ class Carrier:
         """
         return (
             self.plain(value, size_max)
-            or self._written(value, size_max, is_untyped=False)[0]
+            or self._encode_plain(value, size_max, is_untyped=False)[0]
             or self.pack(value, size_max)
         )
 
     def plain(self, value: Any, size_max: int) -> bytes:
         """Encode a value as plain msgpack, even if types are lost; ``b""`` if that fails."""
-        return self._written(value, size_max, is_untyped=self.hint is Any)[0]
+        return self._encode_plain(value, size_max, is_untyped=self.hint is Any)[0]
 
-    def _written(self, value: Any, size_max: int, *, is_untyped: bool) -> tuple[bytes, Writer]:
+    def _encode_plain(self, value: Any, size_max: int, *, is_untyped: bool) -> tuple[bytes, Writer]:
         writer = Writer(size_max)
         try:
             data = codec.encode(
@@ -145,7 +145,7 @@ class Carrier:
 
     # ---- receiving -----------------------------------------------------------------------------
 
-    def take(self, data: bytes) -> Any:
+    def unpack_argument(self, data: bytes) -> Any:
         """Decode an untrusted argument; raise if it has the wrong type or unknown fields."""
         if data[:1] == EXACT:
             try:
@@ -174,16 +174,16 @@ class Carrier:
                         hash(key := decode(codec.encode(each)))
                         keys.append(key)
                 try:
-                    check_spread(keys)
+                    check_collisions(keys)
                 except Unfit as error:
                     raise error.under(self._where) from None
 
     def check_fields(self, decoded: Any) -> None:
         """Raise if a decoded plain argument has a field that its annotated class lacks."""
-        if way := unknown_field(decoded, self.shape):
-            raise Unfit("is not a field", self._where + way[:100])
+        if path := unknown_field(decoded, self.shape):
+            raise Unfit("is not a field", self._where + path[:100])
 
-    def read(self, data: bytes) -> Any:
+    def unpack_result(self, data: bytes) -> Any:
         """Decode a method's result; if it does not match the annotation, return built-in values.
 
         The command has already taken effect, so a mismatch must not look like a failed call.
@@ -212,7 +212,7 @@ def _is_flat_record(shape: Shape) -> bool:
 
 def _key_hints(hint: Any) -> list[Any]:
     found: list[Any] = []
-    for _, each in codec.leaves(hint, ""):
+    for _, each in codec.walk_hint(hint, ""):
         while hasattr(each, "__supertype__"):
             each = each.__supertype__
         origin = get_origin(each)

@@ -24,7 +24,7 @@ ALL_DEBT_US_MAX: Final = 200_000
 _ALL: Final = b""
 
 
-class Rests:
+class Throttle:
     """A leaky bucket per method: ``until_us`` is the log time at which its debt is paid off."""
 
     def __init__(self) -> None:
