@@ -1,7 +1,8 @@
 """Calls a job's function for each occurrence that this process has claimed, in both clients.
 
-Every run has a daemon thread, which calls the work. If that returns an awaitable, the thread waits
-while an event loop runs it. So a lambda, a partial or a decorator may hide a coroutine function.
+A daemon thread calls the work of each run. If that returns an awaitable, the thread waits while an
+event loop runs it. So a lambda, a partial or a decorator may hide a coroutine function. The asyncio
+client needs no thread for work that is visibly an ``async def`` (``job_worker.py``).
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import threading
 import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine
-from contextvars import copy_context
+from contextvars import Context, copy_context
 from datetime import timedelta, timezone
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -96,15 +97,18 @@ class Worker(ABC):
         if due.fold:  # within one zone, Python takes the repeated hour for the first
             due = due.astimezone(timezone(due.utcoffset() or timedelta(), due.tzname() or ""))
         self._claim, self._run = claim, Run(due, RunHold(self.engine, claim.term))
-        arguments = (self._perform, self._run, self.engine.loop)
-        thread = threading.Thread(
-            target=self._context.copy().run, args=arguments, name="quorate-job", daemon=True
-        )
+        context = self._context.copy()
+        context.run(JOB_CONTENDER.set, claim.term)
+        self._start(self._run, context)
+
+    def _start(self, run: Run, context: Context) -> None:
+        arguments = (self._perform, run, self.engine.loop)
+        thread = threading.Thread(None, context.run, "quorate-job", arguments, daemon=True)
         try:
             thread.start()
             self._thread = thread
         except RuntimeError as error:  # too many threads
-            self._end(self._run, error, self.engine.loop)
+            self._end(run, error, self.engine.loop)
 
     def _finish(self, error: str) -> None:
         self.job.finish(error, self.engine.now_ms())
@@ -113,12 +117,11 @@ class Worker(ABC):
     # ---- in the run's thread -------------------------------------------------------------------
 
     def _perform(self, run: Run, loop: Loop) -> None:
-        JOB_CONTENDER.set(run.hold.contender)
         failure = None
         try:
             result = self._work(run)
             if inspect.isawaitable(result):
-                failure = self._complete(_awaited(result, run.hold), loop)
+                failure = self._complete(await_work(result, run.hold), loop)
             elif inspect.isgenerator(result) or inspect.isasyncgen(result):
                 failure = UsageError("work has returned a generator, whose body never runs")
         except BaseException as error:  # even SystemExit ends only this run
@@ -139,7 +142,7 @@ class Worker(ABC):
             post(loop, partial(self._finish, text))
 
 
-async def _awaited(result: Awaitable[object], hold: RunHold) -> BaseException | None:
+async def await_work(result: Awaitable[object], hold: RunHold) -> BaseException | None:
     """Await the work, and the threads that it leaves running; return what it has raised."""
     task, calls, failure = asyncio.current_task(), ExecutorCalls(), None
     assert task is not None

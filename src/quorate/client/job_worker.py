@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 from collections.abc import Awaitable, Callable
+from contextvars import Context
+from typing import Any
 
-from quorate.client.core.job import Claim, JobCore
+from quorate.client.core.job import JobCore
 from quorate.client.engine import Engine
-from quorate.client.job_work import Awaiting, Work, Worker
+from quorate.client.job_work import Awaiting, Work, Worker, await_work
+from quorate.client.run import Run
 
 
 class JobWorker(Worker):
@@ -21,9 +25,27 @@ class JobWorker(Worker):
     def _complete(self, awaiting: Awaiting, loop: asyncio.AbstractEventLoop) -> object:
         return asyncio.run_coroutine_threadsafe(awaiting, loop).result()
 
-    def _begin(self, claim: Claim) -> None:
+    def _start(self, run: Run, context: Context) -> None:
         self._idle.clear()
-        super()._begin(claim)
+        work: Any = self._work
+        if not inspect.iscoroutinefunction(work):
+            super()._start(run, context)
+            return
+
+        async def call() -> None:
+            await work(run)
+
+        def end(task: asyncio.Task[BaseException | None]) -> None:
+            cancellation = asyncio.CancelledError() if task.cancelled() else None
+            if not self.is_inherited:
+                self._end(run, cancellation or task.exception() or task.result(), loop)
+
+        def start() -> None:
+            self._task = loop.create_task(await_work(call(), run.hold))
+            self._task.add_done_callback(end)
+
+        loop = self.engine.loop
+        loop.call_soon(start, context=context)  # an eager task must not run in the driver's turn
 
     def _finish(self, error: str) -> None:
         super()._finish(error)

@@ -11,7 +11,7 @@ from quorate.client.errors import NoAuth
 from quorate.client.values import AclEntry
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.run import Run
-from quorate.lab.simulation.workloads.caches import parse_step
+from quorate.lab.simulation.workloads.caches import STEPS
 from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.ensemble import SimulatedClient
 from support.ensemble_stories import started
@@ -158,4 +158,4 @@ def test_ch_7_no_cached_read_is_stale_in_random_runs(seed):
 def test_a_wrong_step_is_refused(step):
     """The error says what is allowed."""
     with pytest.raises(ValueError, match="get, reopen, set or delete"):
-        parse_step(step.split())
+        STEPS(step.split())

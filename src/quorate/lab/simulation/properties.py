@@ -26,6 +26,7 @@ from typing import Any, Concatenate, NamedTuple, ParamSpec, Self, TypeVar
 
 from quorate.consensus.entry import Entry
 from quorate.errors import InvariantBroken
+from quorate.lab.simulation.model.event_loop import running_loop
 
 P = ParamSpec("P")
 J = TypeVar("J")
@@ -103,7 +104,10 @@ def _declare(kind: Kind, source: str) -> Callable[[Rule[J, P]], Check[J, P]]:
             detail = rule(self, *args, **kwargs)
             if detail is not None:
                 arguments = signature(rule).bind(self, *args, **kwargs).arguments
-                raise Violation(declared, _located(detail, arguments), self)
+                violation = Violation(declared, _located(detail, arguments), self)
+                if loop := running_loop():  # the client or the program may catch the exception
+                    loop.fail(violation)
+                raise violation
 
         return check
 

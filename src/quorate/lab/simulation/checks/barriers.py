@@ -2,7 +2,7 @@
 
 A znode can be counted and deleted within one turn of a node, so the checker does not sample the
 tree. It hears of every change through a recursive watch, from whichever node applies it first. It
-identifies a znode by its first data, so it shares no code with the recipe.
+identifies a znode by a user in its ACL, so it shares no code with the recipe.
 """
 
 from __future__ import annotations
@@ -27,15 +27,17 @@ class Party:
     """One wait at a barrier.
 
     Attributes:
-        note: the first data of its znodes; unique in the run.
+        user: is named in the ACL of its znodes; unique in the run.
+        has_given_up: it began to withdraw before it knew that it had passed.
         counted_zxid: the transaction that let it pass; 0 if none has.
         is_answered: the call has returned, or raised ``failure``.
     """
 
-    note: bytes
+    user: str
     process: ClientProcess
     core: PartyCore
     size: int
+    has_given_up: bool = False
     counted_zxid: int = 0
     is_answered: bool = False
     failure: QuorateError | None = None
@@ -62,12 +64,12 @@ class BarrierChecker:
     """Checks all barriers of a run.
 
     Attributes:
-        parties: by note.
+        parties: by user.
         znodes: the parties' znodes that exist, oldest first.
     """
 
     def __init__(self) -> None:
-        self.parties: dict[bytes, Party] = {}
+        self.parties: dict[str, Party] = {}
         self.znodes: dict[bytes, Party] = {}
         self._heard: set[tuple[int, bytes, int]] = set()
         self._groups: dict[int, list[Party]] = {}  # by zxid, until they are checked
@@ -82,8 +84,9 @@ class BarrierChecker:
         self._heard.add((event_type, path, zxid))
         if event_type == EventType.CREATED:
             znode = tree.znodes.get(path)
-            if znode is not None and znode.data in self.parties:
-                self.znodes[path] = self.parties[znode.data]
+            user = znode.acl.entries[-1].id if znode and path.count(b"/") > 1 else ""
+            if user in self.parties:
+                self.znodes[path] = self.parties[user]
         elif event_type == EventType.DELETED:
             self.znodes.pop(path, None)
         elif path in self.znodes:
@@ -103,7 +106,7 @@ class BarrierChecker:
     @safety("documentation: locks")
     def barriers_open_for_whole_groups(self, group: list[Party]) -> str | None:
         """A barrier counts exactly its number of parties at a time, and none of them twice."""
-        new = {party.note for party in group if not party.counted_zxid}
+        new = {party.user for party in group if not party.counted_zxid}
         if len(new) == len(group) == group[0].size:
             return None
         return (

@@ -140,6 +140,12 @@ class JobChecker:
         return None if work.claim.term.is_sure(self._world.now_ms) else f"{work} has no hold"
 
     @safety("documentation: jobs")
+    def closing_waits_for_the_run(self, process: ClientProcess) -> str | None:
+        """Once a program has closed its job, no run of that job is in progress in its process."""
+        running = [it for it in self.works if it.process is process and it.has_failed is None]
+        return f"{running[0]} goes on after its job was closed" if running else None
+
+    @safety("documentation: jobs")
     def no_occurrence_runs_twice(self, work: Work) -> str | None:
         """No occurrence runs twice. If the record is destroyed, at least not under one leader."""
         earlier = self._done.get(work.claim.occurrence.due_ms)

@@ -223,7 +223,7 @@ class LockProgressChecker:
             what = "has been the last of a whole group"
         else:
             return None
-        return self._overdue((party.note, what), party, what)
+        return self._overdue((party.user, what), party, what)
 
     @liveness("documentation: locks")
     def only_faults_leave_a_party_in_doubt(self, party: Party) -> str | None:

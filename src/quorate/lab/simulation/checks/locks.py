@@ -13,6 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from quorate.client import Hold
 from quorate.client.core.contender import ContenderCore
 from quorate.client.errors import ClientClosed, Unreachable
 from quorate.errors import Overloaded
@@ -27,11 +28,13 @@ _ROUNDING_US: Final = 12_000
 
 @dataclass(slots=True, eq=False)
 class Attempt:
-    """One call of a recipe.
+    """One contender that a recipe has started.
 
     Attributes:
-        note: the data of its znodes; unique in the run.
-        is_granted: the program has seen the grant.
+        note: the data of its znodes. Only the successive contenders of one call share it.
+        hold: what the program has got, if anything.
+        is_in_block: the work of its block is running.
+        is_granted: the checks have seen the grant.
         is_released: the program gave it up before it was lost.
         is_over: the program gave it up, or has seen it fail.
         session_id: the session in which it was granted.
@@ -41,6 +44,8 @@ class Attempt:
     note: bytes
     process: ClientProcess
     contender: ContenderCore
+    hold: Hold | None = None
+    is_in_block: bool = False
     is_granted: bool = False
     is_released: bool = False
     is_over: bool = False
@@ -49,7 +54,8 @@ class Attempt:
 
     def is_sure(self, now_ms: int) -> bool:
         """Whether it would act as the holder now; a paused process may resume at any time."""
-        return self.process.died_us is None and self.contender.is_sure(now_ms)
+        is_sure = self.contender.is_sure(now_ms) if self.hold is None else self.hold.is_sure
+        return self.process.died_us is None and is_sure
 
     def conflicts_with(self, other: Attempt) -> bool:
         """Whether the two count against each other."""
@@ -77,7 +83,7 @@ class LockChecker:
     """Checks all locks, semaphores and elections of a run.
 
     Attributes:
-        attempts: by note.
+        attempts: the latest one with each note.
         processes: the living ones.
         queues: the children of each recipe's path, oldest first.
         deleted: the znodes that another client was told to delete.
@@ -123,7 +129,7 @@ class LockChecker:
             return []
         if znode.data and znode.mzxid != self._written_zxid.get(parent):
             self._written_zxid[parent] = znode.mzxid
-            self.guards_refuse_late_writes(self.attempts[znode.data])
+            self.guards_refuse_late_writes(self._seen[znode.data.decode()].attempt)
         queue = []
         for wire_path in sorted(znode.children or ()):
             path = wire_path.decode()
@@ -271,10 +277,21 @@ class LockChecker:
         return None
 
     @safety("documentation: locks")
-    def faults_fail_no_waiter(self, attempt: Attempt) -> str | None:
+    def faults_fail_no_waiter(self, attempt: Attempt, error: Exception | None = None) -> str | None:
         """A contender that is willing to wait gets no error from any fault."""
-        contender = attempt.contender
+        contender, error = attempt.contender, error or attempt.contender.error
         allowed = (ClientClosed,) if contender.wait else (ClientClosed, Unreachable, Overloaded)
-        if contender.error is None or isinstance(contender.error, allowed):
+        is_allowed = error is None or isinstance(error, allowed)
+        return None if is_allowed else f"{attempt} failed: {error!r}"
+
+    @safety("documentation: locks")
+    def callers_get_a_sure_hold(self, attempt: Attempt) -> str | None:
+        """A hold is sure at the moment at which a program gets it."""
+        return None if attempt.is_sure(self._world.now_ms) else f"{attempt} begins its work"
+
+    @safety("documentation: locks")
+    def blocks_report_a_lost_hold(self, attempt: Attempt, *, is_reported: bool) -> str | None:
+        """A block raises, and an election goes on, exactly if the hold was lost during the work."""
+        if is_reported == bool(attempt.hold and attempt.hold.lost):
             return None
-        return f"{attempt} failed: {contender.error!r}"
+        return f"{attempt} was {'wrongly' if is_reported else 'not'} told of a loss"

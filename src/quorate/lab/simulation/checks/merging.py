@@ -133,6 +133,12 @@ class MergingChecker:
         return None
 
     @safety(_SOURCE)
+    def seals_return_the_final_state(self, use: Use, state: Tally) -> str | None:
+        """When a call of `seal` returns, the value is sealed, with the counts that it returns."""
+        is_final = state.shares.so_far() == self.committed().shares.so_far()
+        return None if is_final and rows.SEALED in self.stored else f"{use} was given {state}"
+
+    @safety(_SOURCE)
     def lost_updates_are_reported(self) -> str | None:
         """A replica that has ended returns exactly those updates that were not committed."""
         shares = self.committed().shares.so_far()

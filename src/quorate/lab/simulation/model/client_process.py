@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from functools import partial
 from random import Random
 from typing import Any, Final
@@ -25,13 +24,17 @@ from quorate.client.dialling import CLOSED_BY_NODE
 from quorate.client.driver import Link, Owner
 from quorate.client.engine import Engine
 from quorate.client.naming import own_note
+from quorate.errors import DidNotHappen, OutcomeUnknown
 from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
-from quorate.lab.simulation.model.event_loop import VirtualLoop
+from quorate.lab.simulation.model.event_loop import VirtualLoop, running_loop
 from quorate.lab.simulation.model.sockets import Route, Socket, Sockets
 from quorate.protocol.extensions import SocketAddress
 
 FAULTS: Final = ("kill", "crash", "close", "pause", "cut", "stall", "deafen", "pin", "lag", "reset")
 """What ``strike`` takes. docs/workloads.md describes each."""
+
+CALL_ERRORS: Final = (DidNotHappen, OutcomeUnknown)
+"""What a program must expect of any call. Any other error shows a bug, and fails the run."""
 
 EXIT_US: Final = 100_000
 """Longest time from the end of a client to the end of its process."""
@@ -65,6 +68,7 @@ class ClientProcess:
         self.died_us: int | None = None
         self.links: dict[Socket, _Link] = {}
         self.loop = VirtualLoop(self.world, route.rng)
+        self.fail = self.loop.fail
         self.engine = VirtualEngine(self, settings)
         self.engine.begin(self.loop)
         self.client, self.core = Client(self.engine), self.engine.core
@@ -91,15 +95,6 @@ class ClientProcess:
                 self.fail(error)
 
         return self.loop.create_task(run())
-
-    def fail(self, error: BaseException) -> None:
-        """End the run with this error, from outside the process, where no handler can catch it."""
-
-        def raise_it() -> None:
-            raise error
-
-        if self.died_us is None:
-            self.world.after(0, raise_it)
 
     def after(self, delay_us: int, action: Callable[[], object]) -> None:
         """Call a function later, unless the process dies first. It may use ``front`` directly."""
@@ -258,6 +253,10 @@ class VirtualEngine(Engine):
         self._process.on_enter(participant)
         super().detach(participant)
 
+    def share(self, replica: Any) -> None:
+        self._process.on_enter(replica)
+        super().share(replica)
+
     def turn(self) -> None:
         """Perform the effects of a change that was made to the core directly."""
         self._turn()
@@ -270,9 +269,7 @@ async def sleep(duration_us: int) -> None:
 
 def _is_from_a_real_client(_record: logging.LogRecord) -> bool:
     """Keep the warnings of simulated clients, which meet faults all the time, out of the log."""
-    with suppress(RuntimeError):  # no loop runs
-        return type(asyncio.get_running_loop()) is not VirtualLoop
-    return True
+    return type(running_loop()) is not VirtualLoop
 
 
 for _name in ("client", "work", "actors"):

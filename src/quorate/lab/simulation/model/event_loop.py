@@ -126,6 +126,15 @@ class VirtualLoop(asyncio.BaseEventLoop):
         """Handle an event of a socket: now, or when the process resumes."""
         self._on_event(_Handle(callback, args, None), self._late_input)
 
+    def fail(self, error: BaseException) -> None:
+        """End the run with this error, from outside the process, where no handler can catch it."""
+
+        def raise_it() -> None:
+            raise error
+
+        if not self._is_killed:
+            self._world.after(0, raise_it)
+
     def kill(self) -> None:
         """Run nothing after the current callback."""
         self._is_killed = True
@@ -187,3 +196,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
             asyncio._set_running_loop(outer)
             if task is not None:
                 asyncio._enter_task(outer, task)
+
+
+def running_loop() -> VirtualLoop | None:
+    """The loop of the simulated process whose code is running, if any."""
+    loop = asyncio._get_running_loop()
+    return loop if isinstance(loop, VirtualLoop) else None

@@ -1,6 +1,6 @@
 """The ``jobs`` workload's steps: their syntax, and how a run draws them.
 
-Settings and the faults of clients are those of ``lock_steps.py``. Each run draws its own profile
+Settings and the faults of clients are those of ``programs.py``. Each run draws its own profile
 (swarm testing), and most faults hit the job's leader. docs/workloads.md describes the verbs.
 
 Invariant: the same rng and scenario give the same steps.
@@ -8,48 +8,30 @@ Invariant: the same rng and scenario give the same steps.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final
 
 from quorate.lab.simulation.faults.draft import MS, SECOND
+from quorate.lab.simulation.model.client_process import FAULTS
 from quorate.lab.simulation.scenario import Scenario, Step
-from quorate.lab.simulation.units import parse_duration_us
-from quorate.lab.simulation.workloads import lock_steps
 from quorate.lab.simulation.workloads.lock_plan import StepPlan
-from quorate.lab.simulation.workloads.lock_steps import FAULTS, LockStep
+from quorate.lab.simulation.workloads.programs import PROCESS_STEPS
+from quorate.lab.simulation.workloads.syntax import at_least
 from quorate.lab.simulation.world import Rng
 
 JOB: Final = "/job"
 INTRUSIONS: Final = ("erase", "garble", "postdate", "depose", "forbid")
 
-_OPTIONS: Final[dict[str, tuple[str, ...]]] = {
-    "job": ("every=", "work=", "all", "skip"),
-    "leave": ("for=",),
-    "clock": ("ahead=", "behind="),
-    **dict.fromkeys(INTRUSIONS, ()),
-    "forbid": ("for=",),
-}
-
-
-def parse_step(words: Sequence[str]) -> LockStep:
-    """Parse a step."""
-    verb, *rest = words
-    if verb in ("settings", *FAULTS):
-        return lock_steps.parse_step(words)
-    if verb not in _OPTIONS:
-        known = ", ".join(("settings", *_OPTIONS, *FAULTS))
-        raise ValueError(f"unknown step {verb!r}; known: {known}")
-    path = rest.pop(0) if rest[:1] == [JOB] else ""
-    options = {}
-    for word in rest:
-        name, equals, text = word.partition("=")
-        if name + equals not in _OPTIONS[verb]:
-            known = ", ".join((JOB, *_OPTIONS[verb]))
-            raise ValueError(f"{verb} has no option {word!r}; known: {known}")
-        options[name] = parse_duration_us(text) if equals else 1
-    if options.get("every", MS) < MS:
-        raise ValueError("every must be at least 1ms")
-    return LockStep(verb, path, options)
+STEPS: Final = PROCESS_STEPS.extended(
+    {
+        "job": "JOB? every= work= all skip",
+        "leave": "JOB? for=",
+        "clock": "JOB? ahead= behind=",
+        **dict.fromkeys(INTRUSIONS, "JOB?"),
+        "forbid": "JOB? for=",
+    },
+    JOB=JOB,
+    every=at_least("1ms"),
+)
 
 
 def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:

@@ -1,85 +1,62 @@
-"""The programs of the ``locks`` workload that wait at barriers, as ``Barrier.wait`` does.
+"""The program of the ``locks`` workload that waits at a barrier.
 
 Invariant: when the faults end, every party that still waits gives up.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable
-from functools import partial
+import asyncio
 
-from quorate.client.core.participant import Stage
+from quorate.client import OPEN_ACL, AclEntry, Permission
 from quorate.client.core.parties import PartyCore
-from quorate.client.core.session import CLOSE_TIMEOUT_MS
-from quorate.errors import OutcomeUnknown
-from quorate.lab.simulation.checks.barriers import BarrierChecker, Party
-from quorate.lab.simulation.checks.lock_progress import LockProgressChecker
+from quorate.errors import DidNotHappen, OutcomeUnknown
+from quorate.lab.simulation.checks.barriers import Party
 from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.model.client_process import ClientProcess
-from quorate.lab.simulation.world import World
+from quorate.lab.simulation.model.client_process import CALL_ERRORS, ClientProcess
+from quorate.lab.simulation.workloads.lock_calls import Audience
+from quorate.lab.simulation.workloads.syntax import ParsedStep
 
 
-class Parties:
-    """All waits at barriers.
+class BarrierCall:
+    """One ``meet`` step."""
 
-    Attributes:
-        active: those of living processes that have not cleaned up yet.
-    """
+    party: Party
 
-    def __init__(
-        self,
-        world: World,
-        checker: BarrierChecker,
-        progress: LockProgressChecker,
-        counts: Counter[str],
-        report_event: Callable[[str, str], None],
-    ) -> None:
-        self.active: list[Party] = []
-        self._world, self._checker, self._progress = world, checker, progress
-        self._counts, self._report_event = counts, report_event
+    def __init__(self, process: ClientProcess, step: ParsedStep, audience: Audience) -> None:
+        self.process, self.step, self._to = process, step, audience
+        self._size = step.options.get("parties", 2)
+        self._user = f"party:{len(audience.barriers.parties)}"
 
-    def wait(self, process: ClientProcess, path: str, size: int, wait_us: int) -> None:
-        """Start a party."""
-        note = b"party %d" % len(self._checker.parties)
-        party = Party(note, process, PartyCore(path, size, note=note, wait=wait_us > 0), size)
-        self._checker.parties[note] = party
-        self.active.append(party)
-        party.core.observers.append(partial(self._on_change, party))
-        process.enter(party.core)
-        process.after(wait_us or CLOSE_TIMEOUT_MS * MS, partial(self._give_up, party))
-
-    def cancel(self, process: ClientProcess, path: str) -> None:
-        """Let a process stop waiting at a barrier."""
-        for party in self.active:
-            if party.process is process and party.core.parent == path:
-                self._give_up(party)
-
-    def forget(self, process: ClientProcess) -> None:
-        """Drop the parties of a dead process."""
-        self.active = [party for party in self.active if party.process is not process]
-
-    def _give_up(self, party: Party) -> None:
-        if not party.is_answered:
-            party.process.core.leave(party.core, self._world.now_ms)
-
-    def _on_change(self, party: Party) -> None:
-        if party.core.is_decided():
-            self._answer(party)
-        elif party.core.stage is Stage.LEAVING:
-            party.process.after(CLOSE_TIMEOUT_MS * MS, partial(self._answer, party))
-        if party.core.stage is Stage.OUT and party in self.active:
-            self.active.remove(party)
-
-    def _answer(self, party: Party) -> None:
-        if party.is_answered:
-            return
-        party.is_answered, party.failure = True, party.core.conclude()
+    async def run(self) -> None:
+        """Wait, and check what the call has said."""
+        acl = (*OPEN_ACL, AclEntry(Permission.READ, "digest", self._user))
+        barrier = self.process.client.barrier(self.step.name, self._size, acl=acl)
+        wait_us = self._to.limited(self.step.options.get("wait", 1 << 62))
+        try:
+            await barrier.wait(timeout_ms=wait_us / MS)
+        except CALL_ERRORS as error:
+            self.party.failure = error
+        except asyncio.CancelledError as error:  # a note says that the others may pass
+            kind = OutcomeUnknown if hasattr(error, "__notes__") else DidNotHappen
+            self.party.failure = kind(f"stops waiting at {barrier.path}")
+        party, to = self.party, self._to
+        party.is_answered = True
         if party.failure is None:
-            outcome = "passed_leaving" if party.core.wants_out else "passed"
+            outcome = "passed_leaving" if party.has_given_up else "passed"
         else:
             outcome = "in_doubt" if isinstance(party.failure, OutcomeUnknown) else "withdrawn"
-        self._counts[f"parties_{outcome}"] += 1
-        self._report_event(party.process.name, str(party.failure or f"passes {party.core.parent}"))
-        self._checker.parties_pass_all_or_none(party)
-        self._progress.only_faults_leave_a_party_in_doubt(party)
+        to.counts[f"parties_{outcome}"] += 1
+        to.report(self.process.name, str(party.failure or f"passes {barrier.path}"))
+        to.barriers.parties_pass_all_or_none(party)
+        to.progress.only_faults_leave_a_party_in_doubt(party)
+
+    def observe(self, core: PartyCore) -> Party:
+        """Show the checks the party that this call has started."""
+
+        def on_change() -> None:
+            self.party.has_given_up |= core.wants_out and not core.was_granted
+
+        self.party = Party(self._user, self.process, core, self._size)
+        self._to.barriers.parties[self._user] = self.party
+        core.observers.append(on_change)
+        return self.party

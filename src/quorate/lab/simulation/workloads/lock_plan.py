@@ -12,8 +12,8 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.lab.simulation.faults.draft import MS, SECOND
+from quorate.lab.simulation.model.client_process import FAULTS
 from quorate.lab.simulation.scenario import Scenario, Step
-from quorate.lab.simulation.workloads.lock_steps import FAULTS
 from quorate.lab.simulation.world import Rng
 
 LOCK: Final = "/lock"

@@ -1,101 +1,78 @@
-"""The ``locks`` workload: quorate's own client contends for locks, permits and a leadership.
+"""The ``locks`` workload: programs contend for locks, permits and a leadership, and meet.
 
-Servers and the client's core are the production code. A holder checks that it is sure, works for a
-while, and then writes without checking again, so that some writes come late. They go to an external
-store that checks fences, and with ``guarded`` also into the tree, under the hold. With ``stop`` the
-work is a block that the client knows of, and it goes on for a while after its hold has ended.
-
-``lock_steps.py`` defines the syntax of steps. No step blocks its client's next one.
-
-Invariant: when the faults end, holders release at once and every waiter must still get its turn.
+``lock_calls.py`` and ``lock_parties.py`` have the programs; this module starts and cancels them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import partial
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Final
 
-from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.effects import SessionSettings
+from quorate.client.core.participant import Participant
 from quorate.client.core.participant import Stage as ContenderStage
-from quorate.client.errors import NoNode
-from quorate.client.values import OPEN_ACL, State
 from quorate.lab.simulation.checks.barriers import BarrierChecker, Party
 from quorate.lab.simulation.checks.lock_progress import SAMPLE_US, LockProgressChecker
-from quorate.lab.simulation.checks.locks import Attempt, LockChecker
-from quorate.lab.simulation.faults.draft import MS, SECOND
-from quorate.lab.simulation.model.client_process import ClientProcess
+from quorate.lab.simulation.checks.locks import Attempt
+from quorate.lab.simulation.faults.draft import SECOND
+from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.links import LinkQuality
-from quorate.lab.simulation.model.sockets import Route
 from quorate.lab.simulation.properties import liveness
-from quorate.lab.simulation.scenario import Step
-from quorate.lab.simulation.workloads.lock_parties import Parties
+from quorate.lab.simulation.units import parse_whole
+from quorate.lab.simulation.workloads.lock_calls import Audience, LockCall
+from quorate.lab.simulation.workloads.lock_parties import BarrierCall
 from quorate.lab.simulation.workloads.lock_plan import draw_steps
-from quorate.lab.simulation.workloads.lock_steps import FAULTS, LockStep, parse_step
-from quorate.lab.simulation.workloads.node_settings import server_settings
-from quorate.lab.simulation.workloads.servers import ServerWorkload
+from quorate.lab.simulation.workloads.programs import PROCESS_STEPS, ProgramWorkload
+from quorate.lab.simulation.workloads.syntax import ParsedStep, at_least
 from quorate.lab.simulation.workloads.workload import Stage
-from quorate.service.server import CoordinationServer, ServerSettings
+from quorate.service.server import CoordinationServer
 
-WORK_US: Final = 600 * MS
-"""Longest time between a holder's check and its write."""
+_COUNT: Final = at_least("1", parse_whole)
+_STEPS: Final = PROCESS_STEPS.extended(
+    {
+        "lock": "PATH hold= stop= delay= guarded wait= permits= shared try",
+        "lead": "PATH hold= stop= delay= guarded",
+        "meet": "PATH parties= wait=",
+        "delete": "PATH place=",
+        **dict.fromkeys(("release", "cancel", "litter"), "PATH"),
+    },
+    **dict.fromkeys(("permits", "parties", "place"), _COUNT),
+)
 
-EXIT_US: Final = 100 * MS
-"""Longest time from the end of a client to the end of its process."""
 
-
-class LocksWorkload(ServerWorkload):
+class LocksWorkload(ProgramWorkload):
     """Programs that use locks, elections and barriers."""
 
     plan = staticmethod(draw_steps)
-    parse_step = staticmethod(parse_step)
+
+    @staticmethod
+    def parse_step(words: Sequence[str]) -> ParsedStep:
+        step = _STEPS(words)
+        if step.options.get("permits", 1) > 1 and step.options.keys() & {"shared", "delay"}:
+            raise ValueError("permits cannot be combined with shared or delay")
+        return step
 
     def enter(self, stage: Stage) -> None:
-        """Set up the checkers. A client's process starts with its first step."""
         super().enter(stage)
-        self._locks = LockChecker(stage.world)
         self._barriers = BarrierChecker()
         self._progress = LockProgressChecker(stage.cluster, self._locks, self._barriers)
-        self._options: dict[int, dict[str, int]] = {}  # of each client's next process
-        self._processes: dict[int, ClientProcess] = {}
-        self._active: dict[Attempt, LockStep] = {}
-        self._parties = Parties(
-            stage.world, self._barriers, self._progress, self._counts, self._report_event
+        checkers = self._locks, self._barriers, self._progress
+        self._audience = Audience(
+            *checkers, self._counts, self._report_event, self._limited, not stage.scenario.actions
         )
-
-    def _settings(self, host: Host) -> ServerSettings:  # noqa: ARG002
-        # The path of an unused lock is deleted soon.
-        return server_settings(
-            self._scenario.settings, reap_interval_ms=1_000, ttl_interval_ms=1_000
-        )
+        self._calls: dict[Any, LockCall | BarrierCall] = {}  # of living processes, by task
+        self._interrupted: dict[int, list[ParsedStep]] = {}  # by the death of a client's process
+        self._attempts: list[Attempt] = []
+        self._parties: list[Party] = []
 
     def _watch(self, host: Host, server: CoordinationServer) -> None:  # noqa: ARG002
         self._barriers.listen_to(server.service.tree, server.service.watches)
 
     def on_turn(self, host: Host, turn: Any) -> None:
-        """Show the checker a node's tree, then send the node's replies."""
-        self._locks.on_tree(host.core.service.tree)
         self._barriers.on_turn()
         super().on_turn(host, turn)
-
-    def begin(self, step: Step, done: Callable[[], None]) -> None:
-        """Start a step; a dead process skips it."""
-        parsed = parse_step(step.words)
-        if parsed.verb == "settings":
-            self._options[step.client] = parsed.options
-        if not self._processes:
-            self._sample()
-        process = self._processes.get(step.client) or self._start(step.client)
-        if parsed.verb in FAULTS:
-            self._strike(self._holder_of(parsed.path) or step.client, parsed)
-        else:
-            if parsed.verb == "cancel":
-                process = self._processes[self._holder_of(parsed.path) or step.client]
-            process.after(0, partial(self._perform, process, parsed))
-        done()
 
     def _sample(self) -> None:
         # Let healthy peer links keep order, as TCP does. A forwarded write that overtakes another
@@ -103,231 +80,106 @@ class LocksWorkload(ServerWorkload):
         if self._cluster.network.quality == LinkQuality():
             self._cluster.network.quality = LinkQuality(ordered=True)
         self._locks.sessions_outlast_their_leases()
-        self._progress.sample(self._active, self._parties.active)
+        self._forget_ended()
+        self._progress.sample(self._attempts, self._parties)
         self._world.after(SAMPLE_US, self._sample)
 
-    def _limited(self, duration_us: int) -> int:
-        """The duration, cut off at the end of the faults."""
-        return max(0, min(duration_us, self._scenario.duration_us - self._world.now_us))
+    def _forget_ended(self) -> None:
+        """Keep the attempts and parties of living processes that have not cleaned up yet."""
+
+        def is_active(process: ClientProcess, participant: Participant) -> bool:
+            return process.died_us is None and participant.stage is not ContenderStage.OUT
+
+        self._attempts = [it for it in self._attempts if is_active(it.process, it.contender)]
+        self._parties = [it for it in self._parties if is_active(it.process, it.core)]
 
     # ---- processes and their faults ------------------------------------------------------------
 
-    def _start(self, client: int, calls: tuple[LockStep, ...] = ()) -> ClientProcess:
-        options, name = self._options.get(client, {}), f"client {client}"
-        settings = SessionSettings(
-            self._endpoints(),
-            timeout_ms=options.get("timeout", 1_500 * MS) // MS,
-            request_timeout_ms=options.get("request", 30 * SECOND) // MS,
-            exactly_once=False if "unnumbered" in options else None,
-            hangup_timeout_ms=options["hangup"] // MS if "hangup" in options else None,
-        )
-        former = self._processes.get(client)
-        rng = former.route.rng if former else self._world.rng(name)
-        route = Route(f"10.1.0.{client}", rng, has_proxy="proxy" in options)
-        process = self._processes[client] = ClientProcess(name, settings, self._sockets, route)
-        self._locks.processes.append(process)
-        for call in calls:
-            process.after(0, partial(self._contend, process, call))
+    def _start(self, client: int) -> ClientProcess:
+        if not self._processes:
+            self._sample()
+        process = super()._start(client)
+        process.on_enter = self._on_enter
+        for step in self._interrupted.pop(client, ()):
+            self._dispatch(client, step)
         return process
 
-    def _holder_of(self, path: str) -> int | None:
-        holders = [
-            each.process
-            for each in self._active
-            if each.contender.parent == path and each.contender.stage is ContenderStage.HOLDING
-        ]
-        return next((client for client, each in self._processes.items() if each in holders), None)
+    def _on_enter(self, participant: Any) -> None:
+        call = self._calls[asyncio.current_task()]
+        if isinstance(call, LockCall):
+            self._attempts.append(call.observe(participant))
+        else:
+            self._parties.append(call.observe(participant))
 
-    def _strike(self, client: int, step: LockStep) -> None:
-        process, verb, now_us = self._processes[client], step.verb, self._world.now_us
-        # A paused client would notice a reset later than its node: docs/sessions.md excludes that.
-        if process.died_us is not None or (verb == "reset" and process.is_paused):
-            return
-        self._counts["client_faults"] += 1
-        self._report_event(process.name, f"fault: {verb}")
-        route, until_us = process.route, now_us + self._limited(step.options.get("for", 0))
-        if verb in ("kill", "crash"):
-            self._end(client, until_us, hangs_up=verb == "kill")
-            return
-        if verb == "close":
-            process.after(0, partial(self._close, client, until_us))
-            return
-        lag_us = step.options.get("by", 0)
-        process.disturbed_until_us = max(process.disturbed_until_us, until_us + lag_us)
-        if verb == "pause":
-            process.loop.pause(until_us)
-        elif verb == "lag":
-            route.lag_us, route.lag_until_us = lag_us, until_us
-        elif verb != "stall":
-            route.no_dial_until_us = max(route.no_dial_until_us, until_us)
-        for socket in process.open_sockets():
-            if verb == "reset":
-                socket.reset()
-            elif verb in ("cut", "stall", "deafen"):
-                socket.stall(until_us, only_replies=verb == "deafen")
-
-    def _close(self, client: int, restart_us: int) -> None:
+    def _on_exit(self, client: int, restart_us: int) -> None:
         process = self._processes[client]
+        self._interrupted[client] = [call.step for call in self._contending(process)]
+        self._calls = {task: it for task, it in self._calls.items() if it.process is not process}
+        super()._on_exit(client, restart_us)
 
-        def exit_if_closed() -> None:
-            if process.core.state is State.CLOSED:
-                self._end(client, restart_us, hangs_up=True)
-            else:
-                process.after(EXIT_US, exit_if_closed)
+    def _contending(self, process: ClientProcess) -> list[LockCall]:
+        """The calls of a process that wait or hold."""
+        calls = (call for call in self._calls.values() if call.process is process)
+        return [call for call in calls if isinstance(call, LockCall) and not call.attempt.is_over]
 
-        if not process.core.is_closing:
-            if any(each.process is process and each.contender.is_at_work for each in self._active):
-                self._counts["closings_waited"] += 1
-            process.core.close(self._world.now_ms)
-            process.after(EXIT_US, exit_if_closed)
+    def _target(self, step: ParsedStep) -> int | None:
+        for client, process in self._processes.items() if step.verb in (*FAULTS, "cancel") else ():
+            for call in self._contending(process):
+                if call.step.name == step.name and call.attempt.is_granted:
+                    return client
+        return None
 
-    def _end(self, client: int, restart_us: int, *, hangs_up: bool) -> None:
-        """End a process; its successor repeats the calls that were in progress."""
-        process = self._processes[client]
-        process.die(hangs_up=hangs_up)
-        self._locks.processes.remove(process)
-        self._parties.forget(process)
-        own = [attempt for attempt in self._active if attempt.process is process]
-        calls = tuple(self._active.pop(attempt) for attempt in own)
-
-        def restart() -> None:
-            self._start(client, calls)
-
-        self._world.at(restart_us, restart)
+    def _strike(self, process: ClientProcess, step: ParsedStep) -> None:
+        if step.verb == "close" and any(it.attempt.is_in_block for it in self._contending(process)):
+            self._counts["closings_waited"] += 1
+        super()._strike(process, step)
 
     # ---- programs ------------------------------------------------------------------------------
 
-    def _perform(self, process: ClientProcess, step: LockStep) -> None:
+    async def _perform(self, process: ClientProcess, step: ParsedStep) -> None:
         if step.verb in ("lock", "lead"):
-            self._contend(process, step)
+            # A process has one candidate, or two tasks that want a lock.
+            count = sum(call.step.name == step.name for call in self._contending(process))
+            if count < (1 if step.verb == "lead" else 2) and self._limited(1):
+                await self._run(LockCall(process, step, self._audience))
         elif step.verb == "meet":
-            wait_us = self._limited(step.options.get("wait", self._scenario.duration_us))
-            self._parties.wait(process, step.path, step.options.get("parties", 2), wait_us)
-        elif step.verb == "release":
-            self._parties.cancel(process, step.path)
-            for attempt in self._attempts_of(process, step.path):
-                self._leave(attempt)
-        elif step.verb == "cancel":
-            process.core.tick(self._world.now_ms)
-            for attempt in self._attempts_of(process, step.path):
-                if attempt.contender.worker is None:
-                    self._leave(attempt)
-                else:
+            await self._run(BarrierCall(process, step, self._audience))
+        elif step.verb in ("release", "cancel"):
+            self._cancel(process, step)
+        else:
+            with suppress(*CALL_ERRORS):
+                await self._intrude(process, step)
+
+    async def _run(self, call: LockCall | BarrierCall) -> None:
+        self._calls[task := asyncio.current_task()] = call
+        try:
+            await call.run()
+        finally:
+            self._calls.pop(task, None)
+
+    def _cancel(self, process: ClientProcess, step: ParsedStep) -> None:
+        for task, call in self._calls.items():
+            if call.process is not process or call.step.name != step.name:
+                continue
+            if isinstance(call, LockCall):
+                if call.attempt.is_over:
+                    continue
+                if step.verb == "release":
+                    call.stop_us = 0
+                elif call.attempt.is_in_block:
                     self._counts["cancels_waited"] += 1
-                    self._report_event(process.name, f"cancels its work under {step.path}")
-                    attempt.contender.retire()
-        elif step.verb == "delete":
-            queue = [each for each in self._locks.queues.get(step.path, ()) if not each.is_marker]
-            for child in queue[step.options.get("place", 1) - 1 :][:1]:
-                self._locks.deleted.add(child.path)
-                delete = requests.delete(child.path.encode(), child.path, None)
-                process.submit(delete, partial(self._count, "deleted"))
-        elif step.verb == "litter":
-            path = f"{step.path}/litter__lock__"
-            part = requests.create_part(path.encode(), b"", OPEN_ACL, sequential=True)
-            process.submit(requests.create(part, path.encode(), path), lambda _error: None)
+                    self._report_event(process.name, f"cancels its work under {step.name}")
+            task.cancel()
 
-    def _count(self, name: str, error: Exception | None) -> None:
-        self._counts[name] += error is None
-
-    def _attempts_of(self, process: ClientProcess, path: str) -> list[Attempt]:
-        return [
-            each
-            for each in self._active
-            if each.process is process and each.contender.parent == path and not each.is_over
-        ]
-
-    def _contend(self, process: ClientProcess, step: LockStep) -> None:
-        """Start an attempt. A process has one candidate, or two tasks that want a lock."""
-        count_max = 1 if step.verb == "lead" else 2
-        if len(self._attempts_of(process, step.path)) >= count_max or not self._limited(1):
+    async def _intrude(self, process: ClientProcess, step: ParsedStep) -> None:
+        if step.verb == "litter":
+            await process.client.create(f"{step.name}/litter__lock__", sequential=True)
             return
-        options, note = step.options, b"%d" % len(self._locks.attempts)
-        contender = ContenderCore(
-            step.path,
-            note=note,
-            shared="shared" in options,
-            permits=options.get("permits", 1),
-            delay_ms=options.get("delay", 0) // MS,
-            wait="try" not in options,
-        )
-        attempt = Attempt(note, process, contender)
-        self._active[attempt] = step
-        self._locks.on_enter(attempt)
-        contender.observers.append(partial(self._on_change, attempt, step))
-        process.enter(contender)
-        if "wait" in options:
-            process.after(options["wait"], partial(self._cancel, attempt))
-
-    def _on_change(self, attempt: Attempt, step: LockStep) -> None:
-        process, contender = attempt.process, attempt.contender
-        self._locks.faults_fail_no_waiter(attempt)
-        if contender.was_granted and not attempt.is_granted:
-            attempt.is_granted, attempt.session_id = True, process.core.session.id
-            contender.worker = attempt if "stop" in step.options else None
-            self._counts["grants"] += 1
-            self._report_event(process.name, f"holds {step.path} with fence {contender.fence}")
-            self._locks.on_grant(
-                attempt, self._progress.is_disturbed, are_dates_right=not self._scenario.actions
-            )
-            hold_us = self._limited(step.options.get("hold", SECOND))
-            process.after(0, partial(self._work, attempt, step))
-            process.after(hold_us, partial(self._finish, attempt))
-        has_ended = contender.stage in (ContenderStage.LEAVING, ContenderStage.OUT)
-        stop_us = self._limited(step.options.get("stop", 0))
-        if has_ended and not attempt.is_over and contender.worker is not None:
-            attempt.stopping_since_us = self._world.now_us
-            self._counts["work_overdue"] += stop_us > process.core.lease.span_ms * MS
-            process.after(stop_us, partial(self._leave, attempt))
-        if contender.lost and not attempt.is_over:
-            self._counts["lost"] += 1
-            self._report_event(process.name, f"has lost {step.path}: {contender.lost}")
-            self._progress.only_faults_end_a_hold(attempt)
-            if step.verb == "lead":  # like a cancelled task; a lock's thread runs on
-                process.after(0, partial(self._finish, attempt))
-                process.after(stop_us, partial(self._contend, process, step))
-        attempt.is_over = has_ended
-        if contender.stage is ContenderStage.OUT:
-            self._active.pop(attempt, None)
-
-    def _cancel(self, attempt: Attempt) -> None:
-        if not attempt.is_granted:
-            self._counts["cancelled"] += 1
-            self._leave(attempt)
-
-    def _finish(self, attempt: Attempt) -> None:
-        if attempt.stopping_since_us is None:
-            self._leave(attempt)
-
-    def _leave(self, attempt: Attempt) -> None:
-        is_retired = attempt.stopping_since_us is not None and not attempt.contender.lost
-        attempt.stopping_since_us = None
-        if is_retired or attempt.is_sure(self._world.now_ms):
-            attempt.is_released = True
-            self._report_event(attempt.process.name, f"releases {attempt.contender.parent}")
-        attempt.process.core.leave(attempt.contender, self._world.now_ms)
-
-    def _work(self, attempt: Attempt, step: LockStep) -> None:
-        if attempt.is_sure(self._world.now_ms):
-            self._locks.sure_holders_have_their_znode(attempt)
-            process = attempt.process
-            process.after(process.route.rng.draw(WORK_US), partial(self._write, attempt, step))
-
-    def _write(self, attempt: Attempt, step: LockStep) -> None:
-        contender = attempt.contender
-        if contender.permits == 1 and not contender.shared:
-            self._counts["fenced"] += 1
-            self._locks.on_store(attempt)
-        if "guarded" in step.options:
-            change = requests.set_data(step.path.encode(), step.path, attempt.note, None)
-            multi = requests.Multi([contender.guard(), change], first=-1)
-            multi.is_bound = True
-            attempt.process.submit(multi, self._on_guarded)
-        self._work(attempt, step)
-
-    def _on_guarded(self, error: Exception | None) -> None:
-        self._count("acknowledged", error)
-        self._counts["guard_refused"] += isinstance(error, NoNode)
+        queue = [each for each in self._locks.queues.get(step.name, ()) if not each.is_marker]
+        for child in queue[step.options.get("place", 1) - 1 :][:1]:
+            self._locks.deleted.add(child.path)
+            await process.client.delete(child.path)
+            self._counts["deleted"] += 1
 
     # ---- the end -------------------------------------------------------------------------------
 
@@ -337,10 +189,10 @@ class LocksWorkload(ServerWorkload):
         return [*paths, *(path.decode() for path in self._barriers.znodes)]
 
     def is_settled(self) -> bool:
-        """Whether all attempts have ended, their znodes are gone and the replicas are equal."""
-        if self._active or self._parties.active or self._znodes():
-            return False
-        return len({server.service.tree.digest() for server in self._cores()}) == 1
+        """Whether all calls have ended, their znodes are gone and the replicas are equal."""
+        self._forget_ended()
+        is_busy = self._calls or self._attempts or self._parties or self._znodes()
+        return not is_busy and super().is_settled()
 
     def check(self) -> None:
         self.all_queues_drain()
@@ -351,17 +203,13 @@ class LocksWorkload(ServerWorkload):
         return None if self.is_settled() else self._describe_overdue()
 
     def describe(self) -> str:
-        nodes = [
-            f"node {host.node_id}: zxid {host.core.service.tree.zxid}, {host.replica.leadership}"
-            for host in self._cluster.members()
-        ]
-        active: list[Attempt | Party] = [*self._active, *self._parties.active]
+        active: list[Attempt | Party] = [*self._attempts, *self._parties]
         attempts = [f"{each}; {each.process.core.last_failure}" for each in active]
-        return "\n".join([*nodes, *attempts, *self._znodes()])
+        return "\n".join([super().describe(), *attempts, *self._znodes()])
 
     def counters(self) -> dict[str, int]:
         return {
-            "attempts": len(self._locks.attempts),
+            "attempts": 0,
             **self._counts,
             "fence_refused": self._locks.refused,
             "strict_seconds": self._progress.strict_us // SECOND,

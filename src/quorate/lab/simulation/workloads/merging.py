@@ -1,51 +1,39 @@
-"""The ``merging`` workload: processes with quorate's own client update one merging value.
+"""The ``merging`` workload: programs update one merging value.
 
-Processes and their faults are those of the ``locks`` workload. Some reach only one node, so that
-they depend on its relay while it is cut off. docs/workloads.md describes the steps.
+Some processes reach only one node, so that they depend on its relay while it is cut off.
 
 Invariant: when the faults end, the replicas must converge; then the value is sealed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import asyncio
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from quorate.client.core.merging.replica import ReplicaCore
+from quorate.client.recipes.merging import Replica
 from quorate.lab.simulation.checks.merging import PATH, MergingChecker, Tally, Use
 from quorate.lab.simulation.faults.draft import MS, SECOND
-from quorate.lab.simulation.model.client_process import ClientProcess
+from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess, sleep
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.properties import liveness
 from quorate.lab.simulation.scenario import Scenario, Step
-from quorate.lab.simulation.units import parse_whole
-from quorate.lab.simulation.workloads import lock_steps
 from quorate.lab.simulation.workloads.lock_plan import StepPlan
-from quorate.lab.simulation.workloads.lock_steps import FAULTS, LockStep
-from quorate.lab.simulation.workloads.locks import LocksWorkload
 from quorate.lab.simulation.workloads.node_settings import server_settings
+from quorate.lab.simulation.workloads.programs import PROCESS_STEPS, ProgramWorkload
+from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.lab.simulation.world import Rng
-from quorate.merging.state import State
 from quorate.protocol import merging_rows as rows
-from quorate.protocol.merging import SEAL, Delta
 from quorate.replication.log_state import LEVEL_WITH_MERGING
 from quorate.service.server import ServerSettings
 
-_VERBS: Final = ("update", "flush", "reopen", "seal", "reach", "split")
-
-
-def parse_step(words: Sequence[str]) -> LockStep:
-    """Parse a step."""
-    verb, *rest = words
-    if verb in ("settings", *FAULTS):
-        return lock_steps.parse_step(words)
-    if verb not in _VERBS:
-        raise ValueError(f"unknown step {verb!r}; known: settings, {', '.join(_VERBS + FAULTS)}")
-    if len(rest) != (verb in ("update", "reach", "split")):
-        raise ValueError("update, reach and split take one number; the other steps take nothing")
-    return LockStep(verb, "", {"number": parse_whole(rest[0]) if rest else 0})
+STEPS: Final = PROCESS_STEPS.extended(
+    {"update": "NUMBER", "flush": "", "reopen": "", "seal": "", "reach": "NODE", "split": "NODE"},
+    NUMBER=r"[-+]?[0-9]+",
+    NODE=r"[0-9]+",
+)
 
 
 class _Plan(StepPlan):
@@ -72,11 +60,11 @@ class _Plan(StepPlan):
         return sorted(self._steps, key=lambda step: step.at_us)
 
 
-class MergingWorkload(LocksWorkload):
+class MergingWorkload(ProgramWorkload):
     """Programs that open a replica at their start."""
 
     usual_duration_us = 8 * SECOND
-    parse_step = staticmethod(parse_step)
+    parse_step = STEPS
 
     @staticmethod
     def plan(rng: Rng, scenario: Scenario) -> list[Step]:
@@ -86,7 +74,8 @@ class MergingWorkload(LocksWorkload):
     def enter(self, stage: Stage) -> None:
         super().enter(stage)
         self.checker = MergingChecker()
-        self._uses: dict[ClientProcess, Use] = {}
+        self._openings: dict[ClientProcess, asyncio.Task[None]] = {}
+        self._replicas: dict[ClientProcess, tuple[Replica[Tally], Use]] = {}
         self._reached: dict[int, int] = {}
         self._has_converged = False
 
@@ -98,74 +87,77 @@ class MergingWorkload(LocksWorkload):
         self.checker.on_tree(host.core.service.tree)
         self._sockets.on_turn(host, turn)
 
-    def begin(self, step: Step, done: Callable[[], None]) -> None:
-        """Start a step; a dead process skips it."""
-        parsed = parse_step(step.words)
-        if parsed.verb == "split":
-            nodes, size = list(self._cluster.hosts), parsed.options["number"]
-            self._cluster.partition(nodes[:size], nodes[size:]) if size else self._cluster.heal()
-            done()
-        elif parsed.verb in _VERBS:
-            process = self._processes.get(step.client) or self._start(step.client)
-            process.after(0, partial(self._act, step.client, parsed.verb, parsed.options["number"]))
-            done()
-        else:
-            super().begin(step, done)
-
-    def _sample(self) -> None:
-        """There is no deadline to check."""
-
-    def _start(self, client: int, calls: tuple[LockStep, ...] = ()) -> ClientProcess:
-        process = super()._start(client, calls)
-        process.after(0, partial(self._act, client, "reach", self._reached.get(client, 0)))
-        process.after(self._limited(1 << 62), partial(self._act, client, "reach", 0))
+    def _start(self, client: int) -> ClientProcess:
+        process = super()._start(client)
+        self._openings[process] = process.spawn(self._open, process)
+        process.after(0, partial(self._reach, client, self._reached.get(client, 0)))
+        process.after(self._limited(1 << 62), partial(self._reach, client, 0))
         return process
 
-    def _open(self, process: ClientProcess) -> Use:
-        state, uses = State(Tally, PATH), self.checker.uses
-        state.store.writer = b"%016x" % len(uses)
-        use = self._uses[process] = Use(len(uses), process, ReplicaCore(state, 100))
-        uses.append(use)
-        use.core.observers.append(partial(self._on_news, use))
-        process.engine.share(use.core)
-        return use
+    def _dispatch(self, client: int, step: ParsedStep) -> None:
+        if step.verb == "split":
+            nodes, size = list(self._cluster.hosts), int(step.name)
+            self._cluster.partition(nodes[:size], nodes[size:]) if size else self._cluster.heal()
+        elif step.verb == "reach":
+            self._processes[client].after(0, partial(self._reach, client, int(step.name)))
+        else:
+            super()._dispatch(client, step)
+
+    def _reach(self, client: int, node: int) -> None:
+        """A fault: the client can connect only to this node; with 0, to all."""
+        core, self._reached[client] = self._processes[client].core, node if self._limited(1) else 0
+        nodes = [each for each in self._endpoints() if each.host == str(self._reached[client])]
+        core.use_nodes(tuple(nodes) or self._endpoints())
+        if nodes and core.endpoint not in nodes:
+            core.reconnect("the node is out of reach")
+
+    async def _open(self, process: ClientProcess) -> None:
+        def observe(core: Any) -> None:
+            if all(use.core is not core for use in uses):
+                uses.append(use := Use(len(uses), process, core))
+                core.observers.append(partial(self._on_news, use))
+                self._replicas[process] = replica, use
+
+        replica, uses = process.client.merging(PATH, Tally), self.checker.uses
+        process.on_enter = observe
+        while True:
+            with suppress(*CALL_ERRORS):  # the cluster may not have reached the feature level yet
+                await replica.open()
+                return
+            await sleep(500 * MS)
 
     def _on_news(self, use: Use) -> None:
         self._counts["relayed"] += bool(use.core.ledger.relayed)
         self.checker.on_change(use)
 
-    def _act(self, client: int, verb: str, number: int) -> None:
-        process, now_ms = self._processes[client], self._world.now_ms
-        use = self._uses.get(process) or self._open(process)
-        if verb == "update" and use.core.ledger.state.store.refusal is None:
-            use.made.append(number)
-            use.state.total.add()
-            use.state.shares.add(use.number)
-            use.state.seen.add(number)
-            use.state.highest.offer(number)
-            use.state.last.write(number)
-            self.checker.on_change(use)
-        elif verb == "reach":
-            self._reached[client] = number if self._limited(1) else 0
-            nodes = [each for each in self._endpoints() if each.host == str(self._reached[client])]
-            process.core.use_nodes(tuple(nodes) or self._endpoints())
-            if nodes and process.core.endpoint not in nodes:
-                process.core.reconnect("the node is out of reach")
-        elif verb == "seal":
-            self._seal(use)
-        elif verb != "update":
-            use.core.observers.append(partial(_note_flush, use, use.core.flush(), len(use.made)))
-            process.front.wake(use.core, now_ms)
-            if verb == "reopen":
-                process.front.leave(use.core, now_ms)
-                self._open(process)
+    async def _perform(self, process: ClientProcess, step: ParsedStep) -> None:
+        while not self._openings[process].done():
+            await self._openings[process]
+        replica, use = self._replicas[process]
+        made = len(use.made)
+        try:
+            if step.verb == "update":
+                self._update(replica.state, use, int(step.name))
+            elif step.verb == "seal":
+                self.checker.seals_return_the_final_state(use, await replica.seal())
+            else:
+                if step.verb == "reopen":
+                    self._openings[process] = process.spawn(self._open, process)
+                await (replica.flush() if step.verb == "flush" else replica.close())
+                use.flushed = max(use.flushed, made)
+        except CALL_ERRORS:
+            if step.verb == "seal":
+                await sleep(100 * MS)
+                process.spawn(self._perform, process, step)
 
-    def _seal(self, use: Use) -> None:
-        def then(is_sealed: bool | None, _error: Exception | None) -> None:
-            if not is_sealed:
-                use.process.after(100 * MS, partial(self._seal, use))
-
-        use.process.call(use.core.exchange(SEAL, Delta()), then)
+    def _update(self, state: Tally, use: Use, number: int) -> None:
+        state.total.add()  # raises if the value is sealed
+        use.made.append(number)
+        state.shares.add(use.number)
+        state.seen.add(number)
+        state.highest.offer(number)
+        state.last.write(number)
+        self.checker.on_change(use)
 
     # ---- the end -------------------------------------------------------------------------------
 
@@ -194,7 +186,7 @@ class MergingWorkload(LocksWorkload):
         if not self._has_converged and not self._lagging():
             self._has_converged = True
             for use in self._living():
-                use.process.after(0, partial(self._seal, use))
+                use.process.spawn(self._perform, use.process, STEPS(["seal"]))
         return self._has_converged and not self._living() and super().is_settled()
 
     def check(self) -> None:
@@ -225,8 +217,3 @@ class MergingWorkload(LocksWorkload):
             "sealed": int(rows.SEALED in self.checker.stored),
             **self._counts,
         }
-
-
-def _note_flush(use: Use, number: int, made: int) -> None:
-    if use.core.has_sent(number) and use.core.loss() is None:
-        use.flushed = max(use.flushed, made)
