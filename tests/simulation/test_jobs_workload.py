@@ -44,7 +44,7 @@ def test_random_runs_pass(seed):
 
 @pytest.mark.parametrize(
     ("step", "message"),
-    [("lock /l", "unknown step"), ("job /other", "no option"), ("job every=0s", "at least 1ms")],
+    [("lock /l", "unknown step"), ("job /other", "is no JOB"), ("job every=0s", "at least 1ms")],
 )
 def test_a_wrong_step_is_refused(step, message):
     """The error says what is allowed."""

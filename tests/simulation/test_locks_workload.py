@@ -106,7 +106,7 @@ CASES = {
     ),
     "guards-with-the-parent": (
         "guards refuse late writes",
-        f"{QUEUE} guarded; 1 1s release /l; 1 1.5s lock /l; 1 2s delete /l",
+        f"{QUEUE} guarded; 1 1s release /l; 1 1.5s lock /l; 2 2s deafen for=1s; 1 2s delete /l",
     ),
     "skips-the-lock-delay": (WITHHELD, f"{DELAYED}; 1 1s kill for=9s"),
     "holds-without-a-delay-marker": (WITHHELD, f"{DELAYED}; 1 1s kill for=9s"),
@@ -364,9 +364,9 @@ def test_the_scenario_on_the_page_does_what_it_says():
     ("step", "message"),
     [
         ("grab /l", "unknown step 'grab'"),
-        ("lock", "takes a path"),
-        ("lock /a/b", "takes a path"),
-        ("lock /l hold", "known: hold="),
+        ("lock", "write lock PATH"),
+        ("lock /a/b", "directly below the root"),
+        ("lock /l hold", "no option .*hold="),
         ("lock /l hold=soon", "not a duration"),
         ("lock /l permits=0", "at least 1"),
         ("lock /l permits=2 shared", "cannot be combined"),

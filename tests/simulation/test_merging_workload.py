@@ -38,7 +38,7 @@ def test_random_runs_pass(seed):
     assert figures["updates"] > figures["sealed"] == 1
 
 
-@pytest.mark.parametrize(("step", "message"), [("lock /l", "unknown step"), ("update", "number")])
+@pytest.mark.parametrize(("step", "message"), [("lock /l", "unknown step"), ("update", "NUMBER")])
 def test_a_wrong_step_is_refused(step, message):
     """The error says what is allowed."""
     with pytest.raises(BadInput, match=message):

@@ -122,7 +122,7 @@ class Participant(ABC):
         self.fence = 0
         self.was_granted = self.wants_out = False
         self.error: QuorateError | None = None
-        self.observers: list[Callable[[], None]] = []
+        self.observers: list[Callable[[], object]] = []
         self._label, self._root, self._note, self._acl = label, root, note, acl
         self._prefix = ""  # of the name of a znode that may exist
         self._name = ""  # the whole name, once known

@@ -54,7 +54,7 @@ class Attempt:
 
     def is_sure(self, now_ms: int) -> bool:
         """Whether it would act as the holder now; a paused process may resume at any time."""
-        is_sure = self.contender.is_sure(now_ms) if self.hold is None else self.hold.is_sure
+        is_sure = self.contender.is_sure(now_ms) or (self.hold is not None and self.hold.is_sure)
         return self.process.died_us is None and is_sure
 
     def conflicts_with(self, other: Attempt) -> bool:

@@ -13,6 +13,7 @@ from typing import Final
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import FAULTS
 from quorate.lab.simulation.scenario import Scenario, Step
+from quorate.lab.simulation.units import parse_duration_us
 from quorate.lab.simulation.workloads.lock_plan import StepPlan
 from quorate.lab.simulation.workloads.programs import PROCESS_STEPS
 from quorate.lab.simulation.workloads.syntax import at_least
@@ -30,6 +31,7 @@ STEPS: Final = PROCESS_STEPS.extended(
         "forbid": "JOB? for=",
     },
     JOB=JOB,
+    **dict.fromkeys(("ahead", "behind"), parse_duration_us),
     every=at_least("1ms"),
 )
 

@@ -165,7 +165,7 @@ class LockCall:
     # ---- what only the checks see --------------------------------------------------------------
 
     def observe(self, contender: ContenderCore) -> Attempt:
-        """Check a contender of this call after each change, even before the program learns of it."""
+        """Check a contender of this call after each change, before the program learns of it."""
         self._counts["attempts"] += 1
         self.attempt = Attempt(self._note, self.process, contender)
         self._locks.on_enter(self.attempt)

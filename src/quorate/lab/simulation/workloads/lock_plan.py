@@ -19,6 +19,7 @@ from quorate.lab.simulation.world import Rng
 LOCK: Final = "/lock"
 ELECTION: Final = "/election"
 SEMAPHORE: Final = "/semaphore"
+GUARDED: Final = "/guarded"
 BARRIER: Final = "/barrier"
 
 
@@ -76,6 +77,8 @@ class _Plan(StepPlan):
             self._steps = [self._slow_to_stop(step) for step in self._steps]
             for at_us in self._times(rng.pick((SECOND, 3 * SECOND))):
                 self._shutdown(at_us, self._client())
+        for at_us in self._times(5 * SECOND) if self._guarded_share else ():
+            self._unnoticed_deposal(at_us, self._client())
         return sorted(self._steps, key=lambda step: step.at_us)
 
     def _times(self, gap_us: int) -> list[int]:
@@ -172,6 +175,12 @@ class _Plan(StepPlan):
         self._add(at_us, client, self._lock(path))
         if rng.chance(0.7):
             self._add(at_us + rng.draw(20 * MS), client, "reset")
+
+    def _unnoticed_deposal(self, at_us: int, client: int) -> None:
+        """Delete the znode of a holder that hears nothing, so that only guards stop its writes."""
+        self._add(at_us, client, f"lock {GUARDED} hold=1s guarded")
+        self._add(at_us + 100 * MS, client, "deafen for=700ms")
+        self._add(at_us + 100 * MS, self._client(), f"delete {GUARDED}")
 
     def _intrusion(self, at_us: int, client: int) -> None:
         """Delete a contender's znode, or create one that only looks like a contender's."""

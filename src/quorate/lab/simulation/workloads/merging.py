@@ -145,6 +145,7 @@ class MergingWorkload(ProgramWorkload):
                     self._openings[process] = process.spawn(self._open, process)
                 await (replica.flush() if step.verb == "flush" else replica.close())
                 use.flushed = max(use.flushed, made)
+                self.checker.flushed_updates_are_committed()
         except CALL_ERRORS:
             if step.verb == "seal":
                 await sleep(100 * MS)

@@ -7,6 +7,7 @@ Invariant: the same rng and scenario give the same steps.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any, Final
@@ -14,7 +15,6 @@ from typing import Any, Final
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.units import parse_duration_us, parse_whole
-from quorate.lab.simulation.workloads.lock_steps import PATH
 from quorate.lab.simulation.world import Rng
 
 FAULTS: Final = ("kill", "pause", "deafen")
@@ -51,7 +51,7 @@ def parse_step(words: Sequence[str]) -> tuple[str, list[Any]]:
 
 
 def _argument(name: str, text: str) -> str | int:
-    if name == "PATH" and not PATH.fullmatch(text):
+    if name == "PATH" and not re.fullmatch(r"/(?!zookeeper$)[A-Za-z0-9_-]+", text):
         raise ValueError("PATH must be directly below the root, such as /stock")
     if name in CHOICES and text not in CHOICES[name]:
         raise ValueError(f"{name} must be one of {', '.join(CHOICES[name])}")

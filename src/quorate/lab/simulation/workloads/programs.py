@@ -31,7 +31,7 @@ PROCESS_STEPS: Final = Syntax(
         **dict.fromkeys(FAULTS, "PATH? for="),
         "lag": "PATH? for= by=",
     },
-    PATH=r"/(?!zookeeper$)[A-Za-z0-9_-]+",
+    PATH=r"/(?!zookeeper$)[A-Za-z0-9_-]+  # directly below the root, such as /lock",
     timeout=at_least("1ms"),
     request=at_least("1ms"),
 )

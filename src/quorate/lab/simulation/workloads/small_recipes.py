@@ -87,7 +87,7 @@ class SmallRecipes:
     async def _inherit(self, process: ClientProcess, user: str) -> None:
         with suppress(*CALL_ERRORS):
             child = await process.client.create(f"{FOLDER}/c", sequential=True, acl=PARENT_ACL)
-            acl = await process.client.get_acl(child.path)
+            acl = await process.client.get_acl(child)
             self.children_inherit_the_current_acl(acl.entries[-1].id, user)
 
     def outdated(self, tree: Tree) -> Iterator[str]:

@@ -37,6 +37,7 @@ class Syntax:
     Args:
         usages: by verb.
         parts: the pattern of each kind of word, and the parser of each option that has its own.
+            An error shows a pattern's comment, if it has one, in place of the pattern.
     """
 
     def __init__(self, usages: Mapping[str, str], **parts: str | Callable[[str], int]) -> None:
@@ -55,7 +56,7 @@ class Syntax:
         for word in rest:
             name, equals, text = word.partition("=")
             if name + equals in usage and name.islower():
-                parse = self._parts.get(name, parse_duration_us)
+                parse = self._parts.get(name) or at_least("0s")
                 options[name] = parse(text) if equals and callable(parse) else 1
             else:
                 names.append(word)
@@ -67,8 +68,9 @@ class Syntax:
         if any(kind[-1] not in "?." for kind in kinds[len(names) :]):
             raise ValueError(advice)
         for name, kind in zip(names, (kind.rstrip("?.") for kind in kinds), strict=False):
-            if not re.fullmatch(str(self._parts[kind]), name):
-                raise ValueError(f"{name!r} is no {kind} ({self._parts[kind]}); {advice}")
+            pattern, _, meaning = str(self._parts[kind]).partition("  # ")
+            if not re.fullmatch(pattern, name):
+                raise ValueError(f"{name!r} is no {kind} ({meaning or pattern}); {advice}")
         return ParsedStep(verb, tuple(names), options)
 
 
