@@ -157,5 +157,7 @@ def test_ch_7_no_cached_read_is_stale_in_random_runs(seed):
 @pytest.mark.parametrize("step", ["lock /a", "get wait=1s", "set soon"])
 def test_a_wrong_step_is_refused(step):
     """The error says what is allowed."""
-    with pytest.raises(ValueError, match=r"known: .*get, reopen, set, delete|no option .*; write [gs]et"):
+    with pytest.raises(
+        ValueError, match=r"known: .*get, reopen, set, delete|no option .*; write [gs]et"
+    ):
         STEPS(step.split())

@@ -24,7 +24,7 @@ _WORKLOADS: dict[str, tuple[str, str]] = {
     "jobs": ("jobs:JobsWorkload", "coordination servers and quorate's client: a periodic job"),
     "caches": (
         "caches:CachesWorkload",
-        "coordination servers and quorate's client: a cached znode",
+        "coordination servers and quorate's client: a cache, a counter, settings and members",
     ),
     "objects": (
         "objects:ObjectsWorkload",

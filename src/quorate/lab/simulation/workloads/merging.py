@@ -114,17 +114,18 @@ class MergingWorkload(ProgramWorkload):
     async def _open(self, process: ClientProcess) -> None:
         def observe(core: Any) -> None:
             if all(use.core is not core for use in uses):
-                uses.append(use := Use(len(uses), process, core))
+                use = Use(number, process, core)
+                uses[number : number + 1] = [use]  # in place of an attempt that was refused
                 core.observers.append(partial(self._on_news, use))
                 self._replicas[process] = replica, use
 
         replica, uses = process.client.merging(PATH, Tally), self.checker.uses
-        process.on_enter = observe
+        number, process.on_enter = len(uses), observe
         while True:
-            with suppress(*CALL_ERRORS):  # the cluster may not have reached the feature level yet
+            with suppress(*CALL_ERRORS):  # a simulated node serves before the feature level rises
                 await replica.open()
                 return
-            await sleep(500 * MS)
+            await sleep(200 * MS)
 
     def _on_news(self, use: Use) -> None:
         self._counts["relayed"] += bool(use.core.ledger.relayed)
