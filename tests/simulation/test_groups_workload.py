@@ -14,7 +14,7 @@ from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.timeline import Timeline
 from quorate.lab.simulation.workloads.catalogue import workload_named
-from quorate.lab.simulation.workloads.groups.programs import Program
+from quorate.lab.simulation.workloads.groups.namespace import Namespace
 from support.seeded_runs import must_break, run_seed, scripted
 
 OPTIONS = ScenarioOptions(workload="groups", duration_us=3_000_000)
@@ -142,9 +142,9 @@ def test_a_listing_that_repeats_its_children_fails_the_run():
 
     def repeat_children(patches):
         def check(self, parent, names):
-            original(self, parent, names * 2)
+            return original(self, parent, names * 2)
 
-        original = patches.put(Program, "check_listing", check)
+        original = patches.put(Namespace, "check_listing", check)
 
     drawn = draw_scenario(1, replace(OPTIONS, workload="moves"), workload_named)
     must_break("listings give each child once", repeat_children, drawn)

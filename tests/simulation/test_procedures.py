@@ -11,7 +11,7 @@ from quorate.client.core.routing import commit, messages
 from quorate.client.core.routing.supervisor import Supervisor
 from quorate.client.errors import BadVersion, Conflict, NoAuth, NoNode
 from quorate.client.values import OPEN_ACL, READ_ACL
-from quorate.errors import OutcomeUnknown, UsageError
+from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.sockets import Route
 from quorate.lab.simulation.run import Run
@@ -60,7 +60,14 @@ class Groups:
     def start(self, request, client=None):
         """Returns a list that gets the value or the error."""
         client, outcome = client or self.client, []
-        client.after(0, lambda: client.call(request, lambda v, e: outcome.append(e or v)))
+
+        async def call():
+            try:
+                outcome.append(await client.engine.call(request))
+            except QuorateError as error:
+                outcome.append(error)
+
+        client.spawn(call)
         return outcome
 
     def until(self, condition):
@@ -93,7 +100,9 @@ class Groups:
 
 @pytest.fixture
 def groups():
-    return Groups()
+    groups = Groups()
+    yield groups
+    groups.run.world.close()
 
 
 def create(path):
@@ -282,6 +291,6 @@ def test_closing_forgets_what_was_committed(groups):
     """Without waiting for the delay, or for a supervisor."""
     groups.call(guarded("/g1", put("/g2")))
     closed_ms = groups.run.world.now_ms
-    groups.client.after(0, lambda: groups.client.front.close(closed_ms))
+    groups.client.spawn(groups.client.client.close)
     groups.until(groups.is_clean)
     assert groups.run.world.now_ms - closed_ms < commit.FORGET_AFTER_MS

@@ -4,7 +4,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.client.core.watching import WatchInbox
 from quorate.client.values import EventKind
 from quorate.lab.simulation.checks import groups
 from quorate.lab.simulation.checks.group_history import ABSENT, Change, Ledger
@@ -102,7 +101,7 @@ def test_a_watch_owes_each_change_once_unless_it_has_said_missed():
     """Neither silence nor a repetition passes."""
     story = Story()
     process = SimpleNamespace(name="client 1", died_us=None)
-    watcher = Watcher(process, WatchInbox(b"/", 0, recursive=True), story.ledger.now())
+    watcher = Watcher(process, "/", recursive=True, owed_from=story.ledger.now())
     (change,) = story.write("/a").changes
     with pytest.raises(Violation, match="watches miss nothing in silence"):
         story.checker.watches_miss_nothing_in_silence(watcher)

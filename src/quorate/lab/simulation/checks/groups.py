@@ -12,7 +12,6 @@ from quorate.checking.explain import explain
 from quorate.checking.linearizability import check
 from quorate.checking.models.transactions import MultiRegister
 from quorate.checking.verdict import Answer, Budget, Verdict
-from quorate.client.core.watching import WatchInbox
 from quorate.client.values import EventKind, Znode
 from quorate.lab.simulation.checks.group_history import ABSENT, Call, Change, Ledger
 from quorate.lab.simulation.model.client_process import ClientProcess
@@ -39,18 +38,20 @@ class Watcher:
 
     Attributes:
         owed_from: the position after which it must report every change; moved by ``MISSED``.
+            None once the watch has ended.
     """
 
     process: ClientProcess
-    inbox: WatchInbox
+    path: str
+    recursive: bool
     owed_from: int | None = None
     events: set[tuple[EventKind, str, int]] = field(default_factory=set)
 
     def event_for(self, change: Change) -> tuple[EventKind, str, int] | None:
         """What it must report of a change, if anything."""
-        top, parent = self.inbox.wire_path.decode(), change.path.rpartition("/")[0]
-        if self.inbox.recursive or change.path == top:
-            is_below = is_within(change.path.encode(), self.inbox.wire_path)
+        top, parent = self.path, change.path.rpartition("/")[0]
+        if self.recursive or change.path == top:
+            is_below = is_within(change.path.encode(), top.encode())
             return (change.kind, change.path, change.zxid) if is_below else None
         is_listed = parent == top and change.kind is not EventKind.CHANGED
         return (EventKind.CHILDREN, top, change.zxid) if is_listed else None
@@ -90,7 +91,7 @@ class GroupChecker:
 
     def unreported(self, watcher: Watcher) -> list[Change]:
         """The changes that a watch still has to report."""
-        if watcher.owed_from is None or watcher.inbox.is_over or watcher.process.died_us:
+        if watcher.owed_from is None or watcher.process.died_us:
             return []
         return [
             change

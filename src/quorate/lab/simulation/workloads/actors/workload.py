@@ -101,7 +101,7 @@ class ActorsInGroupsWorkload(GroupsWorkload):
 
     def _set_up(self, program: Program) -> None:
         """The workers create and spread what they need."""
-        self._clients[0].close(program)
+        program.process.strike("close", 0)
 
     def _on_settled(self, subject: str, result: str) -> None:  # noqa: ARG002
         self._counts[f"supervisor_{result}"] += 1

@@ -10,40 +10,39 @@ It has the faults and the settings of the ``groups`` workload. Only ``move`` blo
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.participant import Participant, Stage
-from quorate.client.core.parties import MemberCore, PartyCore
 from quorate.client.errors import ClientClosed
-from quorate.client.values import OPEN_ACL
 from quorate.lab.simulation.checks.locks import Attempt, LockChecker
-from quorate.lab.simulation.faults.draft import SECOND
-from quorate.lab.simulation.model.client_process import ClientProcess
+from quorate.lab.simulation.faults.draft import MS, SECOND
+from quorate.lab.simulation.model.client_process import ClientProcess, sleep
 from quorate.lab.simulation.model.sockets import Socket
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.units import parse_duration_us
 from quorate.lab.simulation.workloads.groups import steps
 from quorate.lab.simulation.workloads.groups.processes import opcodes_in
-from quorate.lab.simulation.workloads.groups.programs import Program
+from quorate.lab.simulation.workloads.groups.programs import CALL_ERRORS, Program
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
+from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage as Scene
 from quorate.lab.simulation.world import Rng
 from quorate.protocol.zookeeper import OpCode
 from quorate.tree.sessions import STAGED
 
 TOP: Final = "/d1"
-_MAKERS: Final[dict[str, Callable[[], Participant]]] = {
-    "lock": partial(ContenderCore, f"{TOP}/lock"),
-    "shared": partial(ContenderCore, f"{TOP}/lock", shared=True),
-    "permit": partial(ContenderCore, f"{TOP}/permits", permits=2),
-    "member": partial(MemberCore, f"{TOP}/members", "member-"),
-    "meet": partial(PartyCore, f"{TOP}/barrier", 2),
-}
+_RECIPES: Final = ("lock", "shared", "permit", "member", "meet")
+
+parse_step: Final = steps.SETTINGS_AND_FAULTS.extended(
+    {"use": "RECIPE SPAN", "register": "", "move": "NUMBER SPAN?"},
+    RECIPE="|".join(_RECIPES),
+    SPAN=r"[0-9]{1,12}(us|(\.[0-9]{1,3}0{0,3})?ms|(\.[0-9]{1,6})?[shd])",
+)
 
 
 def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
@@ -54,7 +53,7 @@ def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
         entry, timeout = rng.between(1, scenario.groups), rng.pick(("1500ms", "3s"))
         drawn.append((0, client, f"settings entry={entry} timeout={timeout}"))
         for _ in range(end_us * 2 // SECOND):
-            verb = rng.pick((*_MAKERS, "lock", "lock", "lock"))
+            verb = rng.pick((*_RECIPES, "lock", "lock", "lock"))
             text = f"use {verb} {rng.draw(rng.pick((50, 600, 2_500)))}ms"
             drawn.append((rng.draw(end_us), client, "register" if rng.chance(0.1) else text))
             if is_rough and rng.chance(0.15):
@@ -71,22 +70,8 @@ def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
     return [Step(at_us, client, tuple(text.split())) for at_us, client, text in drawn]
 
 
-def parse_step(words: Sequence[str]) -> steps.GroupStep:
-    """Parse a step."""
-    match words:
-        case ["use", kind, span] if kind in _MAKERS:
-            return steps.GroupStep("use", (kind,), {"for": parse_duration_us(span)})
-        case ["register"]:
-            return steps.GroupStep("register", (), {})
-        case ["move", group, *stall] if group.isdigit() and len(stall) < 2:
-            return steps.GroupStep("move", (group,), {"for": sum(map(parse_duration_us, stall))})
-        case [verb, *_] if verb in ("settings", *steps.FAULTS):
-            return steps.parse_step(words)
-    raise ValueError(f"write use {'|'.join(_MAKERS)} SPAN, register, move GROUP [STALL] or a fault")
-
-
 class MovingLocksWorkload(GroupsWorkload):
-    """See the module."""
+    """Programs that use recipes in a subtree, while one client moves it from group to group."""
 
     usual_duration_us = 4 * SECOND
     plan = staticmethod(draw_steps)
@@ -105,42 +90,48 @@ class MovingLocksWorkload(GroupsWorkload):
         if self._early is not None or parsed.verb not in ("use", "register", "move"):
             super().begin(step, done)
         elif parsed.verb == "move":
-            self._stall_us = parsed.options["for"]
-            super().begin(step._replace(words=("place", TOP[1:], *parsed.names)), done)
+            self._stall_us = sum(map(parse_duration_us, parsed.names[1:]))
+            super().begin(step._replace(words=("place", TOP[1:], parsed.name)), done)
         else:
             self._clients[step.client].when_alive(partial(self._start, parsed))
             done()
 
-    def _start(self, step: steps.GroupStep, program: Program) -> None:
+    def _start(self, step: ParsedStep, program: Program) -> None:
         process = program.process
+        process.on_enter = partial(self._on_enter, process)
         if step.verb == "register":
-            process.after(0, partial(self._register, process))
+            process.spawn(self._register, process)
         elif self._world.now_us < self._scenario.duration_us:
-            participant = _MAKERS[step.names[0]]()
-            attempt = Attempt(b"", process, participant)  # type: ignore[arg-type]
-            leave = partial(self._leave, process, participant)
-            participant.observers.append(partial(self._on_change, attempt, step, leave))
-            self._active[participant] = process, ""
-            process.after(0, partial(process.enter, participant))
-            if not isinstance(participant, ContenderCore):
-                process.after(step.options["for"], leave)
+            process.spawn(self._use, process, step.name, parse_duration_us(step.names[1]))
 
-    def _leave(self, process: ClientProcess, participant: Participant) -> None:
-        process.front.leave(participant, self._world.now_ms)
+    async def _register(self, process: ClientProcess) -> None:
+        with suppress(*CALL_ERRORS):
+            path = await process.client.create(f"{TOP}/service-", ephemeral=True, sequential=True)
+            assert process.router is not None
+            self._registered.append((process, path.encode(), process.router.shards.version))
 
-    def _register(self, process: ClientProcess) -> None:
-        def note(created: Any, error: Exception | None) -> None:
-            if error is None and process.router is not None:
-                version = process.router.shards.version
-                self._registered.append((process, created[0].encode(), version))
+    async def _use(self, process: ClientProcess, recipe: str, span_us: int) -> None:
+        client, world = process.client, self._world
+        with suppress(*CALL_ERRORS):  # `_on_change` judges them
+            if recipe == "meet":
+                await client.barrier(f"{TOP}/barrier", 2).wait(timeout_ms=span_us // MS)
+            elif recipe == "member":
+                end_us = world.now_us + span_us
+                async with client.members(f"{TOP}/members").join(timeout_ms=span_us // MS):
+                    await sleep(end_us - world.now_us)
+            else:
+                lock = client.lock(f"{TOP}/lock", shared=recipe == "shared")
+                async with client.semaphore(f"{TOP}/permits", 2) if recipe == "permit" else lock:
+                    await sleep(min(span_us, self._scenario.duration_us - world.now_us))
 
-        path = f"{TOP}/service-"
-        part = requests.create_part(path.encode(), b"", OPEN_ACL, ephemeral=True, sequential=True)
-        process.call(requests.create(part, path.encode(), path), note)
+    # ---- watching the run ----------------------------------------------------------------------
 
-    def _on_change(
-        self, attempt: Attempt, step: steps.GroupStep, leave: Callable[[], None]
-    ) -> None:
+    def _on_enter(self, process: ClientProcess, participant: Participant) -> None:
+        attempt = Attempt(b"", process, participant)  # type: ignore[arg-type]
+        participant.observers.append(partial(self._on_change, attempt))
+        self._active[participant] = process, ""
+
+    def _on_change(self, attempt: Attempt) -> None:
         process, hold = attempt.process, attempt.contender
         if isinstance(hold, ContenderCore):
             self._locks.faults_fail_no_waiter(attempt)
@@ -152,14 +143,10 @@ class MovingLocksWorkload(GroupsWorkload):
                 self._granted[attempt] = process.router.shards.version
                 self._counts["grants"] += 1
                 self._report_event(process.name, f"holds {hold.parent} with fence {hold.fence}")
-                left_us = max(self._scenario.duration_us - self._world.now_us, 0)
-                process.after(min(step.options["for"], left_us), leave)
             if hold.lost and not process.front.is_closing:
                 self.moves_alone_disturb_nobody(f"{attempt} was lost: {hold.lost}")
         if hold.error is not None and not isinstance(hold.error, ClientClosed):
             self.moves_alone_disturb_nobody(f"{attempt} failed: {hold.error}")
-
-    # ---- watching the run ----------------------------------------------------------------------
 
     def _sample(self) -> None:
         super()._sample()

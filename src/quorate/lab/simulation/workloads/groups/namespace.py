@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.routing.mover import SLICE_BYTES
-from quorate.lab.simulation.checks.group_history import Call, Ledger
+from quorate.lab.simulation.checks.group_history import ABSENT, PRESENT, Call, Ledger, presence
 from quorate.lab.simulation.checks.groups import GroupChecker, Watcher
 from quorate.lab.simulation.model.cluster import VirtualCluster
 from quorate.lab.simulation.model.sockets import CLIENT_PORT, Sockets
@@ -88,6 +88,13 @@ class Namespace:
         """The group that owns a path throughout the run; None if it may be handed over."""
         is_fixed = path.startswith(SPREAD_PATHS) and not self.has_moves
         return self._first_shards.owner_of(path.encode()) if is_fixed else None
+
+    def check_listing(self, parent: str, names: list[str]) -> dict[str, str]:
+        """Check a listing, and return it as reads: whether each possible child exists."""
+        children = self.children_of(parent).items()
+        lasting = [name for name, path in children if path in self.first_data]
+        self.checker.listings_give_each_child_once(parent, names, lasting)
+        return {presence(path): PRESENT if name in names else ABSENT for name, path in children}
 
     def check_sum(self, call: Call) -> int:
         """Check a call that has read all accounts, and return their sum."""

@@ -10,7 +10,7 @@ from typing import Final
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.routing.supervisor import Supervisor
 from quorate.client.values import State
-from quorate.lab.simulation.faults.draft import MS, SECOND
+from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.sockets import Route, Socket
@@ -19,9 +19,10 @@ from quorate.lab.simulation.workloads.groups.programs import Program
 from quorate.lab.simulation.workloads.groups.steps import (
     ALL_POINTS,
     NODE_FAULTS,
-    GroupStep,
     group_among,
 )
+from quorate.lab.simulation.workloads.programs import session_settings
+from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.protocol.groups import SUPERVISOR_SCHEME
 from quorate.protocol.zookeeper import REQUEST_HEADER, OpCode
 from quorate.protocol.zookeeper_client import ONCE_HEADER
@@ -43,7 +44,7 @@ _AFTER: Final = {
 }
 
 
-class Client:
+class ClientMachine:
     """A client machine, whose process is restarted when it dies.
 
     Attributes:
@@ -65,9 +66,9 @@ class Client:
         return "patience" in self.options
 
     def retire(self) -> None:
-        """Close its client, at the end of the run."""
+        """Close its client, which has no more steps."""
         if self.program is not None and not self.program.process.front.is_closing:
-            self.program.process.after(0, partial(self.close, self.program))
+            self.program.process.strike("close", 0)
 
     def when_alive(self, action: Callable[[Program], None]) -> None:
         """Call ``action`` as soon as there is a process."""
@@ -76,24 +77,21 @@ class Client:
             return
         if self.program is None or self.program.process.died_us is not None:
             self.program = self._start()
+            self.program.process.on_exit = partial(self._on_exit, self.program)
         action(self.program)
 
     def _start(self) -> Program:
         options, space = self.options, self._space
-        settings = SessionSettings(
-            space.endpoints[group_among(options.get("entry", 1), space.groups)],
-            timeout_ms=options.get("timeout", 1_500 * MS) // MS,
-            request_timeout_ms=options.get("request", 30 * SECOND) // MS,
-            hangup_timeout_ms=options["hangup"] // MS if "hangup" in options else None,
-        )
+        entry = group_among(options.get("entry", 1), space.groups)
+        settings = session_settings(space.endpoints[entry], options)
         route = Route(f"10.1.0.{self._number}", self._rng)
         name = f"client {self._number}" if self._number else "the first client"
         process = ClientProcess(name, settings, space.sockets, route)
         return Program(process, space, options.get("patience", 0))
 
-    def arm(self, step: GroupStep, program: Program) -> None:
+    def arm(self, step: ParsedStep, program: Program) -> None:
         """Let a fault strike this process after a time, or at a point of its next commit."""
-        process, strike = program.process, partial(self._strike, step, program)
+        process, strike = program.process, partial(self._strike, step, program.process)
         if "when" not in step.options:
             self._world.after(step.options.get("in", 0), partial(strike, 0))
             return
@@ -119,7 +117,7 @@ class Client:
 
         def write(*cells: str) -> None:
             if cells:
-                step = GroupStep("set", cells[:1], {})
+                step = ParsedStep("set", cells[:1], {})
                 Program(process, self._space).begin(step, lambda _answer: write(*cells[1:]))
 
         def send(socket: Socket, data: bytes) -> None:
@@ -134,8 +132,8 @@ class Client:
 
         process.write = send
 
-    def _strike(self, step: GroupStep, program: Program, group: int) -> None:
-        process, verb, now_us = program.process, step.verb, self._world.now_us
+    def _strike(self, step: ParsedStep, process: ClientProcess, group: int) -> None:
+        verb, now_us = step.verb, self._world.now_us
         if process.died_us is not None or now_us >= self._faults_end_us:
             return
         self.was_struck = True
@@ -145,22 +143,13 @@ class Client:
         if verb in NODE_FAULTS:
             group = step.options.get("group", group or self._rng.between(1, self._space.groups))
             self._strike_group(verb, group_among(group, self._space.groups), process, until_us)
-        elif verb in ("kill", "crash"):
-            self._end(program, until_us, hangs_up=verb == "kill")
-        elif verb == "close":
-            process.after(0, partial(self.close, program, until_us))
         elif verb == "reset":
-            # Not within the process's turn. A paused client would notice it later than its node.
-            process.after(0, lambda: self._world.after(0, partial(_reset, process)))
+            # Between two turns of the process, and after any pause. It may dial again at once.
+            process.loop.call_soon(self._world.after, 0, partial(process.strike, verb, now_us))
         else:
-            if verb == "pause":
-                process.loop.pause(until_us)
-            else:
-                process.route.no_dial_until_us = max(process.route.no_dial_until_us, until_us)
-            # A pause within a turn also holds back what that turn has yet to send.
-            if verb != "pause" or "when" in step.options:
-                for socket in process.open_sockets():
-                    socket.stall(until_us, only_replies=verb == "deafen")
+            process.strike(verb, until_us)
+            if verb == "pause" and "when" in step.options:
+                process.strike("stall", until_us)  # holds back what this turn has yet to send
 
     def _strike_group(self, verb: str, group: int, process: ClientProcess, until_us: int) -> None:
         cluster, world = self._space.clusters[group - 1], self._world
@@ -177,24 +166,9 @@ class Client:
                     cluster.clog(sender, receiver)
                     world.at(until_us, partial(cluster.unclog, sender, receiver))
 
-    def close(self, program: Program, back_us: int = 0) -> None:
-        """Close the client, and exit when that is done."""
-        process = program.process
-        process.front.close(self._world.now_ms)
-        if process.front.state is State.CLOSED:
-            self._end(program, back_us, hangs_up=True)
-        else:
-            process.after(SAMPLE_US, partial(self.close, program, back_us))
-
-    def _end(self, program: Program, back_us: int, *, hangs_up: bool) -> None:
-        program.process.die(hangs_up=hangs_up)
+    def _on_exit(self, program: Program, back_us: int) -> None:
         self._back_us = back_us
-        program.abandon()
-
-
-def _reset(process: ClientProcess) -> None:
-    for socket in () if process.is_paused else process.open_sockets():
-        socket.reset()
+        program.end_step("the process has died")
 
 
 def opcodes_in(data: bytes) -> Iterator[int]:

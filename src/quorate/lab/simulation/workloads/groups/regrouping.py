@@ -23,17 +23,17 @@ from quorate.lab.simulation.model.sockets import Route
 from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.workloads.groups.moves import MovePlan, MovesWorkload
 from quorate.lab.simulation.workloads.groups.namespace import SECRET, Namespace
-from quorate.lab.simulation.workloads.groups.processes import Client
-from quorate.lab.simulation.workloads.groups.programs import RETRY_US, Program, Waits
+from quorate.lab.simulation.workloads.groups.processes import ClientMachine
+from quorate.lab.simulation.workloads.groups.programs import RETRY_US, Program
 from quorate.lab.simulation.workloads.groups.snapshot_plan import SnapshotPlan
 from quorate.lab.simulation.workloads.groups.snapshots import SnapshotsWorkload
 from quorate.lab.simulation.workloads.groups.steps import (
     OPERATOR_FAULTS,
     POINTS,
-    GroupStep,
     group_among,
     parse_step,
 )
+from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.lab.simulation.world import Rng
 from quorate.protocol.groups import SUPERVISOR_SCHEME
@@ -83,19 +83,19 @@ class RegroupingPlan(MovePlan, SnapshotPlan):
 
 
 class _Commands(Program):
-    """The program of an operator."""
+    """An operator's program. ``Client`` lacks these commands; it calls what the CLI calls."""
 
-    def _add(self, group: int) -> Waits[str]:
+    async def _add(self, group: int) -> str:
         hosts = ",".join(map(str, self.space.endpoints[group]))
-        return self._run(partial(roster.add_group, number=group, hosts=hosts))
+        return await self._run(partial(roster.add_group, number=group, hosts=hosts))
 
-    def _remove(self, group: int) -> Waits[str]:
-        return self._run(partial(roster.remove_group, number=group))
+    async def _remove(self, group: int) -> str:
+        return await self._run(partial(roster.remove_group, number=group))
 
-    def _run(self, work: Callable[[Context], Procedure[None]]) -> Waits[str]:
-        yield from self.ask(requests.sync(b"/zookeeper", ""))  # then there is a router
+    async def _run(self, work: Callable[[Context], Procedure[None]]) -> str:
+        await self.client.groups()  # then there is a router
         try:
-            yield from self.ask(requests.Errand("groups", work))
+            await self.process.engine.call(requests.Errand("groups", work))
         except (Refused, UsageError) as error:
             if type(error) not in (Refused, UsageError):
                 raise
@@ -103,7 +103,7 @@ class _Commands(Program):
         return "done"
 
 
-class Operator(Client):
+class Operator(ClientMachine):
     """Runs commands one after the other.
 
     Attributes:
@@ -112,9 +112,9 @@ class Operator(Client):
 
     def __init__(self, number: int, space: Namespace, faults_end_us: int) -> None:
         super().__init__(number, space, faults_end_us)
-        self.commands: deque[GroupStep] = deque()
+        self.commands: deque[ParsedStep] = deque()
 
-    def order(self, step: GroupStep) -> None:
+    def order(self, step: ParsedStep) -> None:
         """Queue a command."""
         self.commands.append(step)
         if len(self.commands) == 1:
@@ -171,13 +171,13 @@ class RegroupingWorkload(MovesWorkload, SnapshotsWorkload):
             if parsed.verb in COMMANDS:
                 stage.world.at(step.at_us, partial(self._order, step.client, parsed))
 
-    def _order(self, client: int, step: GroupStep) -> None:
+    def _order(self, client: int, step: ParsedStep) -> None:
         if self._early is not None:
             self._early.append(partial(self._order, client, step))
         else:
             self._operators[client].order(step._replace(names=(str(self._group_in(step)),)))
 
-    def _group_in(self, step: GroupStep) -> int:
+    def _group_in(self, step: ParsedStep) -> int:
         return group_among(int(step.names[0]), self._space.groups)
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:

@@ -6,13 +6,12 @@ describes the verbs.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Sequence
 from functools import cache
 from itertools import count
-from typing import Final, NamedTuple
+from typing import Final
 
-from quorate.lab.simulation.units import parse_duration_us, parse_whole
+from quorate.lab.simulation.units import parse_whole
+from quorate.lab.simulation.workloads.syntax import Syntax, at_least
 from quorate.protocol.shards import first_map
 
 BANK: Final = "/bank"
@@ -45,8 +44,12 @@ _KINDS: Final = {
     "TOP": r"cells|d[12]|/",
     "NUMBER": r"[1-9][0-9]{0,5}",
 }
-_SYNTAX: Final = {
+_PROCESS_USAGES: Final = {
     "settings": "timeout= hangup= request= patience= entry=",
+    **dict.fromkeys(CLIENT_FAULTS, "for= in= when="),
+    **dict.fromkeys(NODE_FAULTS, "for= in= when= group="),
+}
+_USAGES: Final = {
     "transfer": "ACCOUNT ACCOUNT NUMBER",
     "balance": "ACCOUNT",
     "audit": "",
@@ -74,54 +77,26 @@ _SYNTAX: Final = {
     **dict.fromkeys(("add", "remove"), f"NUMBER for= in= when= {' '.join(OPERATOR_FAULTS)}"),
     "watch": "TOP flat",
     "zookeeper": "NUMBER CELL CELL...",
-    **dict.fromkeys(CLIENT_FAULTS, "for= in= when="),
-    **dict.fromkeys(NODE_FAULTS, "for= in= when= group="),
 }
 _PARENTS: Final = {"a": BANK, "b": BANK, "l": LOCKS}
 
 
-class GroupStep(NamedTuple):
-    """A parsed step. Durations are in microseconds, a flag is 1, and a point is its position."""
-
-    verb: str
-    names: tuple[str, ...]
-    options: dict[str, int]
-
-
-def parse_step(words: Sequence[str]) -> GroupStep:
-    """Parse a step."""
-    verb, *rest = words
-    if verb not in _SYNTAX:
-        raise ValueError(f"unknown step {verb!r}; known: {', '.join(_SYNTAX)}")
-    syntax, usage = _SYNTAX[verb].split(), f"write {verb} {_SYNTAX[verb]}".rstrip()
-    names, options = [], {}
-    for word in rest:
-        name, equals, text = word.partition("=")
-        if name + equals in syntax and name.islower():
-            options[name] = _value(name, text) if equals else 1
-        else:
-            names.append(word)
-    kinds = [kind for kind in syntax if kind.isupper()]
-    if kinds and kinds[-1].endswith("..."):
-        repeated = kinds.pop().removesuffix("...")
-        kinds += [repeated] * (len(names) - len(kinds))
-    if len(names) != len(kinds):
-        raise ValueError(usage)
-    for name, kind in zip(names, kinds, strict=True):
-        if not re.fullmatch(_KINDS[kind], name):
-            raise ValueError(f"{name!r} is no {kind} ({_KINDS[kind]}); {usage}")
-    return GroupStep(verb, tuple(names), options)
+def _parse_point(text: str) -> int:
+    """The position of a point in ``ALL_POINTS``."""
+    if text not in ALL_POINTS:
+        raise ValueError(f"when is one of {', '.join(ALL_POINTS)}")
+    return ALL_POINTS.index(text)
 
 
-def _value(name: str, text: str) -> int:
-    if name == "when":
-        if text not in ALL_POINTS:
-            raise ValueError(f"when is one of {', '.join(ALL_POINTS)}")
-        return ALL_POINTS.index(text)
-    value = parse_whole(text) if name in ("entry", "group") else parse_duration_us(text)
-    if value < (1_000 if name in ("timeout", "request") else 0):
-        raise ValueError(f"{name} is too small")
-    return value
+SETTINGS_AND_FAULTS: Final = Syntax(
+    _PROCESS_USAGES,
+    when=_parse_point,
+    **_KINDS,
+    **dict.fromkeys(("entry", "group"), at_least("0", parse_whole)),
+    **dict.fromkeys(("timeout", "request"), at_least("1ms")),
+    **dict.fromkeys(("hangup", "patience", "think", "age", "for", "in"), at_least("0s")),
+)
+parse_step: Final = SETTINGS_AND_FAULTS.extended(_USAGES)
 
 
 def group_among(number: int, groups: int) -> int:

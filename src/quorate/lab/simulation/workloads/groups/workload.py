@@ -1,7 +1,7 @@
-"""The ``groups`` workload: quorate's own client, with its router, on several clusters.
+"""The ``groups`` workload: programs on the public ``Client``, on several clusters.
 
-Servers, sessions, the router, the commit protocol and the supervisors are the production code. A
-first client spreads three paths and creates the accounts and cells; all steps wait for that.
+Servers, clients and supervisors are the production code. A first client spreads three paths and
+creates the accounts and cells; all steps wait for that.
 
 Invariant: when the faults have ended and all steps have returned, the clients are closed. So
 nothing that belongs to a transaction or to its session may be left in the end.
@@ -21,11 +21,16 @@ from quorate.lab.simulation.model.links import LinkQuality
 from quorate.lab.simulation.scenario import Step
 from quorate.lab.simulation.workloads.groups.namespace import SECRET, Namespace, address_of
 from quorate.lab.simulation.workloads.groups.plan import draw_steps
-from quorate.lab.simulation.workloads.groups.processes import SAMPLE_US, Client, NodeSupervisor
+from quorate.lab.simulation.workloads.groups.processes import (
+    SAMPLE_US,
+    ClientMachine,
+    NodeSupervisor,
+)
 from quorate.lab.simulation.workloads.groups.programs import Program
-from quorate.lab.simulation.workloads.groups.steps import FAULTS, GroupStep, parse_step
+from quorate.lab.simulation.workloads.groups.steps import FAULTS, parse_step
 from quorate.lab.simulation.workloads.node_settings import server_settings
 from quorate.lab.simulation.workloads.servers import ServerWorkload
+from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.protocol.shards import encode_map
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode
@@ -49,7 +54,9 @@ class GroupsWorkload(ServerWorkload):
         super().enter(stage)
         self._space = space = Namespace(stage.clusters, self._sockets, self._counts)
         numbers = range(stage.scenario.clients + 1)
-        self._clients = [Client(number, space, stage.scenario.duration_us) for number in numbers]
+        self._clients = [
+            ClientMachine(number, space, stage.scenario.duration_us) for number in numbers
+        ]
         self._supervisors: dict[Host, NodeSupervisor] = {}
         self._early: list[Callable[[], None]] | None = []  # steps that wait for the first client
         self._first_fault_us = min((each.at_us for each in stage.scenario.actions), default=None)
@@ -85,12 +92,12 @@ class GroupsWorkload(ServerWorkload):
             for path, data in self._space.first_data.items():
                 first.writes |= {path: data, presence(path): PRESENT}
             self._space.ledger.end(first)
-            self._clients[0].close(program)
+            self._clients[0].retire()
             early, self._early = self._early or [], None
             for begin in early:
                 begin()
 
-        program.begin(GroupStep("setup", (), {}), start)
+        program.begin(ParsedStep("setup", (), {}), start)
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
         if self._early is not None:
