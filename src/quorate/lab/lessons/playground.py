@@ -20,6 +20,7 @@ Invariants:
 from __future__ import annotations
 
 import json
+import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
@@ -124,6 +125,7 @@ class Playground:
 
     def _open(self, run: ScriptedRun) -> None:
         self.run, self._moves = run, Moves(run)
+        weakref.finalize(self, run.world.close)  # ends the tasks of its clients
         self.engine = run.simulation.scenario.engine
 
     # ---- commands ------------------------------------------------------------------------------

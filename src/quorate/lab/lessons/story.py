@@ -9,6 +9,7 @@ Invariant: a step is told only at a moment when its condition holds; otherwise t
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from copy import deepcopy
 from dataclasses import replace
 from itertools import islice
@@ -110,10 +111,11 @@ def tell(story: Story, seed: int = 1, latency_us: int = LATENCY_US) -> tuple[Nar
 
 def narrate(run: ScriptedRun, script: Callable[[ScriptedRun], Script]) -> Narration:
     """Run one script to its end."""
-    moments, violation = tell_steps(run, script(run))
-    if violation is None:
-        run.wait(50)  # let the last messages arrive
-    run.recorder.finish(violation)
+    with closing(run.world):
+        moments, violation = tell_steps(run, script(run))
+        if violation is None:
+            run.wait(50)  # let the last messages arrive
+        run.recorder.finish(violation)
     return Narration(moments, run.labels, run.writer, violation)
 
 

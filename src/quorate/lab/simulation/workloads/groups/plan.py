@@ -39,7 +39,7 @@ _MIXES: Final = (
 
 def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
     """Draw the steps of all clients, by time."""
-    return _Plan(rng, scenario).draw() if scenario.clients else []
+    return _LostOutcomePlan(rng, scenario).draw() if scenario.clients else []
 
 
 class _Plan(StepPlan):
@@ -226,3 +226,15 @@ class _Plan(StepPlan):
             self._add(at_us + 5 * MS, other, f"set {second}")
             self._add(at_us + 5 * MS, other, f"get {first}")
             at_us += 20 * MS
+
+
+class _LostOutcomePlan(_Plan):
+    """In some runs, withholds the answer to a transfer's decide until the session has expired."""
+
+    def draw(self) -> list[Step]:
+        super().draw()
+        if self._rng.chance(0.2):
+            at_us, client = self._rng.draw(self._scenario.duration_us // 3), self._client()
+            self._add(at_us, client, f"cut when=decide for={self._rng.between(1_800, 2_200)}ms")
+            self._add(at_us, client, "transfer a1 a2 1")
+        return sorted(self._steps, key=lambda step: step.at_us)

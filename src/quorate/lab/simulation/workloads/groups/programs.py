@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
-from operator import attrgetter
 from typing import Any, Final
 
 from quorate.client.errors import NodeExists, NoNode
@@ -260,8 +259,9 @@ class Program:
             if age_ms := self._options.get("age", 0) // MS:
                 await sleep((age_ms + 1) * MS)  # so that any young enough cut lies within the call
             async with self.client.snapshot(max_age_ms=age_ms, timeout_ms=timeout_ms) as snapshot:
-                entered = self._ledger.now()
-                space.cuts.add(attrgetter("_view.cut.number")(snapshot))
+                entered, cut = self._ledger.now(), snapshot._view.cut  # noqa: SLF001
+                assert cut is not None
+                space.cuts.add(cut.number)
                 await self._think()
                 for parent in parents:
                     call.reads |= await self._list_in(snapshot, parent)
