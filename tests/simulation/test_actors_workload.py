@@ -59,8 +59,8 @@ def test_random_runs_pass(workload, seed):
     ("step", "message"),
     [
         ("lock /l", "unknown step"),
-        ("deposit bob", "no option"),
-        ("transfer ann", "takes 2 to"),
+        ("deposit bob", "'bob' is no KEY"),
+        ("transfer ann", "write transfer KEY KEY"),
         ("promise ann times=0", "out of range"),
     ],
 )

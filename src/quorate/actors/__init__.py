@@ -3,7 +3,7 @@
 This is the worker, a library above the client (docs/actors.md). Callers need only the client:
 ``client/actor_handles.py`` and ``client/core/actors/``.
 
-    core/      all that decides; it runs no code of users, and also runs in the simulator
+    core/      all that decides; it runs no code of users
     classes    an actor's class: its methods, and its state in the encoding of objects
     instance   runs the methods of one activation
     leaked_tasks     finds the tasks that a failed command has left

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
@@ -10,7 +11,6 @@ from zoneinfo import ZoneInfo
 
 from quorate.actors.classes import ActorClass, calendar_of
 from quorate.actors.core.method_run import MethodRun
-from quorate.actors.leaked_tasks import current_task
 from quorate.client.actor_handles import RUNNING, TIMEOUT_MS, Handle, Stub, message_of
 from quorate.client.core.actors.host import Stop
 from quorate.errors import CallFailed, UsageError
@@ -43,16 +43,16 @@ class ThisCall(NamedTuple):
 
 
 class Running:
-    """What the tasks of one run of a method share. ``future`` makes what they can await."""
+    """What the tasks of one run of a method share."""
 
     task: object = None
 
-    def __init__(self, run: MethodRun, kind: ActorClass, future: Callable[[], Any]) -> None:
-        self.run, self.kind, self.caller, self._future = run, kind, run.caller, future
+    def __init__(self, run: MethodRun, kind: ActorClass) -> None:
+        self.run, self.kind, self.caller = run, kind, run.caller
 
     def future(self) -> Any:
         """Something that a task can await."""
-        return self._future()
+        return asyncio.get_running_loop().create_future()
 
     def call(self, stub: Stub, asked: bytes, then: Callable[[Any], None]) -> Stop:
         """Begin a call. That of a task which has outlived its method is like anybody's."""
@@ -79,7 +79,7 @@ class Running:
     def _refuse_in_hook(self) -> None:
         """A task that ``__aenter__`` has started may wait for its end, but not the hook itself."""
         hook = self.run.job.method
-        if hook == "__aexit__" or (hook == "__aenter__" and current_task() is self.task):
+        if hook == "__aexit__" or (hook == "__aenter__" and asyncio.current_task() is self.task):
             raise CallFailed(
                 f"{hook} cannot call its own actor, whose calls wait for {hook}; use client.send"
             )

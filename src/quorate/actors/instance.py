@@ -1,26 +1,26 @@
 """Runs the methods of one activation: decodes arguments, encodes state and answer, and undoes.
 
-It needs no event loop: a ``Runner`` runs the coroutines that can suspend, and the others run here.
+A method that can suspend runs in an asyncio task. Any other runs at once, which saves that cost.
 """
 
 from __future__ import annotations
 
-from asyncio import CancelledError
+from asyncio import CancelledError, Task, create_task, current_task
 from collections import defaultdict, deque
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import partial
-from typing import Any, Protocol
+from typing import Any
 
 from msgspec import msgpack
 
 from quorate.actors.classes import ActorClass
 from quorate.actors.context import Running
 from quorate.actors.core.method_run import Done, MethodRun, Outcome, failure
-from quorate.actors.leaked_tasks import TaskCounter, current_task
+from quorate.actors.leaked_tasks import TaskCounter
 from quorate.client.actor_handles import RUNNING
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
@@ -36,29 +36,18 @@ Ended = Callable[[Any, BaseException | None], None]
 _encode = msgpack.Encoder(enc_hook=lambda it: list(it) if type(it) is deque else vars(it)).encode
 
 
-class Runner(Protocol):
-    """The tasks of a worker.
+class Kind(ActorClass):
+    """An actor class in one worker, with the tasks that run its methods. Implements ``Code``.
 
     Attributes:
-        context: of the program that has started it; each method runs in a copy.
+        context: the context variables of the task that opened the worker; each method gets a copy.
+        tasks: keeps the running tasks alive, because the event loop refers to them only weakly.
     """
 
-    context: Context
-
-    def spawn(self, work: Coroutine[Any, Any, Any], context: Context, ended: Ended) -> Stop:
-        """Start a task, after the current event."""
-        ...
-
-    def future(self) -> Any:
-        """Something that a task can await, with ``done``, ``set_result`` and ``cancel``."""
-
-
-class Kind(ActorClass):
-    """A class with the tasks that run it: the core's ``Code``."""
-
-    def __init__(self, cls: type, runner: Runner) -> None:
+    def __init__(self, cls: type, now_ms: Callable[[], int]) -> None:
         super().__init__(cls)
-        self.runner, self.task_counter = runner, TaskCounter()
+        self.context, self.task_counter = Context(), TaskCounter(now_ms)
+        self.tasks: set[Task[Any]] = set()
 
     def instance(self) -> Instance:
         """For a new activation."""
@@ -248,14 +237,13 @@ class Instance:
     def _start(
         self, run: MethodRun, begin: Callable[[], Any], ended: Ended, *, suspends: bool
     ) -> Stop | None:
-        runner = self._kind.runner
-        context = runner.context.copy()
-        running = Running(run, self._kind, runner.future)
+        kind = self._kind
+        context, running = kind.context.copy(), Running(run, kind)
         context.run(RUNNING.set, running)
         if suspends:
-            return runner.spawn(
-                self._guarded(running, begin), context, partial(_unpack, run, ended)
-            )
+            kind.tasks.add(task := create_task(self._guarded(running, begin), context=context))
+            task.add_done_callback(partial(self._on_done, run, ended), context=kind.context.copy())
+            return task.cancel
         try:
             context.run(begin().send, None)
         except StopIteration as stop:
@@ -279,13 +267,24 @@ class Instance:
             raise
         except BaseException as error:
             caught = error
-        if run.is_command and running.task and (caught is not None or run.doom or run.waiting):
+        if run.is_command and (caught is not None or run.doom or run.waiting):
             run.has_leaked_tasks = (
                 True  # if it has given up a wait, that may have been for a thread
             )
             if run.is_conflict or not isinstance(caught, (CancelledError, TimeoutError)):
                 run.has_leaked_tasks = await self._kind.task_counter.has_leaked_tasks()
         return value, caught
+
+    def _on_done(self, run: MethodRun, ended: Ended, task: Task[Any]) -> None:
+        self._kind.tasks.remove(task)
+        try:
+            value, caught = task.result()
+        except BaseException as error:  # such as a cancellation before the task's first step
+            value, caught = None, error
+        try:
+            ended(value, caught)
+        except Exception as bug:  # no fiber would hear of it, and the actor would wait for ever
+            run.on_bug(bug)
 
     def _outcome_of(self, run: MethodRun, method: Method, error: BaseException) -> Outcome:
         reason = "it " + self._describe(run, error)
@@ -310,13 +309,6 @@ class Instance:
         if not isinstance(error, Refused):
             run.host.report(f"{run.actor}.{run.job.method} has raised", error)
         return text
-
-
-def _unpack(run: MethodRun, ended: Ended, pair: Any, error: BaseException | None) -> None:
-    try:
-        ended(*(pair if error is None else (None, error)))
-    except Exception as bug:  # no fiber would hear of it, and the actor would wait for ever
-        run.on_bug(bug)
 
 
 def _are_alike(errors: Sequence[Exception]) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import time
+from collections.abc import Callable
 from contextvars import Context
 from typing import Any, Final
 
@@ -19,20 +19,12 @@ _REST: Final = 10
 """The pause between two counts, as a multiple of the time that the first has taken."""
 
 
-def current_task() -> object:
-    """The asyncio task that is running; None in the simulator."""
-    try:
-        return asyncio.current_task()
-    except RuntimeError:
-        return None
-
-
 class TaskCounter:
     """Counts the tasks of each method. That visits all tasks, so failures share one count."""
 
-    def __init__(self) -> None:
+    def __init__(self, now_ms: Callable[[], int]) -> None:
         self._next: asyncio.Future[dict[object, int]] | None = None
-        self._due = 0.0
+        self._now_ms, self._due_ms = now_ms, 0
 
     async def has_leaked_tasks(self) -> bool:
         """Whether the current method has another task."""
@@ -40,15 +32,15 @@ class TaskCounter:
         if self._next is None:
             loop = asyncio.get_running_loop()
             self._next = loop.create_future()
-            loop.call_later(max(self._due - time.monotonic(), 0), self._count, self._next)
+            loop.call_later(max(self._due_ms - self._now_ms(), 0) / 1000, self._count, self._next)
         return (await asyncio.shield(self._next)).get(RUNNING.get(), 0) > 1
 
     def _count(self, result: asyncio.Future[dict[object, int]]) -> None:
-        began, counts = time.monotonic(), dict[object, int]()
+        began_ms, counts = self._now_ms(), dict[object, int]()
         for task in asyncio.all_tasks():
             running = _context_of(task).get(RUNNING)
             counts[running] = counts.get(running, 0) + 1
-        self._next, self._due = None, began + _REST * (time.monotonic() - began)
+        self._next, self._due_ms = None, began_ms + _REST * (self._now_ms() - began_ms)
         result.set_result(counts)
 
 

@@ -7,18 +7,17 @@ import contextvars
 import ipaddress
 import socket
 import ssl
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Self, cast
 
 from quorate.actors.core.peer import Peer
 from quorate.actors.core.worker import WorkerCore, WorkerSettings
-from quorate.actors.instance import Ended, Kind
+from quorate.actors.instance import Kind
 from quorate.actors.metrics import METRICS
 from quorate.client.actor_handles import RUNNING
 from quorate.client.actor_host import host_of, logger
 from quorate.client.address import milliseconds, positive
-from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import HANDSHAKE_MS
 from quorate.client.core.requests import encode_acl
 from quorate.client.dialling import READ_BYTES, error_text
@@ -99,8 +98,7 @@ class Worker:
             raise UsageError(f"a worker takes a list of classes: [{classes.__name__}]")
         self.address = ""
         self._client, self._engine, self._port, self._settings = client, engine, port, settings
-        self._tasks = _Tasks()
-        self._kinds = [Kind(cls, self._tasks) for cls in dict.fromkeys(classes)]
+        self._kinds = [Kind(cls, engine.now_ms) for cls in dict.fromkeys(classes)]
         names = [kind.name for kind in self._kinds]
         if not names or len(set(names)) < len(names):
             raise UsageError(f"a worker needs classes, and only one of each name; not {names}")
@@ -114,8 +112,9 @@ class Worker:
         self._was_opened = True
         self._engine.future()  # refuses a client that is not open, or is of another loop
         host = host_of(self._engine, self._client._root)  # noqa: SLF001
-        self._tasks.context = contextvars.copy_context()
-        self._tasks.context.run(RUNNING.set, None)
+        for kind in self._kinds:
+            kind.context = contextvars.copy_context()
+            kind.context.run(RUNNING.set, None)
         self.address = await self._port.open(self._accept)
         settings = self._settings._replace(address=self.address)
         core = self.core = WorkerCore(host.caller, self._kinds, settings, self._changed.set)
@@ -183,34 +182,6 @@ class Worker:
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
-
-
-class _Tasks:
-    """The ``Runner`` on asyncio."""
-
-    def __init__(self) -> None:
-        self.context = contextvars.Context()
-        self._tasks: set[asyncio.Task[Any]] = set()
-
-    def spawn(
-        self, work: Coroutine[Any, Any, Any], context: contextvars.Context, ended: Ended
-    ) -> Stop:
-        def end(task: asyncio.Task[Any]) -> None:
-            self._tasks.remove(task)
-            try:
-                value = task.result()
-            except BaseException as error:
-                ended(None, error)
-            else:
-                ended(value, None)
-
-        task = asyncio.get_running_loop().create_task(work, context=context)
-        self._tasks.add(task)
-        task.add_done_callback(end, context=self.context.copy())
-        return task.cancel
-
-    def future(self) -> asyncio.Future[Any]:
-        return asyncio.get_running_loop().create_future()
 
 
 class _Port:

@@ -21,7 +21,7 @@ from quorate.client.errors import NoNode, TimedOutBefore
 from quorate.client.values import State
 from quorate.errors import UsageError
 from quorate.protocol import actor_records as records
-from quorate.protocol.actor_layout import TLS, Actor, partition_of
+from quorate.protocol.actor_layout import PARTITIONS, TLS, Actor, partition_of
 
 T = TypeVar("T")
 
@@ -35,11 +35,12 @@ class DriverHost:
     Attributes:
         ahead_ms: how far a test has advanced the wall clock.
         held_ms: the date at which a test has frozen the wall clock; 0 while the clock runs.
+        partitions: how many a class gets if a message creates it; the simulator uses fewer.
         on_closed: callbacks that get the reason when the client closes.
     """
 
     def __init__(self, driver: Driver, root: str) -> None:
-        self.root, self.ahead_ms, self.held_ms = root, 0, 0
+        self.root, self.ahead_ms, self.held_ms, self.partitions = root, 0, 0, PARTITIONS
         self.on_closed: list[Callable[[Exception], None]] = []
         self.now_ms, self.unique = driver.now_ms, driver.random.randbytes
         self._driver, self._loop = driver, driver.loop
@@ -132,7 +133,7 @@ class DriverHost:
         store, what = self.caller.store, f"send to {kind}({key!r})"
         letter = records.encode(records.Letter(self.unique(12).hex(), asked, self.date_ms()))
         for is_last in (False, True):
-            partitions = await self.run(store.prepare(kind), due_ms, what)
+            partitions = await self.run(store.prepare(kind, self.partitions), due_ms, what)
             actor = Actor(kind, partition_of(key, partitions), key)
             request = store.creation(actor.path("inbox") + "-", letter, sequential=True)
             request.due_ms = due_ms

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from quorate.errors import SettingsError
 from quorate.lab.mutants import (
+    actor_drivers,
     actors,
     caches,
     commits,
@@ -66,6 +67,7 @@ GROUPS: tuple[Group, ...] = (
     caches.GROUP,
     objects.GROUP,
     actors.GROUP,
+    actor_drivers.GROUP,
     merging.GROUP,
     recipes.LOCKS,
     recipes.JOBS,

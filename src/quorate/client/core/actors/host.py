@@ -1,4 +1,4 @@
-"""What callers and workers need of their process. The simulator has its own host."""
+"""What callers and workers need of their process. ``client/actor_host.py`` provides it."""
 
 from __future__ import annotations
 

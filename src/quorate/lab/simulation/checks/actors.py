@@ -84,7 +84,7 @@ class ActorChecker:
         self.actors = {it: Actor(kind.name, partition_of(it, partitions), it) for it in ACCOUNTS}
         self.orders: list[Order] = []
         self.deposed: set[tuple[int, int]] = set()
-        self._world, self._kind, self._has_groups = world, kind, groups > 1
+        self._world, self.kind, self._has_groups = world, kind, groups > 1
         self._paths = {key: each.path("state").encode() for key, each in self.actors.items()}
         self._locks = [folder_of(kind.name, it, "lock").encode() for it in range(partitions)]
         self._trees: dict[int, tuple[int, Tree]] = {}  # the newest of each group, with its zxid
@@ -98,9 +98,9 @@ class ActorChecker:
 
     def account_in(self, record: Record) -> Any:
         """The fields in a record, whichever text has written it."""
-        state = self._kind.fit(record.state)
+        state = self.kind.fit(record.state)
         assert isinstance(state, State), state
-        return self._kind.layout.load(state.base)[0]
+        return self.kind.layout.load(state.base)[0]
 
     def used(self) -> list[str]:
         """The accounts that have entries."""
@@ -250,7 +250,7 @@ class ActorChecker:
         """The paths and the data in this folder of every partition."""
         for _, tree in self._trees.values():
             for number in range(self.partitions):
-                path = folder_of(self._kind.name, number, folder).encode()
+                path = folder_of(self.kind.name, number, folder).encode()
                 for child in _children(tree, path) if _owns(tree, path) else ():
                     yield child, tree.znodes[child].data or b""
 
@@ -267,7 +267,7 @@ class ActorChecker:
         for path, data in self._znodes("failed"):
             letter = records.decode(data, Letter)
             assert letter is not None
-            method, body = self._kind.method_of(letter.asked)
+            method, body = self.kind.method_of(letter.asked)
             assert method is not None
             if letter.reminder is None:
                 aside.add(entry := method.take(body)["entry"])

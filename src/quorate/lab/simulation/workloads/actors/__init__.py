@@ -3,9 +3,7 @@
 account       the class, in two texts
 steps         the syntax of steps; ``plan`` draws them
 connections   between callers and workers
-tasks         runs the coroutines of methods
-process       the core's ``Host``
-machine       a client's machine: its program, its restarts and its faults
+process       a client's program, with its worker and its faults
 teller        turns steps into calls
 bank          all of these in one run; ``workload`` puts it on one cluster, or on groups
 """

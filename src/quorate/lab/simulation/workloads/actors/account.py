@@ -6,7 +6,7 @@ its record shows what has happened, how often, and in which order.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
+import asyncio
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -22,14 +22,6 @@ PERIOD_MS: Final = 40
 
 class Outside(Protocol):
     """What the methods use of their process."""
-
-    def now_ms(self) -> int:
-        """The true time."""
-        ...
-
-    def sleep(self, delay_ms: int) -> Awaitable[None]:
-        """Stands for I/O."""
-        ...
 
     def end_process(self) -> None:
         """Nothing that it does from now on has an effect."""
@@ -74,7 +66,7 @@ class AccountV1:
     async def deposit(self, entry: int, fails: bool = False, down_until_ms: int = 0) -> None:
         """Add one. It never suspends, so it shares its save with others."""
         self._book(entry, 1)
-        if OUTSIDE.get().now_ms() < down_until_ms:
+        if asyncio.get_running_loop().time() * 1_000 < down_until_ms:
             raise Hiccup
         if fails:
             raise Declined("after a change")
@@ -91,14 +83,14 @@ class AccountV1:
     ) -> None:
         """Pay one to each account. If nested, each calls the next, and the last caller fails."""
         self._book(entry, amount)
-        await OUTSIDE.get().sleep(think_ms // 2)
+        await asyncio.sleep(think_ms / 2_000)
         if is_nested and len(to) > 1:
             with suppress(Declined):  # the transaction must fail all the same
                 await actor(to[0], AccountV1).transfer(entry + 1, 1, to[1:], think_ms, True, fails)
             return
         for leg, key in enumerate(to, 1):
             await actor(key, AccountV1).deposit(entry + leg)
-            await OUTSIDE.get().sleep(think_ms)
+            await asyncio.sleep(think_ms / 1_000)
         if fails:
             raise Declined("after its calls")
 

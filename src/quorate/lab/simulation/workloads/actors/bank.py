@@ -1,4 +1,4 @@
-"""One run of the bank: its machines, its steps, and its end.
+"""One run of the bank: its processes, its steps, and its end.
 
 Invariant: when the faults have ended, every call is answered, and every message and reminder runs.
 Then each account is read once more, and all processes drain and exit.
@@ -9,23 +9,26 @@ from __future__ import annotations
 import traceback
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from quorate.actors.core.worker import WorkerCore
+from quorate.actors.classes import ActorClass
+from quorate.actors.serving import Worker
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Stage as HoldStage
-from quorate.errors import DidNotHappen
+from quorate.errors import DidNotHappen, QuorateError
 from quorate.lab.simulation.checks.actors import STALL_US, ActorChecker, Order
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
-from quorate.lab.simulation.model.sockets import Sockets
+from quorate.lab.simulation.model.sockets import Route, Sockets
 from quorate.lab.simulation.scenario import Step
 from quorate.lab.simulation.workloads.actors.account import Account
-from quorate.lab.simulation.workloads.actors.machine import Machine, kind_of
+from quorate.lab.simulation.workloads.actors.connections import NEVER_US, Listeners
 from quorate.lab.simulation.workloads.actors.process import ActorProcess
-from quorate.lab.simulation.workloads.actors.steps import CALLS, ActorStep, parse_step
-from quorate.lab.simulation.workloads.actors.teller import Teller
+from quorate.lab.simulation.workloads.actors.steps import ORDERS, STEPS
+from quorate.lab.simulation.workloads.actors.teller import call, tamper
+from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
 
 LOOK_US: Final = 20 * MS
@@ -37,7 +40,6 @@ class Bank:
     """What both workloads share. ``entries`` has the nodes of each group.
 
     Attributes:
-        listeners: by address, the latest process that has listened there.
         workers: of all processes so far.
         ready_us: when the first of them was ready.
     """
@@ -53,27 +55,33 @@ class Bank:
         partitions = self.world.rng("partitions").pick(
             (2, 2, 3, 4, 6) if entries[1:] else (2, 2, 3, 4)
         )
-        self.checker = ActorChecker(self.world, kind_of(Account), partitions, len(entries))
-        self.listeners: dict[str, ActorProcess] = {}
-        self.workers: list[WorkerCore] = []
+        self.checker = ActorChecker(self.world, ActorClass(Account), partitions, len(entries))
+        self.listeners: Listeners = {}
+        self.workers: list[Worker] = []
         self.ready_us: int | None = None
-        self._teller, self._end_us = Teller(self), stage.scenario.duration_us
-        self._machines: dict[int, Machine] = {}
+        self._end_us = stage.scenario.duration_us
+        self._options: dict[int, dict[str, int]] = {}  # of each client's next process
+        self._processes: dict[int, ActorProcess] = {}
+        self._unanswered: dict[Order, ActorProcess] = {}
         self._is_calm = not stage.scenario.actions
         self._ending, self._left = self._end(), "the faults have not ended"
 
     def start(self) -> None:
         """Start the first worker, after the steps that give it its settings."""
-        self.world.after(1, self._start_first)
+        self.world.after(1, partial(self._process, 1))
         self.world.at(self._end_us + 2, self._look)
 
-    def _start_first(self) -> None:
-        self._machine(1, {})
+    def _process(self, client: int) -> ActorProcess:
+        return self._processes.get(client) or self._start(client)
 
-    def _machine(self, number: int, options: dict[str, int]) -> Machine:
-        if number not in self._machines:
-            self._machines[number] = Machine(self, number, options)
-        return self._machines[number]
+    def _start(self, client: int) -> ActorProcess:
+        former, options = self._processes.get(client), self._options.get(client, {})
+        rng = former.route.rng if former else self.world.rng(f"client {client}")
+        route = Route(f"10.1.0.{client}", rng)
+        process = self._processes[client] = ActorProcess(self, client, route, options)
+        process.ahead_ms = former.ahead_ms if former else 0
+        process.on_exit = lambda at_us: self.world.at(at_us, partial(self._start, client))
+        return process
 
     def report(self, who: str, what: str) -> None:
         """Tell the observers."""
@@ -84,61 +92,73 @@ class Bank:
 
     def begin(self, step: Step) -> None:
         """Start a step; a dead process skips it."""
-        parsed = parse_step(step.words)
-        machine = self._machine(step.client, parsed.options if parsed.verb == "settings" else {})
+        parsed = STEPS(step.words)
         if parsed.verb == "settings":
-            machine.options = parsed.options
-            self._is_calm &= "patience" not in parsed.options
+            self._options[step.client] = parsed.options
+        process = self._process(step.client)
+        self._is_calm &= parsed.verb != "poison" and "patience" not in parsed.options
+        if parsed.verb in ORDERS:
+            process.spawn(self._order, process, parsed)
         elif parsed.verb == "depose":
-            self._depose(machine, parsed.keys[0])
-        elif parsed.verb in (*CALLS, "set"):
-            self._is_calm &= parsed.verb != "poison"
-            self._ask(machine, parsed)
-        else:
-            self._strike((parsed.keys and self._holder_of(parsed.keys[0])[0]) or machine, parsed)
+            process.spawn(self._depose, process, parsed.name)
+        elif parsed.verb != "settings":
+            self._strike((parsed.name and self._holder_of(parsed.name)[0]) or process, parsed)
 
-    def _ask(self, machine: Machine, step: ActorStep) -> None:
-        if machine.is_up:
-            machine.process.after(0, partial(self._teller.begin, machine.process, step))
+    async def _order(self, process: ActorProcess, step: ParsedStep) -> None:
+        if not process.is_up:
+            return
+        order = self.checker.begin(process.name, step.verb, step.name)
+        self._unanswered[order] = process
+        try:
+            if step.verb == "set":
+                outcome = await tamper(process.client, order, self.checker)
+            else:
+                outcome = await call(process, order, step)
+        except Exception as error:
+            outcome = error
+            if not isinstance(error, QuorateError):
+                self.on_failure(f"{order} has raised", error)
+        del self._unanswered[order]
+        self._on_outcome(order, outcome, is_closed=process.is_closing)
 
-    def _holder_of(self, key: str) -> tuple[Machine | None, str, int]:
-        """The machine that has an account, with the path and the fence of its hold."""
-        for machine in self._machines.values():
-            worker = machine.process.worker if machine.is_up else None
+    def _holder_of(self, key: str) -> tuple[ActorProcess | None, str, int]:
+        """The process that has an account, with the path and the fence of its hold."""
+        for process in self._processes.values():
+            worker = process.worker.core if process.is_up and process.worker else None
             partition = worker and worker.partitions.get(self.checker.actors[key][:2])
             if partition and partition.lock.stage is HoldStage.HOLDING:
-                return machine, partition.lock.path, partition.lock.fence
+                return process, partition.lock.path, partition.lock.fence
         return None, "", 0
 
-    def _depose(self, machine: Machine, key: str) -> None:
-        (_, path, fence), process = self._holder_of(key), machine.process
-        if path and machine.is_up:
+    async def _depose(self, process: ActorProcess, key: str) -> None:
+        _, path, fence = self._holder_of(key)
+        if path and process.is_up:
             self._is_calm = False
             self.checker.deposed.add((self.checker.actors[key].partition, fence))
-            deletion = process.caller.store.deletion(path)
-            process.after(0, partial(process.submit, deletion, lambda _outcome: None))
+            with suppress(QuorateError):
+                await process.client.delete(path)
 
-    def _strike(self, machine: Machine, step: ActorStep) -> None:
-        if machine.process.died_us is None:
-            span_us = step.options.get("for", 0) * MS
-            self._is_calm &= step.verb == "term" and span_us < STALL_US // 8
-            self._counts["drains" if step.verb == "term" else "client_faults"] += 1
-            self.report(machine.name, f"fault: {step.verb}")
-            machine.strike(step, min(self.world.now_us + span_us, self._end_us))
+    def _strike(self, process: ActorProcess, step: ParsedStep) -> None:
+        if process.died_us is not None:
+            return
+        options, span_us = step.options, step.options.get("for", 0)
+        self._is_calm &= step.verb == "term" and span_us < STALL_US // 8
+        self._counts["drains" if step.verb == "term" else "client_faults"] += 1
+        self.report(process.name, f"fault: {step.verb}")
+        if step.verb == "clock":
+            process.ahead_ms = (options.get("ahead", 0) - options.get("behind", 0)) // MS
+        else:
+            until_us = min(self.world.now_us + span_us, self._end_us)
+            process.strike(step.verb, until_us, options.get("by", 0))
 
     # ---- events --------------------------------------------------------------------------------
 
-    def on_ready(self) -> None:
-        """A worker has joined."""
-        self.ready_us = self.ready_us or self.world.now_us
+    def on_drained(self, client: str, took_us: int) -> None:
+        """Check how long a worker has taken to release its partitions."""
+        if self._is_calm:
+            self.checker.drains_disturb_nobody(f"the drain of {client}", took_us, None)
 
-    def on_drained(self, machine: Machine) -> None:
-        """A worker has released everything."""
-        if self._is_calm and machine.stopping_us is not None:
-            what, took_us = f"the drain of {machine.name}", self.world.now_us - machine.stopping_us
-            self.world.after(0, partial(self.checker.drains_disturb_nobody, what, took_us, None))
-
-    def on_outcome(self, order: Order, outcome: object, *, is_closed: bool) -> None:
+    def _on_outcome(self, order: Order, outcome: object, *, is_closed: bool) -> None:
         """An order has its result or its error."""
         error = outcome if isinstance(outcome, Exception) else None
         name = (
@@ -168,29 +188,30 @@ class Bank:
 
     def _end(self) -> Iterator[str]:
         """Yields what it waits for."""
-        machines = list(self._machines.values())
-        for machine in machines:
-            machine.ahead_ms = 0
+        processes = self._processes.values()
+        for process in processes:
+            process.ahead_ms = 0
         yield from self._wait_for_work()
+        *_, reader = processes
         for key in self.checker.used():
-            self._ask(machines[-1], ActorStep("get", [key], {}))
+            reader.spawn(self._order, reader, STEPS(("get", key)))
         yield "the last queries have not begun"
         yield from self._wait_for_work()
-        for machine in machines:
-            machine.terminate(None)
-        while any(each.process.died_us is None for each in machines):
+        for process in processes:
+            process.strike("term", NEVER_US)
+        while any(each.died_us is None for each in processes):
             yield "a process has not exited"
 
     def _wait_for_work(self) -> Iterator[str]:
         while True:
             ahead_ms = self.checker.last_due_ms() - WALL_ORIGIN_MS - self.world.now_ms
-            for machine in self._machines.values():
-                if ahead_ms > machine.ahead_ms + SOON_MS:
-                    machine.ahead_ms = ahead_ms
-            waiting = self._teller.waiting.items()
+            for process in self._processes.values():
+                if ahead_ms > process.ahead_ms + SOON_MS:
+                    process.ahead_ms = ahead_ms
+            waiting = self._unanswered.items()
             left = [f"{order} has no answer" for order, it in waiting if it.died_us is None]
-            machines = self._machines.values()
-            left += [f"{it.name} is not back" for it in machines if not it.is_up or it.stopping_us]
+            processes = self._processes.values()
+            left += [f"{it.name} is not back" for it in processes if not it.is_up or it.stopping_us]
             if not (left := left or self.checker.pending()):
                 return
             yield "; ".join(left)
@@ -201,5 +222,5 @@ class Bank:
 
     def counters(self) -> dict[str, int]:
         """The workers' own, and those of the run."""
-        counts = sum((worker.counts for worker in self.workers), self._counts)
+        counts = sum((worker.core.counts for worker in self.workers), self._counts)
         return {"requests": len(self.checker.orders), **dict(sorted(counts.items()))}

@@ -1,163 +1,152 @@
-"""A simulated process as the ``Host`` of a caller and a worker; see ``client/actor_host.py``."""
+"""A process of the ``actors`` workload: the public client, and perhaps the public worker."""
 
 from __future__ import annotations
 
-from collections import deque
+import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from quorate.client.core.actors.caller import Caller
-from quorate.client.core.actors.host import End, Stop
-from quorate.client.core.effects import SessionSettings
-from quorate.client.core.participant import Participant
-from quorate.client.core.requests import Request
-from quorate.client.core.watching import WatchInbox
-from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
-from quorate.lab.simulation.workloads.actors.account import OUTSIDE, Hiccup
-from quorate.lab.simulation.workloads.actors.connections import Side
-from quorate.lab.simulation.workloads.actors.core_process import ClientProcess
-from quorate.lab.simulation.workloads.actors.tasks import Future, Tasks
+from quorate.actors.serving import Worker, worker
+from quorate.client.actor_host import host_of
+from quorate.client.core.host_selector import Endpoint
+from quorate.client.driver import Link, Owner
+from quorate.client.engine import Engine
+from quorate.client.errors import TimedOutBefore
+from quorate.lab.simulation.faults.draft import MS, SECOND
+from quorate.lab.simulation.model.client_process import ClientProcess, sleep
+from quorate.lab.simulation.model.sockets import CLIENT_PORT, Route
+from quorate.lab.simulation.workloads.actors.account import OUTSIDE, Account, AccountV1, Hiccup
+from quorate.lab.simulation.workloads.actors.connections import TcpStack
+from quorate.lab.simulation.workloads.actors.steps import CONNECTION_FAULTS
+from quorate.lab.simulation.workloads.programs import session_settings
 
 if TYPE_CHECKING:
-    from quorate.actors.core.worker import WorkerCore
-    from quorate.lab.simulation.workloads.actors.machine import Machine
+    from quorate.lab.simulation.workloads.actors.bank import Bank
 
-ROUNDS_MAX: Final = 100_000
+DRAIN_MS: Final = 4_000
+CALL_TIMEOUT_MS: Final = 5_000
 RESTART_US: Final = 20 * MS
 
 
 class ActorProcess(ClientProcess):
-    """One start of a machine's program.
+    """One start of a client's program, with the options of a ``settings`` step.
 
     Attributes:
-        sides: its open ends of connections between callers and workers.
-        answers_from_us: when the power is back, if its machine has crashed.
+        worker: its worker, once that has joined the others.
+        stopping_us: when it got SIGTERM; None if it has not.
+        is_closing: it has begun to close its client.
     """
 
-    root = ""
-    worker: WorkerCore | None = None
-    answers_from_us = _latest_date_ms = 0
+    worker: Worker | None = None
+    stopping_us: int | None = None
+    is_closing = False
 
-    def __init__(self, machine: Machine, settings: SessionSettings) -> None:
-        self.machine, self.world, self._bank = machine, machine.bank.world, machine.bank
-        self.sides: dict[Side, None] = {}
-        self._soon: deque[Callable[[], object]] = deque()
-        super().__init__(machine.name, settings, machine.bank.sockets, machine.new_route())
-        self.caller, self.tasks = Caller(self), Tasks(self)
-        self.tasks.context.run(OUTSIDE.set, self)
+    def __init__(self, bank: Bank, number: int, route: Route, options: dict[str, int]) -> None:
+        nodes = bank.entries[(options.get("entry", 1) - 1) % len(bank.entries)]
+        super().__init__(f"client {number}", session_settings(nodes, options), bank.sockets, route)
+        self._bank, self.options, self._latest_date_ms = bank, options, 0
+        self._tcp = TcpStack(self.loop, self.world, route.rng, bank.listeners)
+        host = host_of(self.engine, "")
+        host.partitions = bank.checker.partitions
+        vars(host).update(report=self._on_warning)  # for the checks, as is the next line
+        vars(self.engine).update(wall_ms=partial(self._note_date, self.engine.wall_ms))
+        self._serving = self.spawn(self._serve) if number == 1 or "caller" not in options else None
 
-    def on_input(self, handle: Callable[[], Any]) -> None:
-        """Handle an event of a connection, once the process runs."""
-        self._run(handle, self._late_input)
+    @property
+    def is_up(self) -> bool:
+        """Whether it takes steps."""
+        return self.died_us is None and not self.is_closing
+
+    def connect(self, endpoint: Endpoint, owner: Owner) -> Link:
+        """Start to connect to a node, or through the event loop to a worker."""
+        if endpoint.port == CLIENT_PORT:
+            return super().connect(endpoint, owner)
+        return Engine.connect(self.engine, endpoint, owner)
+
+    # ---- the program ---------------------------------------------------------------------------
+
+    async def _serve(self) -> None:
+        """Run a worker until this task is cancelled, as the command ``quorate worker`` does."""
+        OUTSIDE.set(self)
+        try:
+            while self.worker is None:
+                try:
+                    self.worker = await self._new_worker().open()
+                except TimedOutBefore:
+                    await sleep(RESTART_US)
+            self._bank.ready_us = self._bank.ready_us or self.world.now_us
+            with suppress(asyncio.CancelledError):
+                await self.worker.wait()
+            await self.worker.close()
+            await self.worker.wait()  # raises if the drain was cut short
+        except Exception as error:
+            self._bank.on_failure(f"the worker of {self.name} has stopped", error)
+
+    def _new_worker(self) -> Worker:
+        options, workers = self.options, self._bank.workers
+        made = worker(
+            self.client,
+            [AccountV1 if "old" in options else Account],
+            listen=f"{self.route.address}:{7_000 if 'port' in options else 7_001 + len(workers)}",
+            idle_ms=options.get("idle", 300 * SECOND) // MS,
+            drain_ms=DRAIN_MS,
+            call_timeout_ms=CALL_TIMEOUT_MS,
+        )
+        # Users cannot set these, but the defaults would leave a short run no time for handovers.
+        made._settings = made._settings._replace(  # noqa: SLF001
+            quiet_ms=options.get("quiet", 100 * MS) // MS, partitions=self._bank.checker.partitions
+        )
+        workers.append(made)
+        return made
+
+    async def _terminate(self, began_us: int, restart_us: int) -> None:
+        if self._serving is not None:
+            self._serving.cancel()
+            await asyncio.wait([self._serving])
+        self._bank.on_drained(self.name, self.world.now_us - began_us)
+        self.is_closing = True
+        await self.client.close()
+        await sleep(MS)  # the calls that this has ended report their errors
+        self.strike("kill", restart_us)
+
+    # ---- faults --------------------------------------------------------------------------------
+
+    def strike(self, fault: str, until_us: int, lag_us: int = 0) -> bool:
+        """Also takes ``term``, and the faults of the connections with workers."""
+        if fault == "crash":
+            self._tcp.answers_from_us = until_us
+        if fault in CONNECTION_FAULTS:
+            self._tcp.strike(fault, until_us)
+        elif fault != "term":
+            return super().strike(fault, until_us, lag_us)
+        elif self.stopping_us is None:
+            self.stopping_us = self.world.now_us
+            self.spawn(self._terminate, self.stopping_us, until_us)
+        return True
 
     def die(self, *, hangs_up: bool) -> None:
         super().die(hangs_up=hangs_up)
-        for side in list(self.sides) if hangs_up else ():
+        for side in list(self._tcp.sides) if hangs_up else ():
             side.abort()
-        self.tasks.close()
 
-    def _turn(self) -> None:
-        """What the core does in a callback needs another turn of the client."""
-        for _ in range(ROUNDS_MAX):
-            for _ in range(len(self._soon)):
-                if self.died_us is None:
-                    self._soon.popleft()()
-            if self.died_us is not None:
-                return
-            self._is_turn_due = False
-            super()._turn()
-            if not (self._soon or self._is_turn_due):
-                return
-        raise AssertionError(f"{self.name} is busy for ever")
+    def end_process(self) -> None:
+        """Die in the middle of a command, and restart soon."""
+        if self.strike("kill", self.world.now_us + RESTART_US):
+            self._bank.report(self.name, "is ended by a command")
 
-    # ---- for the core --------------------------------------------------------------------------
+    # ---- checks --------------------------------------------------------------------------------
 
-    def now_ms(self) -> int:
-        """The monotonic clock."""
-        return self.world.now_ms
-
-    def date_ms(self) -> int:
-        """The wall clock."""
-        date_ms = WALL_ORIGIN_MS + self.world.now_ms + self.machine.ahead_ms
-        self._latest_date_ms = max(self._latest_date_ms, date_ms)
-        return date_ms
-
-    def unique(self, size: int) -> bytes:
-        """Drawn bytes."""
-        return self.route.rng.bytes(size)
-
-    def later(self, delay_ms: int, call: Callable[[], object]) -> Stop:
-        """Call this after a delay; with 0, after the current event, and for certain."""
-        if delay_ms <= 0:
-            self._soon.append(call)
-            return lambda: None
-        calls = [call]
-
-        def ring() -> None:
-            if calls:
-                calls[0]()
-
-        def fire() -> None:
-            if calls:
-                self._run(ring, self._late_timers)
-
-        self.world.after(delay_ms * MS, fire)
-        return calls.clear
-
-    def submit(self, request: Request[Any], then: Callable[[Any], None]) -> None:
-        """Send a request; ``then`` gets its value or its error."""
-        self._is_turn_due = True
-        self.call(request, lambda value, error: then(value if error is None else error))
-
-    def enter(self, participant: Participant) -> None:
-        self._is_turn_due = True
-        super().enter(participant)
-
-    def leave(self, participant: Participant) -> None:
-        """Release a participant."""
-        self.later(0, lambda: self.client.leave(participant, self.world.now_ms))
-
-    def watch(self, inbox: WatchInbox, path: str, wake: Callable[[], None]) -> Request[None]:
-        """Register an inbox."""
-        inbox.waiter = wake
-        return self.client.watch(inbox, path)
-
-    def unwatch(self, inbox: WatchInbox) -> None:
-        """Unregister an inbox."""
-
-        def forget() -> None:
-            inbox.is_over, self.client.now_ms = True, self.world.now_ms
-            self.client.unwatch(inbox)
-
-        self.later(0, forget)
-
-    def dial(self, address: str, end: End) -> Stop:
-        """Connect to a worker."""
-        side = Side(self, end)
-        self.world.after(200, partial(side.connect, address, self._bank.listeners))
-        return side.abort
-
-    def report(self, text: str, error: BaseException | None = None) -> None:
+    def _on_warning(self, text: str, error: BaseException | None = None) -> None:
         """Show a warning. An error that no method has meant to raise is a violation."""
         self._bank.report(self.name, text)
         if error is not None and not isinstance(error, Hiccup):
             self._bank.on_failure(f"{self.name}: {text}", error)
 
-    # ---- for the methods -----------------------------------------------------------------------
-
-    def sleep(self, delay_ms: int) -> Future:
-        """Stands for I/O."""
-        future = Future()
-        self.later(delay_ms, future.set_result)
-        return future
-
-    def end_process(self) -> None:
-        """Die; the machine starts another process soon."""
-        if self.died_us is None:
-            self._bank.report(self.name, "is ended by a command")
-            self.machine.end(self.world.now_us + RESTART_US, hangs_up=True)
+    def _note_date(self, wall_ms: Callable[[], int]) -> int:
+        self._latest_date_ms = max(self._latest_date_ms, date_ms := wall_ms())
+        return date_ms
 
     def on_reminded(self, due_ms: int) -> None:
         """Check a reminder. The clock may have been set back since it was found due."""

@@ -16,7 +16,7 @@ from quorate.lab.simulation.model.links import LinkQuality
 from quorate.lab.simulation.scenario import Step
 from quorate.lab.simulation.workloads.actors.bank import Bank
 from quorate.lab.simulation.workloads.actors.plan import draw_steps
-from quorate.lab.simulation.workloads.actors.steps import parse_step
+from quorate.lab.simulation.workloads.actors.steps import STEPS
 from quorate.lab.simulation.workloads.groups.programs import Program
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.lab.simulation.workloads.node_settings import server_settings
@@ -33,7 +33,7 @@ class ActorsWorkload(ServerWorkload):
 
     usual_duration_us = 2 * SECOND
     plan = staticmethod(draw_steps)
-    parse_step = staticmethod(parse_step)
+    parse_step = STEPS
 
     def enter(self, stage: Stage) -> None:
         super().enter(stage)
@@ -81,7 +81,7 @@ class ActorsInGroupsWorkload(GroupsWorkload):
 
     usual_duration_us = 2 * SECOND
     plan = staticmethod(draw_steps)
-    parse_step = staticmethod(parse_step)  # type: ignore[assignment]
+    parse_step = STEPS  # type: ignore[assignment]
 
     def enter(self, stage: Stage) -> None:
         super().enter(stage)
