@@ -57,7 +57,7 @@ def shortens_the_delay_of_a_waiter(
     original: Any, self: ContenderCore, marker: Place, *rest: Any
 ) -> Any:
     """A latecomer does not rely on the service's date while an earlier waiter times the delay."""
-    self._adjacent.add(marker.name)
+    self._adjacent_markers.add(marker.name)
     return original(self, marker, *rest)
 
 
@@ -100,7 +100,7 @@ def arrives_again_after_an_unanswered_create(original: Any, self: PartyCore) -> 
     yield from original(self) if self._name else self._search()
 
 
-@SCRIPTED.mutant(Participant, "_recall", _LOCKS)
+@SCRIPTED.mutant(Participant, "_cancel_unsent_create", _LOCKS)
 def arrives_after_giving_up(original: Any, self: Participant) -> None:
     """A party that gives up before its create was sent never sends it."""
     with Patches() as meanwhile:

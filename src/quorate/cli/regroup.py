@@ -19,7 +19,7 @@ from quorate.cli.status import ask_all, status_context
 from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import Groups, connect
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.requests import Errand
+from quorate.client.core.requests import ProcedureRequest
 from quorate.client.core.routing import reshard, roster
 from quorate.client.core.routing.procedure import Context, Procedure
 from quorate.client.engine import Engine
@@ -218,7 +218,7 @@ def _supervise(
             await engine.start()
             if engine.router is None:
                 raise DidNotHappen(SINGLE)
-            result = await engine.call(Errand("groups", work))
+            result = await engine.call(ProcedureRequest("groups", work))
             return result, groups_of(engine.core, engine.router, "")
         except AuthFailed as error:
             raise Refused(f"{error}: its nodes have another secret than {secret}") from None

@@ -165,7 +165,7 @@ async def _take_cut(engine: Engine, max_age_ms: int, due_ms: int | None) -> Cut:
         await discover_service(engine, due_ms)
     if engine.core.is_foreign:  # ZooKeeper would close the connection
         raise cuts.unsupported()
-    alone = cuts.Alone(due_ms)
+    alone = cuts.SingleClusterCut(due_ms)
     while engine.core.layout is None and engine.router is None:
         if alone.cut is not None:
             return alone.cut

@@ -96,7 +96,7 @@ class _Engine(Engine):
         await asyncio.sleep(POLL_SECONDS)  # the transports report their end
         parts: list[object] = [self.router, self]
         for core in (self._unused, *self.cores):
-            parts += (core.alarms, core.lease_keeper, core.participants, core.made_paths)
+            parts += (core.one_shots, core.lease_keeper, core.participants, core.made_paths)
             parts.append(core.sibling)
         for part in parts:
             getattr(part, "__dict__", {}).clear()

@@ -239,7 +239,7 @@ def test_a_handler_may_come_at_every_instruction_of_a_lock(client, half, nested)
         engine.abandon(contender)
         wait_until(is_gone, PATIENCE, "its znode to go")
         assert not contender.lost
-    assert not (engine.core.alarms or engine.core.lease_keeper.holders)
+    assert not (engine.core.one_shots or engine.core.lease_keeper.holders)
 
 
 def test_the_session_outlives_a_handler_that_does_not_return(server, monkeypatch):

@@ -132,7 +132,7 @@ def test_a_read_that_began_before_the_grant_is_not_kept():
 
 
 def ignores_a_changed_acl(patches):
-    patches.put(rules, "_shows", lambda *_: True)
+    patches.put(rules, "_is_unchanged", lambda *_: True)
 
 
 @catches(ignores_a_changed_acl)

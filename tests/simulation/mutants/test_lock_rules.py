@@ -127,7 +127,7 @@ def ignores_other_numbers_of_permits(patches):
         yield from ()
         return places
 
-    patches.put(Participant, "_alike", all_alike)
+    patches.put(Participant, "_with_same_count", all_alike)
 
 
 @catches(ignores_other_numbers_of_permits)

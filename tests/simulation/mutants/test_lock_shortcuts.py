@@ -3,8 +3,8 @@
 import pytest
 
 from quorate.client.core import requests
-from quorate.client.core.alarms import Alarms
 from quorate.client.core.contender import ContenderCore
+from quorate.client.core.one_shot_watches import OneShotWatches
 from quorate.client.core.participant import Participant, Stage
 from quorate.client.core.watching import WatchInbox, Watching
 from quorate.protocol import recipe_layout as layout
@@ -33,7 +33,7 @@ def release(contest):
     opcodes = contest.opcodes()
     while contest.asked:
         contest.answer()
-    assert (contest.contender.stage, len(contest.core.alarms)) == (Stage.OUT, 0)
+    assert (contest.contender.stage, len(contest.core.one_shots)) == (Stage.OUT, 0)
     return opcodes
 
 
@@ -138,7 +138,7 @@ def needs_an_event_of_the_parent(patches):
         if wire_path in self._by_path:
             original(self, event_type, wire_path)
 
-    wrap(patches, Alarms, "on_event", on_event)
+    wrap(patches, OneShotWatches, "on_event", on_event)
 
 
 @catches(needs_an_event_of_the_parent)
@@ -150,7 +150,7 @@ def test_a_callers_recursive_watch_serves_a_holder_too():
 
 
 def relies_on_a_removed_watch(patches):
-    patches.put(Alarms, "ring", lambda *_: None)
+    patches.put(OneShotWatches, "fire", lambda *_: None)
 
 
 @catches(relies_on_a_removed_watch)

@@ -179,7 +179,7 @@ def test_the_last_iterator_takes_the_watch_away():
     assert told(one) == []
     assert watching.remove(two)
     assert not watching.remove(two)
-    assert not list(watching.restoring(0))
+    assert not list(watching.encode_watches(0))
 
 
 def test_an_inbox_that_nobody_empties_says_that_it_missed_much():
@@ -195,7 +195,7 @@ def test_an_inbox_that_nobody_empties_says_that_it_missed_much():
 def test_many_watches_are_set_again_in_bounded_requests():
     """A service refuses long requests, so there are several."""
     watching, _ = inboxes(*[(b"/a/%0100d" % number, bool(number % 2)) for number in range(3_000)])
-    bodies = list(watching.restoring(7))
+    bodies = list(watching.encode_watches(7))
     assert len(bodies) == 3
     assert max(map(len, bodies)) < 140_000
     assert sum(body.count(b"/a/") for body in bodies) == 3_000

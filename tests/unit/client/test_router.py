@@ -399,7 +399,7 @@ def test_a_contender_with_a_stale_map_goes_on_in_the_right_group():
     story[2].answer(stat())
     assert story[2].answer(bytes([Presence.OWN])).opcode == OpCode.CLAIM
     assert (lock.stage, lock.core, lock.error) == (Stage.HOLDING, story[2].core, None)
-    assert not story.entry.alarms
+    assert not story.entry.one_shots
     assert not story.entry.participants
 
 

@@ -179,4 +179,4 @@ def test_a_release_ends_the_hold_before_it_is_sent(is_taken_over):
         shortcut.catch_up(at)
     assert (contender.stage, contender.lost, story.turn()) == (Stage.OUT, "", [])
     assert story.core.is_quiet
-    assert not (story.core.participants or story.core.alarms)
+    assert not (story.core.participants or story.core.one_shots)

@@ -1,4 +1,4 @@
-"""What a job's leader makes of the record at one date: which occurrence runs, and which are missed.
+"""Decides from a job's record and the date which occurrence runs, and which are missed.
 
 It sends nothing; ``job.py`` writes the result.
 
@@ -18,21 +18,21 @@ LATE_MAX_MS: Final = 60_000
 """With ``skip``, an occurrence may start a tenth of its period late, but no more than this."""
 
 AHEAD_MAX_MS: Final = 3_600_000
-"""For a record that is no further ahead of the date, the job waits, so that nothing runs twice."""
+"""A record dated up to this far in the future makes the job wait, so that nothing runs twice."""
 
 
 class Agenda:
-    """One decision.
+    """One decision of a job's leader: which occurrence to run now, and how to update the record.
 
     Args:
-        record: as it was read. A run that it shows is taken to be over.
-        schedule: the leader's.
+        record: the job's record as read. A run that it shows as running counts as interrupted.
+        schedule: the leader's schedule, which replaces a different one in the record.
         missed: what to do about occurrences that could not start in time.
-        date_ms: now.
+        date_ms: the current date.
         awaited_ms: the occurrence that this leader has been waiting for.
 
     Attributes:
-        record: what to write, apart from the claim.
+        record: the updated record, without the claim of ``due_ms``.
         due_ms: the occurrence to claim; None if none is due.
         remarks: what to log once the record is written.
     """
@@ -70,7 +70,7 @@ class Agenda:
             )
 
     def _rewind(self) -> None:
-        """Do not let a clock that was far ahead silence the job until that date."""
+        """Reset a record dated far in the future, or a wrong clock would stop the job till then."""
         settled_ms = self.record.settled_ms
         if settled_ms > max(self._date_ms + AHEAD_MAX_MS, self._schedule.after(self._date_ms) or 0):
             self.remarks.append(
@@ -80,7 +80,7 @@ class Agenda:
             self.record = self.record._replace(settled_ms=self._date_ms)
 
     def _adopt_schedule(self) -> None:
-        """A new schedule begins now, or where the old one was first not served."""
+        """Switch to a changed schedule, from now or from the old one's first overdue occurrence."""
         old, schedule, date_ms = self.record, self._schedule, self._date_ms
         if old.schedule == schedule.text:
             return

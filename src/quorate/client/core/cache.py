@@ -10,7 +10,7 @@ znode may have different owners, so each has a participant of its own.
 
 Invariants:
     * a copy is kept only if its hold was granted before the sync that precedes its read
-    * a copy is served only while that very hold is sure
+    * a copy is served only while that same hold's lease lasts
     * a caller gets such a copy, or the answer to a sync and a read that began after its call
     * a copy is served for at most a session timeout after the service last showed it unchanged
 """
@@ -46,13 +46,13 @@ Enter: TypeAlias = Callable[[Participant], None]
 LOCKS: Final = "/__caches__"
 
 GRANT_WAIT_MS: Final = 500
-"""How long reads wait for a hold that no writer blocks. The service may take reads only."""
+"""How long a read waits for an unblocked shared hold; a read-only service never grants one."""
 
 _RECALLABLE: Final = (AclEntry(Permission.READ | Permission.WRITE, "world", "anyone"),)
 
 
 def lock_of(wire_path: bytes) -> str:
-    """The path of a znode's lock. A digest, because an ACL may hide the znode's name."""
+    """The path of a cached znode's lock; a hash, because an ACL may hide the znode's name."""
     return f"{LOCKS}/{sha256(wire_path).hexdigest()[:32]}"
 
 
@@ -85,7 +85,7 @@ class _Contender(ContenderCore):
             if self.wants_out:
                 return
             yield None
-        if isinstance(lookup.answer, NoNode):  # its caller then comes here again
+        if isinstance(lookup.answer, NoNode):  # ``_create`` then calls this method again
             part = requests.create_part(lookup.wire_parent, b"", OPEN_ACL)
             with suppress(NodeExists):
                 yield from ask(requests.create(part, lookup.wire_parent, LOCKS))
@@ -95,10 +95,10 @@ class _Contender(ContenderCore):
 
 
 class Writer(_Contender):
-    """Holds once no cache has a copy. Its caller writes with its ``guard``.
+    """The exclusive lock for writing a cached znode, granted once all caches drop their copies.
 
     Attributes:
-        blocker: the note of a cache that it waits for, if any.
+        blocker: the znode data that identifies a cache for which it waits, if any.
     """
 
     def __init__(self, wire_path: bytes, note: bytes, enter: Enter) -> None:
@@ -131,7 +131,7 @@ class Writer(_Contender):
 
 
 class Reader(_Contender):
-    """A cache's shared hold. It leaves by itself when a writer recalls it."""
+    """A cache's shared lock, which it releases when a writer modifies the hold's znode."""
 
     def __init__(self, cache: CacheCore, note: bytes, enter: Enter, now_ms: int) -> None:
         super().__init__(cache.wire_parent, note, enter, shared=True)
@@ -139,7 +139,7 @@ class Reader(_Contender):
         self._cache = cache
 
     def lose(self, reason: str) -> None:  # noqa: ARG002
-        """Leave at once: no work has to stop."""
+        """Release the lock at once, since no work runs under a cache's hold."""
         self.leave()
         _wake(self)
 
@@ -164,24 +164,24 @@ class Reader(_Contender):
 
 
 class Copy(NamedTuple):
-    """What was read under this hold. Callers in other threads see it whole or not at all."""
+    """A cached znode, the hold it was read under, and its expiry. Immutable, for other threads."""
 
     znode: Znode | None
     reader: Reader
     until_ms: int
 
     def is_valid(self, now_ms: int) -> bool:
-        """Whether it may be served."""
+        """Whether the copy may be served: it has not expired, and its hold's lease lasts."""
         return now_ms < self.until_ms and self.reader.is_sure(now_ms)
 
 
 class CacheCore(Participant):
-    """Reads for the callers that have found no valid copy, and watches over the copy.
+    """Fetches a cached znode for callers that have found no valid copy, and keeps it current.
 
     Attributes:
-        copy: the latest, unless it is known to be outdated.
-        reader: its latest contender.
-        answer: for the callers with a ticket up to ``answered``.
+        copy: the latest copy, unless it is known to be outdated.
+        reader: its latest contender for the shared lock.
+        answer: the znode or error for the callers with a ticket up to ``answered``.
     """
 
     def __init__(self, path: str, *, root: str = "", note: bytes = b"") -> None:
@@ -192,7 +192,7 @@ class CacheCore(Participant):
         self.answered = self._asked = 0
 
     def want(self, enter: Enter, now_ms: int) -> int:
-        """Ask for the znode, and return a ticket. The caller then wakes the cache."""
+        """Ask for the znode; return a ticket for ``answered``. The caller must wake the cache."""
         if self.stage is Stage.WAITING and self._needs_reader(now_ms):
             self.reader = Reader(self, self._note, enter, now_ms)
             enter(self.reader)
@@ -206,21 +206,21 @@ class CacheCore(Participant):
         return reader.stage is Stage.OUT and now_ms >= reader.entered_ms + REFUSED_RETRY_MS
 
     def leave(self) -> None:
-        """Give up the copy and its hold."""
+        """Close the cache and release its shared lock, which invalidates the copy."""
         super().leave()
         if self.reader is not None:
             self.reader.lose("the cache was closed")
 
     def on_event(self, kind: EventKind, name: str) -> None:  # noqa: ARG002
-        """Drop the copy: a write may have bypassed the caches."""
+        """Drop the copy at any watch event, since a writer may have ignored the lock."""
         self.copy = None
 
     def run(self) -> Steps[None]:
-        """Serve until it leaves."""
+        """Serve callers until the cache is closed, then remove its watch."""
         while not self.wants_out:
             yield from self._take_part()
         self._unwatch(keep=())
-        self.scheduler.alarms.unwatch(self.wire_parent)
+        self.scheduler.one_shots.unwatch(self.wire_parent)
         self._set_stage(Stage.OUT)
 
     def _take_part(self) -> Steps[None]:
@@ -235,7 +235,7 @@ class CacheCore(Participant):
         elif copy is None:
             yield None
         else:
-            yield from self._review(copy)
+            yield from self._revalidate(copy)
 
     def _reply(self, ticket: int, answer: Znode | QuorateError | None) -> None:
         self.answer, self.answered = answer, ticket
@@ -271,18 +271,18 @@ class CacheCore(Participant):
     def _sync(self) -> Steps[None]:
         yield from ask(requests.sync(b"/zookeeper", self.parent))  # every group has that path
 
-    def _review(self, copy: Copy) -> Steps[None]:
-        """Extend the copy's life in the background. No watch tells of a changed ACL."""
+    def _revalidate(self, copy: Copy) -> Steps[None]:
+        """Sleep for half the copy's life, then extend it if unchanged. No watch reports ACLs."""
         now_ms, timeout_ms = self.core.now_ms, self.core.session.timeout_ms
         if now_ms < (due_ms := copy.until_ms - timeout_ms // 2):
             yield due_ms
             return
         (stat,) = yield [requests.exists(*self._at())]
-        is_same = self.copy is copy and _shows(stat, copy.znode)
+        is_same = self.copy is copy and _is_unchanged(stat, copy.znode)
         self.copy = copy._replace(until_ms=now_ms + timeout_ms) if is_same else None
 
 
-def _shows(answer: Stat | QuorateError, znode: Znode | None) -> bool:
+def _is_unchanged(answer: Stat | QuorateError, znode: Znode | None) -> bool:
     if znode is None or isinstance(answer, QuorateError):
         return znode is None and isinstance(answer, NoNode)
     return (answer.mzxid, answer.aversion) == (znode.stat.mzxid, znode.stat.aversion)

@@ -30,7 +30,7 @@ from quorate.protocol.jute import INT
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 
 ANSWERS_FULL: Final = b"-"
-"""In place of an answer: the session's earlier answers were larger than expected. Send it again."""
+"""The value of a call that was refused because the session's reply cache is full; resend it."""
 
 _VALUES_OF_ERRORS: Final[dict[int, bytes]] = {
     ErrorCode.UNIMPLEMENTED: INACTIVE,  # no class is active at all
@@ -41,10 +41,6 @@ _ASK: Final = int(OpCode.ASK)
 _WRITE: Final = Kind.WRITE
 
 
-def _answer(frame: bytes, at: int) -> bytes:
-    return frame[at:]
-
-
 def _body(wire_path: bytes, name: bytes, asked: bytes, token: int, acl: bytes) -> bytes:
     head = REQUEST_HEAD.pack(token, len(name), len(acl))
     return b"".join((INT.pack(len(wire_path)), wire_path, head, name, acl, asked))
@@ -53,29 +49,29 @@ def _body(wire_path: bytes, name: bytes, asked: bytes, token: int, acl: bytes) -
 def command(
     wire_path: bytes, path: str, name: bytes, asked: bytes, token: int, acl: bytes = b""
 ) -> Request[bytes]:
-    """Call a command. ``token`` is unique in the session; ``acl`` is for a new object."""
+    """Build a call of an object's command. ``token`` is unique; ``acl`` is for a new object."""
     part = (_CALL, _body(wire_path, name, asked, token, acl))
-    request = Request("call", path, part, _answer, _WRITE)
+    request = Request("call", path, part, requests.raw_body, _WRITE)
     request.values_of_errors = _VALUES_OF_ERRORS
     return request
 
 
 def query(wire_path: bytes, path: str, name: bytes, asked: bytes) -> Request[bytes]:
-    """Call a query on the client's node."""
-    return Request("query", path, (_ASK, _body(wire_path, name, asked, 0, b"")), _answer)
+    """Build a call of an object's read-only method, which the client's node answers locally."""
+    return Request("query", path, (_ASK, _body(wire_path, name, asked, 0, b"")), requests.raw_body)
 
 
 class ParkedCall(Participant):
-    """Waits for the answer to a parked call; withdraws the call if its caller leaves.
+    """Waits for a command that an object has blocked; withdraws it if the caller leaves.
 
     Args:
-        path: of the object.
-        token: of the call.
+        path: the object's path.
+        token: the call's number within the session.
         parked: its PARKED answer; empty to withdraw a call whose answer never came.
 
     Attributes:
         answer: the final answer or WITHDRAWN, once ``was_granted``.
-        refusal: why it withdrew the call of its own accord: the caller may not read the answer.
+        refusal: set if the call was withdrawn because the caller may not read its answer.
     """
 
     def __init__(self, path: str, token: int, parked: bytes, *, root: str = "") -> None:
@@ -89,7 +85,7 @@ class ParkedCall(Participant):
         self._name = parked[1:].decode()
 
     def run(self) -> Steps[None]:
-        """Get the answer, then let the service forget it."""
+        """Wait for the answer or withdraw the call; then let the service delete the answer."""
         while self.stage is not Stage.OUT:
             try:
                 yield from self._take_part()
@@ -136,7 +132,7 @@ class ParkedCall(Participant):
                 return answer
 
     def _ask_for_claim(self, owner: int) -> None:
-        """Once for each adoption: the claim wakes it, and may have failed to take the call."""
+        """Have the router claim the moved call, once per owner, so a failed claim cannot loop."""
         if owner != self._adopter:
             self.scheduler.ask_for_claim()
         self._adopter = owner
@@ -147,12 +143,12 @@ class ParkedCall(Participant):
         self._set_stage(Stage.HOLDING)
 
     def wind_down(self, error: QuorateError) -> None:
-        """Answer the caller as ``end`` does, and withdraw the call."""
+        """The client is closing: withdraw the call; if unanswered, its outcome is unknown."""
         self.end(error)
         self.wants_out = True
 
     def end(self, error: QuorateError) -> None:
-        """Stop because the client is closed."""
+        """Stop because the client is closed; an unanswered call fails with ``OutcomeUnknown``."""
         self._give_up(str(error))
 
     def _give_up(self, reason: str) -> None:

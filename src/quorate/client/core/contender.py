@@ -3,12 +3,13 @@
 Only lower numbers count. They existed when this contender's znode was created and can only leave,
 so "few enough are ahead" stays true once it was read, from however stale a node. "My znode still
 exists" does not stay true; the lease (``lease.py``) and a watch cover that. Where ZooKeeper's
-counter is spent, the zxids of the creates take the place of the numbers.
+sequence counter has overflowed, the zxids of the creates take the place of the numbers.
 
 A free lock takes one round trip: the listing goes out with the create, and its watch on the
 children covers the contender's own znode until they first change. A waiter needs no request when
 its turn comes: it lists again when the last but one ahead of it leaves, and then knows whose
-deletions it waits for. Only a delay marker can appear ahead of it after a listing.
+deletions it waits for. Only a delay marker can appear ahead of it after a listing: a persistent
+znode that a holder with ``delay_ms`` creates, and that stays if its hold is lost.
 
 Invariants:
     * a contender holds at most once, and a lost hold never comes back
@@ -27,7 +28,6 @@ from typing import Any, Final, TypeAlias
 from quorate.client.core import requests
 from quorate.client.core.lease import MARGIN_PARTS
 from quorate.client.core.participant import (
-    ADOPTED,
     PARENT,
     RETRY_MS,
     UNIQUE_MAX,
@@ -46,7 +46,7 @@ from quorate.protocol.groups import Presence
 from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place
 
 Changes: TypeAlias = list[tuple[object, str, object]]
-"""Arguments of ``setattr``, for an engine that must make several changes in one step."""
+"""Arguments of ``setattr``, which the blocking client applies in one uninterruptible step."""
 
 _HOLDING: Final = Stage.HOLDING
 _LEAVING: Final = Stage.LEAVING
@@ -54,7 +54,7 @@ _OUT: Final = Stage.OUT
 
 
 class ContenderCore(Participant):
-    """One attempt to hold. ``Participant`` describes the other arguments.
+    """One attempt to acquire a lock or permit. ``Participant`` describes the other arguments.
 
     Args:
         shared: only exclusive contenders block it.
@@ -89,12 +89,12 @@ class ContenderCore(Participant):
         self.worker: object = None
         self.work_due_ms = self._ended_ms = 0
         self.was_blocked = False
-        self._drawn = ""  # the prefix for its first create, if ``open_aside`` has chosen one
+        self._chosen_prefix = ""  # for the first create, if ``open_aside`` has chosen it
         self._gone: set[str] = set()  # seen to be deleted since the latest listing was asked for
-        self._foreign: set[str] = set()  # named like contenders, but not ephemeral
+        self._persistent: set[str] = set()  # named like contenders, but not ephemeral
         self._delay_ends_ms: dict[str, int] = {}  # by marker, on this client's clock alone
-        self._adjacent: set[str] = set()  # markers with no contender between them and this one
-        self._czxids: dict[str, int] = {}  # of the latest listing, if its numbers give no order
+        self._adjacent_markers: set[str] = set()  # with no contender between them and this one
+        self._czxids: dict[str, int] = {}  # by name, if the sequence counter has overflowed
 
     def sure_for_ms(self, now_ms: int) -> int:
         """How long the hold lasts unless the lease is renewed; 0 if there is none."""
@@ -106,27 +106,27 @@ class ContenderCore(Participant):
 
     @property
     def until_ms(self) -> int:
-        """In groups: when its lease ends unless it is renewed (``routing/hold_leases.py``)."""
+        """In groups: when this hold's lease ends unless renewed (``routing/hold_leases.py``)."""
         lease = self.core.lease
         return self.own_until_ms if self.is_unclaimed else min(self.own_until_ms, lease.until_ms)
 
     def move_to(self, core: SessionState, scheduler: Scheduler) -> None:
-        """Go on there with what is left of its lease."""
+        """Continue in another group's session, keeping what is left of the hold's lease."""
         self.own_until_ms = self.until_ms
         super().move_to(core, scheduler)
 
     def is_sure(self, now_ms: int) -> bool:
-        """Whether its caller may act as the holder."""
+        """Whether the contender holds the lock and its lease has not run out at ``now_ms``."""
         return self.sure_for_ms(now_ms) > 0
 
     def lose(self, reason: str) -> None:
-        """End the hold against its caller's will."""
+        """Mark the hold as lost for this reason and end it; no effect unless it is held."""
         if self.stage is Stage.HOLDING:
             self.lost = reason
             self.retire()
 
     def retire(self) -> None:
-        """End the hold, so that its work stops; the next contender waits for ``leave``."""
+        """End the hold, but keep the znode until ``leave``, or for one lease, while work stops."""
         if self.stage is Stage.HOLDING:
             self._ended_ms = self.core.now_ms
             span_ms = self.core.lease.span_ms
@@ -137,43 +137,42 @@ class ContenderCore(Participant):
             self.scheduler.wake(self)
 
     def leave(self) -> None:
-        """Release, or stop waiting. The work has ended."""
+        """Release the lock or stop waiting, and record that the work under the hold has ended."""
         self.worker = None
         super().leave()
 
     @property
     def is_at_work(self) -> bool:
-        """Whether its znode keeps others from running beside its work."""
-        has_znode = bool(self._name) and self._owner in (self.core.session.id, ADOPTED)
-        return self.worker is not None and self.was_granted and has_znode
+        """Whether work that began under the hold still runs, and the znode still protects it."""
+        return self.worker is not None and self.was_granted and bool(self._name) and self._has_znode
 
     def wind_down(self, error: QuorateError) -> None:
-        """Stop waiting. A holder has been told, and leaves when its work ends."""
+        """The client is closing: a waiter leaves now, a former holder when its work ends."""
         if not self.was_granted:
             super().wind_down(error)
 
     def owns(self, name: str) -> bool:
-        """Whether this is, or may be, the name of its znode."""
+        """Whether ``name`` is this contender's znode, even if the create is still unanswered."""
         return bool(self._prefix) and name.startswith(self._prefix)
 
     def guard(self) -> requests.Request[None]:
-        """The part of a transaction that fails once its znode is gone."""
+        """Build a check that makes a transaction fail once this contender's znode is gone."""
         return requests.check(*self._at(self.path.rpartition("/")[2]), None)
 
     def probe(self) -> requests.Multi:
-        """A request that passes through the log, changes nothing, and is safe to resend."""
+        """Build a lease renewal: a logged check of the contender's znode, safe to resend."""
         probe = requests.Multi([self.guard()])
         probe.kind = requests.Kind.READ
         return probe
 
     def is_refuted_by(self, error: QuorateError) -> bool:
-        """Lose the hold if this error of its guard is final; return whether it is."""
+        """If ``error`` is the service's refusal of ``guard``, lose the hold and return True."""
         if isinstance(error, Refused):
             self.lose("its znode was deleted" if isinstance(error, NoNode) else str(error))
         return isinstance(error, Refused)
 
     def on_event(self, kind: EventKind, name: str) -> None:
-        """React to a watch."""
+        """Handle a watch event, and remember a deleted contender to avoid another listing."""
         if kind is EventKind.DELETED:
             self._gone.add(name)
         super().on_event(kind, name)
@@ -187,11 +186,11 @@ class ContenderCore(Participant):
             return False
         return super()._may_retry(error)
 
-    def _handle(self, error: QuorateError) -> Steps[None]:
+    def _on_error(self, error: QuorateError) -> Steps[None]:
         if self.was_granted and not self._may_retry(error):
             self.lose(str(error))
         else:
-            yield from super()._handle(error)
+            yield from super()._on_error(error)
 
     def _take_part(self) -> Steps[None]:
         if not self.was_granted:
@@ -205,30 +204,30 @@ class ContenderCore(Participant):
     # ---- aside from the core (``free_locks.py``) -------------------------------------------
 
     def open_aside(self) -> list[requests.Request[Any]]:
-        """The requests of its first step, without changing the core; none unless it is plain."""
-        self._drawn = self._new_prefix()
+        """Build the create and the watching listing for the fast path, without sending them."""
+        self._chosen_prefix = self._new_prefix()
         listing = requests.children(self.wire_parent, self.parent)
         requests.set_watch_flag(listing)
-        return [self._creation_of(self._drawn), listing]
+        return [self._creation_of(self._chosen_prefix), listing]
 
     def grant_aside(self, created: str, stat: Stat, names: list[str]) -> Changes:
-        """What makes it the holder after those requests; nothing unless it is alone."""
+        """The attribute changes that grant the lock; empty if ``names`` has any other znode."""
         name = created.rpartition("/")[2]
         if names != [name]:
             return []
         return [
-            (self, "_prefix", self._drawn),
-            (self, "_drawn", ""),
+            (self, "_prefix", self._chosen_prefix),
+            (self, "_chosen_prefix", ""),
             (self, "_name", name),
             (self, "_owner", stat.ephemeral_owner),
-            (self, "path", self._above + name),
+            (self, "path", self._child_prefix + name),
             (self, "fence", stat.czxid),
             (self, "was_granted", True),
             (self, "stage", _HOLDING),
         ]
 
     def release_aside(self) -> tuple[requests.Request[None], Changes, Changes]:
-        """The request that releases such a hold, and what changes before and after it."""
+        """For a fast-path hold: the delete, and the attribute changes before and after it."""
         wire_path, path = self._at(self._name)
         return (
             requests.delete(wire_path, path, None),
@@ -237,29 +236,29 @@ class ContenderCore(Participant):
         )
 
     def resume(self) -> None:
-        """Let the core go on with such a hold, and with the watch of its listing."""
+        """Register a fast-path hold and the watch of its listing with the session."""
         self._watches[PARENT] = None
-        self.scheduler.alarms.add(self.wire_parent, self, PARENT)
+        self.scheduler.one_shots.add(self.wire_parent, self, PARENT)
         self._set_stage(self.stage)
 
     # ---- waiting -------------------------------------------------------------------------------
 
     def _new_prefix(self) -> str:
-        if self._drawn:
-            prefix, self._drawn = self._drawn, ""
+        if self._chosen_prefix:
+            prefix, self._chosen_prefix = self._chosen_prefix, ""
             return prefix
         unique = self.core.rng.randrange(UNIQUE_MAX)
         return layout.prefix_of(unique, self._label, has_delay=self.delay_ms > 0)
 
     def _listing_for_create(self) -> requests.Request[list[str]]:
         listing = requests.children(*self._at())
-        # Its own marker, or a queue that moves, would only wake it for nothing.
-        if not self.delay_ms and self.scheduler.crowded != self.wire_parent:
+        # Its own delay marker, or other contenders, would fire this watch needlessly.
+        if not self.delay_ms and self.scheduler.contended_path != self.wire_parent:
             self._watch(PARENT, listing)
         return listing
 
     def _wait_for_turn(self) -> Steps[bool]:
-        """Return True when few enough are ahead, False if it must start over or leave."""
+        """Wait until no contender ahead blocks this one; False if it must start over or leave."""
         ahead: list[Place] = []
         while self._is_present:
             names, self._first_listing = self._first_listing, None
@@ -270,26 +269,28 @@ class ContenderCore(Participant):
                 break
             if len(names) == 1:
                 ahead = []
-            elif ahead and all(map(layout.leaves_no_marker, ahead)):  # so it can only shrink
-                remaining = set(names) - self._foreign
+            elif ahead and all(map(layout.leaves_no_marker, ahead)):  # so none can be added
+                remaining = set(names) - self._persistent
                 ahead = [place for place in ahead if place.name in remaining]
             elif (yield from self._read_order(names)):
-                ahead = yield from self._alike(self._ahead(names), "permits", self.permits)
+                ahead = yield from self._with_same_count(
+                    self._ahead(names), "permits", self.permits
+                )
             else:
                 break
             if self._is_blocked_by(ahead):
                 self.was_blocked = True
                 if (yield from self._takes_other_label(names)):
                     break
-                yield from self._wait_for_one_of(self._worth_watching(ahead))
+                yield from self._wait_for_one_of(self._places_to_watch(ahead))
                 if self._is_blocked_by(ahead):
                     continue
-            self.scheduler.crowded = self.wire_parent if self.was_blocked else b""
+            self.scheduler.contended_path = self.wire_parent if self.was_blocked else b""
             return (yield from self._watch_itself())
         return False
 
     def _is_blocked_by(self, ahead: list[Place]) -> bool:
-        """Whether too many of these may still be there, or may have left a marker."""
+        """Whether ``permits`` or more of ``ahead`` may still exist or have left a delay marker."""
         count = 0
         for place in ahead:
             if place.name not in self._gone or not layout.leaves_no_marker(place):
@@ -298,8 +299,8 @@ class ContenderCore(Participant):
                     return True
         return False
 
-    def _worth_watching(self, ahead: list[Place]) -> list[Place]:
-        """Its turn cannot come before one of the nearest leaves, so a release wakes few waiters."""
+    def _places_to_watch(self, ahead: list[Place]) -> list[Place]:
+        """Choose the delay markers and the nearest contenders, so a release wakes few waiters."""
         count = self.permits
         if self.wait and layout.leaves_no_marker(ahead[-1]):
             count += 1  # to list again while the last one holds
@@ -307,18 +308,18 @@ class ContenderCore(Participant):
         return [place for place in ahead[:-count] if place.delay_ms] + ahead[-count:]
 
     def _watch_itself(self) -> Steps[bool]:
-        """Return False if its znode is gone."""
+        """Make sure that a watch covers the contender's own znode; False if the znode is gone."""
         if self._is_watched:
             return True
         (stat,) = yield from self._stats([self._name], watch=True)
         return stat is not None
 
     def _takes_other_label(self, names: list[str]) -> Steps[bool]:
-        """Whether to queue again under Curator's label. Only a live contender is worth that."""
+        """Switch to Curator's znode names if a live contender uses them; True: queue again."""
         if not self.wait or self._label not in (EXCLUSIVE, SHARED):
             return False
-        if self._foreign:
-            names = [name for name in names if name not in self._foreign]
+        if self._persistent:
+            names = [name for name in names if name not in self._persistent]
         if not layout.label_among(names, self._name, shared=self.shared):
             return False
         names = [place.name for place in layout.queue(names, EXCLUSIVE, SHARED)]
@@ -329,7 +330,7 @@ class ContenderCore(Participant):
         return bool(label)
 
     def _read_order(self, names: list[str]) -> Steps[bool]:
-        """Read the zxids if the counter is spent; return False if its own znode is gone."""
+        """If sequence numbers have overflowed, read all czxids; False if the own znode is gone."""
         self._czxids = {}
         if not layout.has_spent_number(names):
             return True
@@ -341,9 +342,9 @@ class ContenderCore(Participant):
         return self._name in self._czxids
 
     def _ahead(self, names: list[str]) -> list[Place]:
-        """The contenders that block this one, and the delay markers of dead ones."""
+        """The contenders that block this one, and the delay markers of lost holds, in order."""
         ahead: list[Place] = []
-        self._adjacent.clear()
+        self._adjacent_markers.clear()
         places = layout.queue(names, EXCLUSIVE, SHARED)
         if self._czxids:  # markers and those that just left come first: both may have held
             places.sort(key=lambda place: self._czxids.get(place.name, 0))
@@ -351,17 +352,17 @@ class ContenderCore(Participant):
             if place.name == self._name:
                 break
             if place.delay_ms:
-                self._adjacent.add(place.name)
-            elif place.name not in self._foreign and place.count_max == self.permits:
-                self._adjacent.clear()
-            if place.name in self._foreign or (self.shared and place.label == SHARED):
+                self._adjacent_markers.add(place.name)
+            elif place.name not in self._persistent and place.count_max == self.permits:
+                self._adjacent_markers.clear()
+            if place.name in self._persistent or (self.shared and place.label == SHARED):
                 continue
             if not (place.delay_ms and place.name.rpartition(".")[0] in names):
                 ahead.append(place)
         return ahead
 
     def _wait_for_one_of(self, places: list[Place]) -> Steps[None]:
-        """Return when the queue may have changed. One that leaves may have been a waiter."""
+        """Sleep until one of ``places`` may be gone; a contender that must not wait leaves."""
         names = [place.name for place in places]
         self._unwatch(keep=[self._name, *names])
         if self.wait:
@@ -380,7 +381,7 @@ class ContenderCore(Participant):
                 if ends_ms[-1] <= self.core.now_ms:
                     return (yield from self._delete(place.name))
             elif not stat.is_ephemeral:
-                self._foreign.add(place.name)
+                self._persistent.add(place.name)
                 return
         if self.wait:
             yield min(ends_ms, default=None)
@@ -388,7 +389,7 @@ class ContenderCore(Participant):
             self._set_stage(Stage.LEAVING)
 
     def _end_of_delay(self, marker: Place, stat: Stat) -> Steps[int]:
-        """When a dead holder's delay is over.
+        """Return when the lock delay of a lost hold ends, on this client's clock.
 
         The first contender to find the marker stamps it. Later ones deduct the time from that stamp
         to their own arrival; otherwise callers that never wait so long would never get the lock.
@@ -399,12 +400,14 @@ class ContenderCore(Participant):
         if not stat.version:
             with suppress(NoNode, BadVersion):
                 yield from ask(requests.set_data(*self._at(marker.name), b"", 0))
-        elif marker.name in self._adjacent and self.fence > stat.mzxid:  # dates can also go back
+        elif (
+            marker.name in self._adjacent_markers and self.fence > stat.mzxid
+        ):  # dates can also go back
             end_ms -= max(self._created_date_ms - stat.mtime, 0)
         return end_ms
 
     def _confirm(self) -> Steps[bool]:
-        """Write the delay marker and renew the lease; return whether it may hold now."""
+        """Write any delay marker and make the lease fresh; return whether the hold may begin."""
         lease, slow_probes, began_ms = self.core.lease, 0, self.core.now_ms
         try:
             if self.delay_ms and self._is_present:
@@ -431,10 +434,12 @@ class ContenderCore(Participant):
                     return False
         except NoNode:
             return False
-        return self._is_present if self.core.sibling is None else (yield from self._confirm_own())
+        return (
+            self._is_present if self.core.sibling is None else (yield from self._confirm_in_group())
+        )
 
-    def _confirm_own(self) -> Steps[bool]:
-        """The same in groups, where it must find its znode in its session."""
+    def _confirm_in_group(self) -> Steps[bool]:
+        """In groups, make the hold's own lease fresh; return whether the hold may begin."""
         slow_probes = 0
         while self._is_present:
             core, sent_ms = self.core, self.core.now_ms

@@ -17,15 +17,15 @@ T = TypeVar("T")
 
 NAME: Final = "snapshot"
 AGE_MS_MAX: Final = VIEW_IDLE_MS // 2
-"""An older cut would leave its reader too little time."""
+"""The oldest cut that a snapshot reuses; nodes might drop an older view before it is read."""
 
 
 class Cut(NamedTuple):
-    """One instant of all groups.
+    """A consistent point in time across all groups, at which a snapshot reads.
 
     Attributes:
-        number: names its view in each group.
-        shards: the map at that instant.
+        number: identifies the state that each group keeps for this cut, its view.
+        shards: the shard map at that time.
     """
 
     number: int
@@ -33,7 +33,7 @@ class Cut(NamedTuple):
 
 
 class InView(Generic[T]):
-    """The decoder of a read in a view. It also tells a router what to read, and as of when."""
+    """Decodes the reply to a snapshot's read; a router takes the cut and the read from it."""
 
     def __init__(self, cut: Cut, read: Request[T]) -> None:
         self.cut, self.read = cut, read
@@ -43,7 +43,7 @@ class InView(Generic[T]):
 
 
 def in_view(cut: Cut, read: Request[T]) -> Request[T]:
-    """The same read, as of a cut."""
+    """Wrap a read so that it sees the tree as it was at ``cut``."""
     body = encode_in_view(cut.number, read.opcode, read.body)
     request = Request(read.name, read.path, (OpCode.IN_VIEW, body), InView(cut, read))
     request.due_ms = read.due_ms
@@ -51,32 +51,32 @@ def in_view(cut: Cut, read: Request[T]) -> Request[T]:
 
 
 def of_all_groups(max_age_ms: int, due_ms: int | None) -> Request[Cut]:
-    """What a caller gives a router for a cut; ``routing/cutter.py`` answers it."""
+    """Build a request for a cut of all groups; the router answers it (``routing/cutter.py``)."""
     request: Request[Any] = turn(NO_FLOOR, min(max_age_ms, AGE_MS_MAX))
     request.due_ms = due_ms
     return request
 
 
 def cut(number: int, wait_ms: int) -> Request[CutAnswer]:
-    """Open a view in one group, whose nodes then withhold their output this long."""
+    """Ask one group to keep its state as view ``number``, and withhold output for ``wait_ms``."""
     part = (OpCode.CUT, encode_cut(number, wait_ms))
     return Request(NAME, "", part, _reading(read_answer), Kind.WRITE)
 
 
 def map_at(number: int) -> Request[ShardMap]:
-    """The shard map as of a cut."""
+    """Build a request for the shard map as it was at the cut with this number."""
     part = (OpCode.IN_VIEW, encode_in_view(number, OpCode.MAP, b""))
     return Request(NAME, "", part, _reading(read_map))
 
 
 def turn(floor: int, max_age_ms: int) -> Request[Turn]:
-    """Ask the root for a turn, or for another's cut. As a read it is repeated, not numbered."""
-    part = (OpCode.TURN, ASK.pack(floor, max_age_ms))
+    """Ask the root group for the turn to make a cut, or for a usable cut by another client."""
+    part = (OpCode.TURN, ASK.pack(floor, max_age_ms))  # sent as a read: it must not be numbered
     return Request(NAME, "", part, lambda frame, at: Turn._make(TURN.unpack_from(frame, at)))
 
 
 def end_turn(counted: int, wait_ms: int, rest_ms: int) -> Request[None]:
-    """Tell the root which cut has counted, if any, and how and when to make the next."""
+    """End a turn: tell the root group the valid cut, if any, and the next cut's wait and pause."""
     part = (OpCode.END_TURN, END.pack(counted, wait_ms, rest_ms))
     return Request(NAME, "", part, lambda _frame, _at: None)
 
@@ -85,22 +85,22 @@ def _reading(read: Callable[[Reader], T]) -> Callable[[bytes, int], T]:
     return lambda frame, at: read(Reader(frame, at))
 
 
-class Alone:
-    """Gets a cut of a single cluster, where each counts: send ``request`` until there is one."""
+class SingleClusterCut:
+    """Gets a cut of a single cluster: send ``request`` and call ``learn`` until ``cut`` is set."""
 
     def __init__(self, due_ms: int | None) -> None:
         self.cut: Cut | None = None
         self._due_ms = due_ms
-        self._floor: int | None = None  # the mark in the first refusal
+        self._floor: int | None = None  # the highest cut number at the first refusal
 
     def request(self) -> Request[CutAnswer]:
-        """The next attempt."""
+        """Build the next attempt: a cut numbered above the highest that the cluster reported."""
         request = cut((self._floor or 0) + 1, 0)
         request.due_ms = self._due_ms
         return request
 
     def learn(self, answer: CutAnswer, now_ms: int) -> int:
-        """Take its answer; return the pause before the next. Another caller's cut will do."""
+        """Set ``cut`` if this or another client has made a new one; else return the pause in ms."""
         if answer.is_accepted or (self._floor is not None and answer.mark > self._floor):
             self.cut = Cut(answer.mark, first_map(1))
             return 0

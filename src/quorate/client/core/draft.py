@@ -13,8 +13,8 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from quorate.client.core import requests
-from quorate.client.core.alarms import parent_of
 from quorate.client.core.host_selector import Rng
+from quorate.client.core.one_shot_watches import parent_of
 from quorate.client.core.requests import Kind, Listing, Multi, Request
 from quorate.client.errors import ClientClosed, TimedOut, Unreachable, Unsupported, shown_path
 from quorate.client.values import Stat, Znode
@@ -29,14 +29,14 @@ _FINAL: Final = (OutcomeUnknown, Unreachable, TimedOut, ClientClosed, Unsupporte
 
 
 def check_of(wire_path: bytes, path: str, znode: Znode | None) -> Request[None]:
-    """The part that validates a read. A version could not: it starts again after a delete."""
+    """Build the check that a read is still current. It uses zxids, as versions restart at 0."""
     if znode is None:
         return requests.unchanged(wire_path, path, ABSENT_ZXID, ANY_ZXID)
     return requests.unchanged(wire_path, path, znode.stat.mzxid, znode.stat.pzxid)
 
 
 def condition_of(wire_path: bytes, path: str, seen: object) -> Request[None]:
-    """The part for ``if_unchanged``."""
+    """Build the check for a write's ``if_unchanged`` argument, which is a Znode or a Stat."""
     stat = seen.stat if isinstance(seen, Znode) else seen
     if not isinstance(stat, Stat) or stat.mzxid < 0:
         raise UsageError(f"if_unchanged takes a Znode or a Stat, not {seen!r:.100}")
@@ -44,7 +44,7 @@ def condition_of(wire_path: bytes, path: str, seen: object) -> Request[None]:
 
 
 def conditional(write: Request[Any], condition: Request[None]) -> Multi:
-    """One write with a condition. Its errors do not mention a transaction."""
+    """Combine a write and its check into a transaction whose errors name only the write."""
     multi = Multi([condition, write])
     multi.name, multi.path = write.name, write.path
     multi.labels = dict.fromkeys((0, 1), (write.name, None))
@@ -52,7 +52,7 @@ def conditional(write: Request[Any], condition: Request[None]) -> Multi:
 
 
 def is_doubtful(error: BaseException) -> bool:
-    """Whether a function may have raised this because it saw a state that never existed."""
+    """Whether inconsistent reads may have caused this exception of a transaction's function."""
     if isinstance(error, ExceptionGroup):
         return error.subgroup(_FINAL) is None
     return isinstance(error, Exception) and not isinstance(error, _FINAL)
@@ -73,8 +73,8 @@ class Draft:
         request_bytes_max: the checks of its reads must fit into one request.
 
     Attributes:
-        parts: the caller's, in order.
-        checks: those of the reads.
+        parts: the caller's writes and checks, in order.
+        checks: the ``unchanged`` checks that validate the reads.
     """
 
     def __init__(self, request_bytes_max: int) -> None:
@@ -86,7 +86,7 @@ class Draft:
         self._znodes: dict[bytes, Znode | None] = {}
         self._names: dict[bytes, list[str] | None] = {}
         self._writes: dict[bytes, list[Part]] = {}  # to each path, and of its children
-        self._unnamed: dict[bytes, None] = {}  # the parents of sequential creates
+        self._sequential_parents: dict[bytes, None] = {}  # their new children have no name yet
 
     def add(
         self,
@@ -97,7 +97,7 @@ class Draft:
         *,
         sequential: bool = False,
     ) -> None:
-        """Append a part."""
+        """Append a caller's write or check; later reads in the transaction see the write."""
         if if_unchanged is not None:
             self._conditions[len(self.parts)] = condition_of(wire_path, request.path, if_unchanged)
         part, parent = Part(request, wire_path, data), parent_of(wire_path)
@@ -105,7 +105,7 @@ class Draft:
         if request.kind is not Kind.WRITE:
             return
         if sequential:
-            self._unnamed[parent] = None
+            self._sequential_parents[parent] = None
         else:
             self._writes.setdefault(wire_path, []).append(part)
         if request.opcode != OpCode.SET_DATA and parent != wire_path:
@@ -114,13 +114,13 @@ class Draft:
     # ---- reads ---------------------------------------------------------------------------------
 
     def needs(self, wire_path: bytes, path: str, is_listing: bool) -> Request[Any] | None:
-        """The request for a read, unless its answer is known. ``learn`` takes the answer."""
+        """The request for a read, or None if it was read before. Pass its answer to ``learn``."""
         if is_listing:
             return None if wire_path in self._names else requests.listing(wire_path, path)
         return None if wire_path in self._znodes else requests.get(wire_path, path)
 
     def learn(self, read: Request[Any], wire_path: bytes, found: Znode | Listing | None) -> None:
-        """Record an answer; None for a missing znode."""
+        """Record the first answer for a path (None: no such znode), and add its check."""
         is_listing = read.opcode == OpCode.GET_CHILDREN2
         if wire_path in (self._names if is_listing else self._znodes):
             return
@@ -146,15 +146,15 @@ class Draft:
         self.checks += checks
 
     def znode(self, wire_path: bytes) -> Znode | None:
-        """A znode that was read, after the writes so far."""
+        """A znode as it was read, with this transaction's writes applied; None if it is missing."""
         znode = self._znodes[wire_path]
         for part in self._writes.get(wire_path, ()):
             znode = _after(znode, part, is_of_child=part.wire_path != wire_path)
         return znode
 
     def children(self, wire_path: bytes) -> list[str] | None:
-        """The names that were read, after the writes so far; None for a missing znode."""
-        if wire_path in self._unnamed:
+        """The children as read, with this transaction's writes applied; None: no such znode."""
+        if wire_path in self._sequential_parents:
             raise UsageError(
                 f"children {shown_path(wire_path.decode())}: a sequential znode has no name before "
                 "the commit; list the children before you create it"
@@ -175,7 +175,7 @@ class Draft:
     # ---- the commit ----------------------------------------------------------------------------
 
     def multi(self, guard: Request[None] | None = None) -> Multi:
-        """The commit. The caller's parts are numbered from 0 in errors, the added ones below."""
+        """Build the commit. Errors number the caller's parts from 0, and added checks below 0."""
         # The guard comes first, or the next holder's changes would show as other errors.
         added = [*([guard] if guard else ()), *self.checks, *self._conditions.values()]
         multi = Multi([*added, *(part.request for part in self.parts)], -len(added))
@@ -187,7 +187,7 @@ class Draft:
         return multi
 
     def validation(self) -> Multi:
-        """A request that only checks the reads."""
+        """Build a transaction that writes nothing, and fails if any read is no longer current."""
         multi = Multi(self.checks, -len(self.checks) - len(self._conditions))
         multi.kind = Kind.READ
         return multi
@@ -199,7 +199,7 @@ class Draft:
         return -len(self.checks) <= error.part + len(self._conditions) < 0
 
     def is_of_guard(self, error: BaseException) -> bool:
-        """Whether the guard of ``multi`` was refused with this error."""
+        """Whether the commit failed at its ``guard``, the check that a lock is still held."""
         return isinstance(error, Refused) and error.part == (
             -1 - len(self.checks) - len(self._conditions)
         )
@@ -212,7 +212,7 @@ def created_stat(part: Part, zxid: int = 0, date_ms: int = 0, session_id: int = 
 
 
 def _after(znode: Znode | None, part: Part, *, is_of_child: bool) -> Znode | None:
-    """A znode after a write. One that the service will refuse may leave anything."""
+    """Predict a znode after a write to it or its child; arbitrary if the write would be refused."""
     opcode = part.request.opcode
     if not is_of_child and opcode != OpCode.SET_DATA:
         return None if opcode == OpCode.DELETE else Znode(part.data, created_stat(part))
@@ -226,10 +226,10 @@ def _after(znode: Znode | None, part: Part, *, is_of_child: bool) -> Znode | Non
 
 
 class Reruns:
-    """When to try again after a conflict. Without a backoff, n writers need n * n / 2 runs.
+    """Backoff for a transaction that conflicts. Without it, n writers need n * n / 2 runs.
 
     Attributes:
-        runs: how many have ended in a conflict.
+        runs: how many runs have ended in a conflict.
     """
 
     def __init__(self, rng: Rng, now_ms: int, limit_ms: int) -> None:
@@ -241,7 +241,7 @@ class Reruns:
     def pause_ms(self, now_ms: int) -> int | None:
         """How long to wait before the next run; None if the time is over.
 
-        That is a little early, since a commit that the deadline cuts off has an unknown outcome.
+        It gives up a little early, as a commit that the deadline cuts off has an unknown outcome.
         """
         self.runs += 1
         margin_ms = min(2 * (now_ms - self._began_ms), self._limit_ms // 10)

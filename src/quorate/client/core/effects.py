@@ -1,6 +1,6 @@
 """The settings, connection phases and effects of a ``SessionCore``.
 
-These values are the interface between the pure core and the engine that does its I/O. The engine
+These values are the interface between the pure core and the driver that does its I/O. The driver
 performs ``Effects`` in field order, so a watch event precedes any reply that shows the change.
 """
 
@@ -61,7 +61,7 @@ class SessionSettings(NamedTuple):
 
 
 class Effects(NamedTuple):
-    """What the engine must do, in this order.
+    """What the driver must do, in this order.
 
     Attributes:
         hang_up: close the current connection, or stop connecting.

@@ -21,17 +21,17 @@ _unpack_size: Final = INT.unpack_from
 class Frames:
     """The receive buffer of one connection."""
 
-    __slots__ = ("_held", "_needed_bytes", "size_bytes_max")
+    __slots__ = ("_needed_bytes", "_partial", "size_bytes_max")
 
     def __init__(self) -> None:
         self.size_bytes_max = FRAME_BYTES_MAX
-        self._held = bytearray()
+        self._partial = bytearray()
         self._needed_bytes = 4
 
     @property
     def is_empty(self) -> bool:
-        """Whether the next byte begins a frame."""
-        return not self._held
+        """Whether no partial frame is buffered."""
+        return not self._partial
 
     def receive(self, chunk: bytes) -> list[bytes]:
         """Return the frames that this chunk completes.
@@ -39,29 +39,29 @@ class Frames:
         Raises:
             RemoteProtocolError: a length is out of range; close the connection.
         """
-        if self._held:
-            self._held += chunk
-            if len(self._held) < self._needed_bytes:
+        if self._partial:
+            self._partial += chunk
+            if len(self._partial) < self._needed_bytes:
                 return []
-            chunk = bytes(self._held)
-            self._held.clear()
+            chunk = bytes(self._partial)
+            self._partial.clear()
         frames = []
         at, end = 0, len(chunk)
         while at < end:
             if end - at < 4:
-                self._hold(chunk[at:], 4)
+                self._keep_partial(chunk[at:], 4)
                 break
             (size,) = _unpack_size(chunk, at)
             if not 0 <= size <= self.size_bytes_max:
                 raise RemoteProtocolError(f"an answer of {size} bytes")
             stop = at + 4 + size
             if stop > end:
-                self._hold(chunk[at:], stop - at)
+                self._keep_partial(chunk[at:], stop - at)
                 break
             frames.append(chunk[at:stop])
             at = stop
         return frames
 
-    def _hold(self, beginning: bytes, needed_bytes: int) -> None:
-        self._held += beginning
+    def _keep_partial(self, beginning: bytes, needed_bytes: int) -> None:
+        self._partial += beginning
         self._needed_bytes = needed_bytes

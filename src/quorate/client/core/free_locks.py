@@ -1,11 +1,11 @@
-"""A free lock that is taken and released on a ``Shortcut``, before the core has heard of it.
+"""Acquires and releases an uncontended lock through a ``Shortcut``, without changing the core.
 
 The requests are those of ``ContenderCore``: a create with a watching listing, and later a delete.
 The lock is granted here only if that listing shows nothing but the new znode. A hold that is still
 in the position when the core catches up becomes an ordinary one (``ContenderCore.resume``).
 
 Invariants:
-    * a hold begins only with a fresh lease, and is the core's long before that needs renewal
+    * a hold begins only with a fresh lease, and passes to the core long before a renewal is due
     * any event but that of its own release ends the shortcut, so the holder misses none
 """
 
@@ -25,11 +25,11 @@ _EVENT_BYTES: Final = INT.size + EVENT_STATE.size
 
 
 class Acquisition:
-    """The first round trip of a contender that no other thread knows yet. Two frames come back.
+    """One round trip that tries to take an uncontended lock: a create and a listing.
 
     Attributes:
-        data: its bytes; empty if the core must run this contender.
-        before: what changes when it is sent.
+        data: the bytes to send; empty if the core must run this contender.
+        before: the attribute changes to apply to the contender before sending.
     """
 
     def __init__(
@@ -41,8 +41,8 @@ class Acquisition:
         self._requests: list[Request[Any]] = []
         core, path = shortcut.core, contender.wire_parent
         if shortcut.has_locks and now_ms - core.lease.proved_ms < core.lease.span_ms // 4:
-            is_watched = core.watching.has(path) or core.alarms.has(path)
-            if not (contender.delay_ms or is_watched or core.participants.crowded == path):
+            is_watched = core.watching.has(path) or core.one_shots.has(path)
+            if not (contender.delay_ms or is_watched or core.participants.contended_path == path):
                 contender.attach(core, core.participants)
                 self._requests = contender.open_aside()
         if self._requests and (create := shortcut.encode_write(at, self._requests[0])):
@@ -50,7 +50,7 @@ class Acquisition:
             self.data = create + encode_request(at.xid + 2, listing.opcode, listing.body)
 
     def decode(self, data: bytes, now_ms: int) -> tuple[Position, Changes] | None:
-        """The position and the changes of a grant; None if the core must decide."""
+        """If the replies grant the lock: the next position and the contender's changes."""
         shortcut, sent_ms, lease = self._shortcut, self._sent_ms, self._shortcut.core.lease
         end = 4 + int.from_bytes(data[:4])
         created = shortcut.decode(self._at, self._requests[0], data[:end], sent_ms, now_ms)
@@ -69,7 +69,7 @@ class Acquisition:
 
 
 class Release:
-    """The round trip that ends a hold in a position. ``Acquisition`` describes the attributes."""
+    """One round trip that releases a lock taken by ``Acquisition``; it has the same attributes."""
 
     def __init__(
         self, shortcut: Shortcut, at: Position, contender: ContenderCore, now_ms: int
@@ -79,7 +79,7 @@ class Release:
         self.data = shortcut.encode_write(at, self._request)
 
     def decode(self, data: bytes, now_ms: int) -> tuple[Position, Changes] | None:
-        """The position and the changes once the znode is gone; None if the core must decide."""
+        """If the znode was deleted normally: the next position and the contender's changes."""
         path = encode_buffer(self._contender.wire_parent)
         end = _EVENT_BYTES + len(path)
         if data[_EVENT_BYTES:end] != path or int.from_bytes(data[:4]) != end - 4:

@@ -2,7 +2,7 @@
 
 The nodes are shuffled once, to spread clients, and then tried round-robin. The first round has no
 delay. Later rounds use exponential backoff with jitter, so that clients do not all reconnect at
-once. The caller supplies the random number generator; the engine resolves names at every attempt.
+once. The caller supplies the random number generator; the driver resolves names at every attempt.
 """
 
 from __future__ import annotations
@@ -35,12 +35,7 @@ class Rng(Protocol):
 
 
 class HostSelector:
-    """Chooses the next node and the time to wait before it.
-
-    Args:
-        endpoints: the nodes; none for a group that has no address yet.
-        rng: decides the order and the waits.
-    """
+    """Chooses the next node to connect to, and the backoff. ``endpoints`` may be empty."""
 
     def __init__(self, endpoints: Sequence[Endpoint], rng: Rng) -> None:
         self._rng = rng
@@ -53,7 +48,7 @@ class HostSelector:
         self._failures = 0
 
     def choose(self) -> Endpoint:
-        """The node to try now."""
+        """Return the node to try now, and advance to the next one."""
         endpoint = self.endpoints[self._next]
         self._next = (self._next + 1) % len(self.endpoints)
         return endpoint

@@ -18,7 +18,7 @@ from quorate.client.values import Stat
 
 
 def has_not_happened(request: Request[Any], stat: Stat) -> bool:
-    """Whether this Stat of the znode in the request's clue proves that it did not happen."""
+    """Whether ``stat``, of the znode in ``request.clue``, proves that the write was not applied."""
     assert request.clue is not None
     clue = request.clue[0]
     if clue is Clue.SAME_DATA:

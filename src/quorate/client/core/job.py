@@ -39,24 +39,24 @@ from quorate.protocol import job_record
 from quorate.protocol.job_record import FAILED, INTERRUPTED, OK, RUNNING, JobRecord, Occurrence
 
 SKEW_MAX_MS: Final = 60_000
-"""A leader whose clock is further from the service's date goes by that date."""
+"""A leader whose wall clock differs from the service's by more than this uses the service's."""
 
-LOOK_MS: Final = 5_000
+POLL_MS: Final = 5_000
 """How often an idle leader reads the record and the clocks, which may have jumped."""
 
 GRACE_MAX_MS: Final = 600_000
 """Longest wait for a run whose process has lost its session, and may be alive."""
 
-GRACE_LOOK_MS: Final = 500
-COMPLAIN_MS: Final = 60_000
+GRACE_POLL_MS: Final = 500
+WARNING_INTERVAL_MS: Final = 60_000
 REMARKS_MAX: Final = 100
 
 
 class Term(ContenderCore):
-    """A job's contender.
+    """A contender for a job's lock. While it holds, its ``JobCore`` leads, and stores these here.
 
     Attributes:
-        record: as this leader last read or wrote it; nobody else claims meanwhile.
+        record: the job's record as this leader last read or wrote it; nobody else claims meanwhile.
         awaited_ms: the occurrence that it has been waiting for.
         grace_due_ms: until when it waits for the end of a predecessor's run.
     """
@@ -90,7 +90,7 @@ class Claim:
     Attributes:
         before: the record's last occurrence before this one.
         occurrence: its outcome is RUNNING until the work has ended.
-        error: why it did not end well.
+        error: why the run failed or was interrupted.
     """
 
     term: Term
@@ -99,13 +99,13 @@ class Claim:
     error: str = ""
 
     def is_last_in(self, record: JobRecord) -> bool:
-        """Whether the record shows this claim."""
+        """Whether the latest occurrence in the job's record is this claim."""
         last, own = record.last, self.occurrence
         return last is not None and (last.due_ms, last.fence) == (own.due_ms, own.fence)
 
 
 class JobCore(Participant):
-    """A job from ``enter`` to ``leave``. ``Participant`` describes the other arguments.
+    """One process's part in a periodic job. ``Participant`` describes the other arguments.
 
     Args:
         schedule: when it is due.
@@ -115,8 +115,8 @@ class JobCore(Participant):
     Attributes:
         term: its latest contender.
         running: the claim whose work must run now.
-        remarks: for the caller to take and log.
-        is_admitted: the service has let it take part.
+        remarks: log messages, which the caller removes.
+        is_admitted: this process has been found to have the permissions that a leader needs.
         refusal: the service's latest refusal; the job tries again.
     """
 
@@ -142,11 +142,11 @@ class JobCore(Participant):
         self.term: Term | None = None
         self._claim: Claim | None = None  # until the record shows how it ended
         self._date_offset_ms = 0  # the date minus the client's clock
-        self._complained_ms = 0
+        self._warned_ms = 0
         self._has_seen_record = self._is_skewed = False
 
     def finish(self, error: str, now_ms: int) -> None:
-        """Note that the work has returned, or has raised this. The caller then wakes the job."""
+        """Record that the run has ended, with ``error`` or "". The caller must wake the job."""
         claim, self.running = self.running, None
         assert claim is not None
         outcome = FAILED if error else OK
@@ -167,18 +167,18 @@ class JobCore(Participant):
 
     @property
     def is_at_work(self) -> bool:
-        """Whether a run goes on, or its end is not recorded yet."""
+        """Whether an occurrence is claimed: its run is in progress, or its end is unrecorded."""
         return self._claim is not None
 
     def run(self) -> Steps[None]:
-        """Take part through every kind of error."""
+        """Contend for the lock and lead the job until ``leave``, retrying after every error."""
         while self._claim is not None or not self.wants_out:
             try:
                 yield from self._take_part()
             except TRANSIENT:
                 yield self.core.now_ms + RETRY_MS
             except QuorateError as error:
-                yield from self._step_back(error)
+                yield from self._on_refusal(error)
         self._resign()
         while self.term and self.term.stage is not Stage.OUT and self.term.error is None:
             yield None
@@ -196,7 +196,7 @@ class JobCore(Participant):
             self.term = Term(self, root=self._root, note=self._note, acl=self._acl)
             self.scheduler.enter(self.term)
         elif not self.is_admitted and term.path and term.stage is not Stage.LEAVING:
-            yield from self._try_rights(term)
+            yield from self._check_permissions(term)
         elif term.stage is Stage.HOLDING:
             yield from self._lead(term)
         else:
@@ -210,10 +210,10 @@ class JobCore(Participant):
         if self.term is not None:
             self.scheduler.leave(self.term)
 
-    def _step_back(self, error: QuorateError) -> Steps[None]:
-        """Let the other processes try, which may have the rights that this one lacks."""
-        if self.refusal is None or self.core.now_ms >= self._complained_ms + COMPLAIN_MS:
-            self._complained_ms = self.core.now_ms
+    def _on_refusal(self, error: QuorateError) -> Steps[None]:
+        """After a refusal, resign and pause: another process may have the missing permission."""
+        if self.refusal is None or self.core.now_ms >= self._warned_ms + WARNING_INTERVAL_MS:
+            self._warned_ms = self.core.now_ms
             self._remark(f"cannot run, and keeps trying: {error}")
         self.refusal = error
         if not isinstance(error, QuotaExceeded):  # which would refuse the others too
@@ -224,8 +224,8 @@ class JobCore(Participant):
         if self.wants_out:
             self._claim = None
 
-    def _try_rights(self, term: Term) -> Steps[None]:
-        """Find a missing right at the start, not months later when this process first leads."""
+    def _check_permissions(self, term: Term) -> Steps[None]:
+        """Try a leader's requests, so a missing permission shows at start-up, not months later."""
         with suppress(NoNode):
             yield from ask(self._touch(term))
         with suppress(NoNode, BadVersion):
@@ -249,7 +249,7 @@ class JobCore(Participant):
         found = job_record.decode(znode.data) if znode else None
         record = term.record = found or term.record or JobRecord(self.schedule.text, date_ms)
         if self._may_still_run(term, record, date_ms):
-            yield self.core.now_ms + GRACE_LOOK_MS
+            yield self.core.now_ms + GRACE_POLL_MS
             return
         agenda = Agenda(record, self.schedule, self.missed, date_ms, term.awaited_ms)
         if found is None and self._has_seen_record:
@@ -263,15 +263,15 @@ class JobCore(Participant):
         ):
             self.refusal = None
             due_ms = term.awaited_ms = agenda.record.next_due_ms
-            look_ms = self.core.now_ms + LOOK_MS
+            look_ms = self.core.now_ms + POLL_MS
             yield look_ms if due_ms is None else min(look_ms, due_ms - self._date_offset_ms)
 
     def _touch(self, term: Term) -> requests.Request[Any]:
-        """A write that tells the service's date, and after which no read is stale."""
+        """Build a no-op write, whose mtime is the service's date; later reads are not stale."""
         return requests.set_data(*self._at(term.path.rpartition("/")[2]), self._note, None)
 
     def _set_date(self, service_ms: int) -> None:
-        """One wrong clock must not run, skip or repeat occurrences for all processes."""
+        """Take the date from the local clock, or from the service if the two differ too much."""
         wall_ms = self._wall_ms()
         is_skewed = abs(wall_ms - service_ms) > SKEW_MAX_MS
         if is_skewed and not self._is_skewed:
@@ -283,7 +283,7 @@ class JobCore(Participant):
         self._date_offset_ms = (service_ms if is_skewed else wall_ms) - self.core.now_ms
 
     def _may_still_run(self, term: Term, record: JobRecord, date_ms: int) -> bool:
-        """Whether to wait for a predecessor's run. It may be cut off rather than dead."""
+        """Whether to wait for the previous leader's run, which may be cut off rather than dead."""
         if record.last is None or record.last.outcome != RUNNING:
             return False
         if term.grace_due_ms is None:
@@ -353,7 +353,7 @@ class JobCore(Participant):
                 guard.is_refuted_by(answer)
             return False
         if isinstance(answer, OutcomeUnknown) or not isinstance(answer, QuorateError):
-            for text in remarks:  # rather twice than never
+            for text in remarks:  # a retry may repeat them, which is better than losing them
                 self._remark(text)
         if isinstance(answer, QuorateError):
             raise answer
@@ -363,7 +363,7 @@ class JobCore(Participant):
 
 
 def _concluded(record: JobRecord, claim: Claim) -> JobRecord:
-    """The record after a claim that is its last."""
+    """The record with its latest claim's outcome, or with that claim undone if it never ran."""
     own = claim.occurrence
     if own.ended_ms is None:
         if record.last is None or record.last.outcome != RUNNING:  # a successor has passed it

@@ -35,17 +35,17 @@ from collections import deque
 from typing import Final
 
 MARGIN_PARTS: Final = 10
-"""One such part of a timeout is left for clock drift and for a cancelled holder's clean-up."""
+"""The lease ends ``timeout / MARGIN_PARTS`` early, for clock drift and a holder's clean-up."""
 
 _NOTES_PER_TIMEOUT: Final = 32
 
 
 class _Reports:
-    """What ZooKeeper's leader is known to have heard, by the three steps above.
+    """Infers when ZooKeeper's leader last heard of the session; the module lists the steps.
 
     Attributes:
         counted_ms: the leader's timer of the session began no earlier than this.
-        useful_ms: a write that is sent before this time would add little or nothing.
+        useful_ms: a write that is sent before this time would hardly extend the lease.
         silence_ended_ms: the end of the last gap between notes that no hold would survive.
     """
 
@@ -65,7 +65,7 @@ class _Reports:
         return self.counted_ms + _without_margin(self._timeout_ms)
 
     def note(self, sent_ms: int, now_ms: int) -> None:
-        """Step 1."""
+        """Record an answered request, which the follower will report to its leader (step 1)."""
         if sent_ms - self._noted_ms >= self._timeout_ms // _NOTES_PER_TIMEOUT:
             left_ms = self._noted_ms + _without_margin(self._timeout_ms) - now_ms
             if left_ms < self._ping_interval_ms + self._timeout_ms // 8:
@@ -74,7 +74,8 @@ class _Reports:
             self._notes.append((sent_ms, now_ms))
 
     def prove(self, sent_ms: int, now_ms: int) -> None:
-        """Steps 3 and 2. Within one millisecond, the order of sending and answer is unknown."""
+        """Record a successful write, which shows that earlier requests were reported (2 and 3)."""
+        # Strictly later: within one millisecond, the order of sending and answer is unknown.
         if self._reported is not None and sent_ms > self._reported[1]:
             self.counted_ms, self._reported = max(self.counted_ms, self._reported[0]), None
         while self._notes and self._notes[0][1] + self._ping_interval_ms <= sent_ms:
@@ -85,12 +86,12 @@ class _Reports:
 
 
 class Lease:
-    """The lease of one client; all of its holds share it.
+    """Until when a session is certain to live, by the client's clock; its holds share this.
 
     Attributes:
         proved_ms: when the last answered write or handshake was sent; on ZooKeeper, earlier if
             its leader may not have heard enough.
-        span_ms: how long a proof lasts; 0 without a session.
+        span_ms: how long the lease lasts from ``proved_ms``; 0 without a session.
         hangup_timeout_ms: in force on the session's connection, or asked for there; 0: none.
     """
 
@@ -108,7 +109,7 @@ class Lease:
 
     @property
     def useful_ms(self) -> int:
-        """From when on another write can renew the lease."""
+        """The earliest time at which sending a write would extend the lease; 0 on quorate."""
         return 0 if self._reports is None else self._reports.useful_ms
 
     def is_fresh(self, now_ms: int) -> bool:
@@ -135,12 +136,12 @@ class Lease:
             self._lapsed_ms = None
 
     def note(self, sent_ms: int, now_ms: int) -> None:
-        """Record an answered request of any kind."""
+        """Record an answered request of any kind. That matters only on ZooKeeper."""
         if self._reports is not None:
             self._reports.note(sent_ms, now_ms)
 
     def prove(self, sent_ms: int, now_ms: int) -> None:
-        """Record a successful write.
+        """Renew the lease for a successful write, sent at ``sent_ms`` and answered now.
 
         After the lease has run out, a write may be ordered just before an expiry that the leader
         has already decided. Only a second write, sent after that answer, rules this out.
@@ -160,7 +161,7 @@ class Lease:
         self.hangup_timeout_ms = timeout_ms
 
     def hung_up(self, now_ms: int) -> None:
-        """Record that the node may have seen this client hang up, and has started its timer."""
+        """Cut the lease to the hang-up timeout: the node may have seen this client disconnect."""
         if self.hangup_timeout_ms and self._hangup_due_ms is None:
             self._hangup_due_ms = now_ms + _without_margin(self.hangup_timeout_ms)
 

@@ -1,8 +1,6 @@
 """Renews the lease while a lock is held, and ends every hold when the lease runs out.
 
-``lease.py`` computes how long the lease lasts.
-
-Invariant: a hold that outlasts the lease is lost before any later proof is counted.
+Invariant: a hold that outlasts the lease is lost before any later reply can renew the lease.
 """
 
 from __future__ import annotations
@@ -19,7 +17,7 @@ from quorate.errors import QuorateError
 
 
 class LeaseKeeper:
-    """The holds of one client.
+    """Renews one session's lease with probes while locks are held, and ends expired holds.
 
     Attributes:
         holders: the contenders that depend on the lease.
@@ -56,10 +54,11 @@ class LeaseKeeper:
 
     @property
     def _renewal_due_ms(self) -> int:
-        """Probe after a quarter of the lease; give this node and the others half the rest each."""
+        """When to probe (a quarter into the lease), or to give up on an unanswered probe."""
         lease = self._core.lease
         if self._probe_ms is None:
             return max(lease.proved_ms + lease.span_ms // 4, lease.useful_ms)
+        # This node gets half of the remaining lease, and the other nodes the rest.
         return max(self._probe_ms, lease.proved_ms) + lease.span_ms * 3 // 8
 
     def renew(self) -> bool:

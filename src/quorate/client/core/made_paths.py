@@ -1,7 +1,7 @@
-"""Removes the unused paths of recipes where the service cannot.
+"""Decides when the client deletes a recipe's unused path, on services that cannot do so.
 
-quorate knows a kind of znode that goes when it is unused, unless it was written (``RECIPE_MODE``).
-ZooKeeper and clusters below feature level 2 have only containers, which go with their data. There a
+quorate deletes a znode of ``RECIPE_MODE`` when it is unused, unless its data was set.
+ZooKeeper and clusters below feature level 2 have only containers, deleted even with data. There a
 recipe's path is persistent, and the client that made it removes it: when it has not used the path
 for a while, and when it closes. The paths of a client that dies stay, as kazoo's always do.
 """
@@ -16,7 +16,7 @@ from quorate.client.values import AclEntry
 
 IDLE_MS: Final = 10_000
 PATHS_MAX: Final = 1_000
-"""With more than these, the path that was used longest ago goes early."""
+"""Beyond this many paths, the least recently used one is removed early."""
 
 
 class MadePath(NamedTuple):
@@ -41,27 +41,27 @@ class MadePaths:
 
     @property
     def due_ms(self) -> int:
-        """When ``sweep`` is due, if there are paths."""
+        """When the least recently used path is due for removal. There must be a path."""
         return next(iter(self._paths.values())).due_ms
 
     def add(self, root: str, path: str, czxid: int, acl: Sequence[AclEntry]) -> None:
-        """Remember a path that its maker has left."""
+        """Schedule the removal of a path that this client created and has stopped using."""
         self._paths.pop((root, path), None)
         self._paths[root, path] = MadePath(root, path, czxid, acl, self._core.now_ms + IDLE_MS)
         self.sweep(everything=self._core.is_closing)
 
     def postpone(self, root: str, path: str) -> None:
-        """Keep a path that is used again, so that the next use finds it too."""
+        """Restart the idle timer of a path that a recipe uses again, if it awaits removal."""
         if made := self._paths.get((root, path)):
             self.add(root, path, made.czxid, made.acl)
 
     def retry(self, made: MadePath) -> None:
-        """Schedule another attempt to remove a path, unless that would start at once."""
+        """Schedule another attempt at removal, unless the client closes or has too many paths."""
         if not self._core.is_closing and len(self) < PATHS_MAX:
             self.add(made.root, made.path, made.czxid, made.acl)
 
     def sweep(self, *, everything: bool = False) -> None:
-        """Begin to remove the paths that are due."""
+        """Start a sweeper for each path that is due or over the limit, or for all paths."""
         core = self._core
         while self._paths and (everything or len(self) > PATHS_MAX or self.due_ms <= core.now_ms):
             self._start_sweeper(self._paths.pop(next(iter(self._paths))))

@@ -35,14 +35,21 @@ class Numbering:
 
     Attributes:
         known: whether the service supports numbered writes; None: not detected yet.
-        serial: of the latest write.
+        serial: the serial number of the latest write.
     """
 
-    __slots__ = ("_answers_bytes", "_assumed", "_settled", "_silences", "known", "serial")
+    __slots__ = (
+        "_answers_bytes",
+        "_assumed",
+        "_settled",
+        "_unanswered_connections",
+        "known",
+        "serial",
+    )
 
     def __init__(self, known: bool | None) -> None:
         self.known = self._assumed = known
-        self._silences = 0
+        self._unanswered_connections = 0
         self.serial = self._settled = self._answers_bytes = 0
 
     def has_capacity(self, request: Request[Any]) -> bool:
@@ -69,25 +76,25 @@ class Numbering:
         self._answers_bytes -= request.answer_bytes
 
     def skip_to(self, serial: int) -> None:
-        """Record that the writes up to this one were sent and answered (``shortcut.py``)."""
+        """Record that the writes up to ``serial`` were sent and answered (``shortcut.py``)."""
         if serial != self.serial:
             self.serial = self._settled = serial
 
     @property
     def is_settled(self) -> bool:
-        """Whether the latest write was answered, if writes are numbered."""
+        """Whether the latest numbered write was answered; always True without numbering."""
         return self._settled == self.serial or self.known is False
 
     def interrupted(self, sent: Iterable[Request[Any]], waiting: Iterable[Request[Any]]) -> None:
         """Handle a lost connection; ``sent`` holds its unanswered requests."""
         self._answers_bytes = 0
         if self.known is None and any(request.serial for request in sent):
-            self._silences += 1
-            if self._silences >= SILENCES_MAX:
+            self._unanswered_connections += 1
+            if self._unanswered_connections >= SILENCES_MAX:
                 self.stop(chain(sent, waiting), nothing_happened=False)
 
     def stop(self, requests: Iterable[Request[Any]], *, nothing_happened: bool) -> None:
-        """Stop numbering, and turn these requests into ordinary writes."""
+        """Stop numbering and clear these requests' serials; ``nothing_happened``: mark unsent."""
         self.known = False
         if nothing_happened:
             self._assumed = False
@@ -97,7 +104,7 @@ class Numbering:
             request.serial = 0
 
     def begin_session(self) -> None:
-        """A new session counts from 1."""
-        self._silences = 0
+        """Restart the serial numbers at 1 for a new session."""
+        self._unanswered_connections = 0
         self.known = self._assumed if self._assumed is not None else (self.known or None)
         self.serial = self._settled = self._answers_bytes = 0

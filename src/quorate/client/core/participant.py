@@ -1,4 +1,4 @@
-"""What locks, groups and barriers share: one ephemeral znode that is never left behind.
+"""The base of the recipes. A participant has one ephemeral znode, and never leaves it behind.
 
 A participant is a pure state machine, written as a generator. It yields requests and is resumed
 with their outcomes, or it yields a time and sleeps until then or until a watch fires.
@@ -21,8 +21,8 @@ from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast
 
 from quorate.client.address import encode_path
 from quorate.client.core import requests
-from quorate.client.core.alarms import Alarms
 from quorate.client.core.made_paths import MadePaths
+from quorate.client.core.one_shot_watches import OneShotWatches
 from quorate.client.core.requests import Request
 from quorate.client.core.session_state import SessionState
 from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable
@@ -33,7 +33,7 @@ from quorate.protocol.recipe_layout import Place, prefix_of
 T = TypeVar("T")
 
 Steps: TypeAlias = Generator[Sequence[Request[Any]] | int | None, list[Any], T]
-"""Yields requests and receives a value or an error for each; or yields a time to wake."""
+"""Yields requests and gets a value or error for each; or sleeps until a time (None: an event)."""
 
 TRANSIENT: Final = (Unreachable, Overloaded, OutcomeUnknown, SessionExpired)
 """Errors after which the same request may succeed."""
@@ -43,13 +43,13 @@ REFUSED_RETRY_MS: Final = 2_000
 UNIQUE_MAX: Final = (1 << 128) - 1
 """Bounds the random part of a name; a power of two would take two draws on average."""
 ADOPTED: Final = -1
-"""In place of a session id: the present or first session of the group that it has moved to."""
+"""The owner of a znode that has moved: the client's current or first session in the new group."""
 PARENT: Final = ""
-"""In place of a child's name: the recipe's path."""
+"""Passed instead of a child's name, this means the recipe's path itself."""
 
 
 class Stage(Enum):
-    """How far a participant has come."""
+    """A participant's progress; the package's docstring has the transitions."""
 
     WAITING = "waiting"  # creating its znode, or waiting for its turn
     HOLDING = "holding"
@@ -60,9 +60,9 @@ class Stage(Enum):
 class Scheduler(Protocol):
     """What a participant may ask for besides requests. ``Participants`` documents the members."""
 
-    alarms: Alarms
+    one_shots: OneShotWatches
     made_paths: MadePaths
-    crowded: bytes
+    contended_path: bytes
 
     @property
     def request_bytes_max(self) -> int: ...
@@ -82,19 +82,19 @@ class Participant(ABC):
         label: the part of the znode's name before the sequence number.
         root: the client's chroot.
         note: the znode's data.
-        acl: of the znodes that it creates.
+        acl: the access control list for the znodes that it creates.
 
     Attributes:
-        wire_parent: that path with the chroot.
-        path: of its latest znode.
+        wire_parent: the recipe's path, encoded and with the chroot.
+        path: the path of its latest znode.
         fence: the czxid of that znode.
         was_granted: it has reached HOLDING.
         wants_out: its caller has released it or stopped waiting.
         error: why it gave up, or why it cannot delete its znode.
-        observers: to be called after every change; owned by the engine, opaque to the core.
+        observers: to be called after every change; owned by the driver, opaque to the core.
         is_unclaimed: it has moved to another group, which has not been sent the claim yet.
         own_until_ms: in groups, until when its znode is certain not to expire.
-        outlives_sessions: it has work for a closing client even while that has no session.
+        outlives_sessions: a closing client waits for it even if the client has no session.
     """
 
     core: SessionState
@@ -112,10 +112,12 @@ class Participant(ABC):
         acl: Sequence[AclEntry] = OPEN_ACL,
     ) -> None:
         self.wire_parent = encode_path(parent, root)
-        self._wire_above = self.wire_parent.rstrip(b"/") + b"/"
-        self._above = parent.rstrip("/") + "/"
+        self._wire_child_prefix = self.wire_parent.rstrip(b"/") + b"/"
+        self._child_prefix = parent.rstrip("/") + "/"
         # Encoded here, so that a bad argument raises in the caller's thread.
-        self._blank = requests.create_part(b"", note, acl, ephemeral=True, sequential=True)
+        self._create_template = requests.create_part(
+            b"", note, acl, ephemeral=True, sequential=True
+        )
         self.parent = parent
         self.stage = Stage.WAITING
         self.path = ""
@@ -124,26 +126,26 @@ class Participant(ABC):
         self.error: QuorateError | None = None
         self.observers: list[Callable[[], object]] = []
         self._label, self._root, self._note, self._acl = label, root, note, acl
-        self._prefix = ""  # of the name of a znode that may exist
+        self._prefix = ""  # the znode's name without its number; "" if no znode can exist
         self._name = ""  # the whole name, once known
-        self._creation: list[Request[Any]] = []  # of that znode, and the reads sent with it
-        self._first_listing: list[str] | None = None  # the answer to such a read, until it is used
+        self._creation: list[Request[Any]] = []  # the create in flight, and its listing
+        self._first_listing: list[str] | None = None  # that listing's result, until it is used
         self._owner: int | None = None  # the session that has the znode
         self._created_date_ms = 0
-        self._made_czxid = 0  # of the parent, if it made that persistent
-        self._watches: dict[str, Stat | None] = {}  # alarms that have not rung; what was read
+        self._made_czxid = 0  # the parent's, if this participant created it as persistent
+        self._watches: dict[str, Stat | None] = {}  # unfired watches by name, with the Stat read
 
     def run(self) -> Steps[None]:
-        """Take part, starting over with a new znode whenever the old one is gone."""
+        """Create the znode and run the recipe; start over with a new znode if that is gone."""
         self.scheduler.made_paths.postpone(self._root, self.parent)
         while self.stage is not Stage.LEAVING and not self.wants_out:
             try:
                 yield from self._create()
-                yield from self._persist()
+                yield from self._take_part_with_retries()
             except QuorateError as error:
-                yield from self._handle(error)
+                yield from self._on_error(error)
             yield from self._clean_up()
-        if self._prefix:  # it has begun with a znode, and was released before its first step
+        if self._prefix:  # granted by ``free_locks.py``, and released before its first step
             yield from self._clean_up()
         if self._made_czxid:
             self.scheduler.made_paths.add(self._root, self.parent, self._made_czxid, self._acl)
@@ -162,30 +164,30 @@ class Participant(ABC):
         self.is_unclaimed = False
 
     def move_to(self, core: SessionState, scheduler: Scheduler) -> None:
-        """Go on in another group's session, with the same znode."""
+        """Continue with the same znode in the session of the group that its path has moved to."""
         self._owner = ADOPTED if self._has_znode else None
         self.is_unclaimed = self._has_moved = True
         self.attach(core, scheduler)  # last: another thread may be asking whether a hold is sure
 
     def forget_adoption(self) -> None:
-        """The session that it has moved to is over."""
+        """Treat a znode that has moved as gone, because the new group's session has expired."""
         if self._owner == ADOPTED:
             self._owner = None
 
     def leave(self) -> None:
-        """Release, or stop waiting."""
+        """Ask the participant to release or stop waiting; ``run`` then deletes its znode."""
         self.wants_out = True
-        self._recall()
+        self._cancel_unsent_create()
         if self.stage is not Stage.OUT:
             self._set_stage(Stage.LEAVING)
 
-    def on_alarm(self, kind: EventKind, name: str) -> None:
-        """Forget what was read of the parent or of a child, and react."""
+    def on_watch_fired(self, kind: EventKind, name: str) -> None:
+        """Drop the fired watch on ``name`` and the Stat cached with it; call ``on_event``."""
         del self._watches[name]
         self.on_event(kind, name)
 
     def on_event(self, kind: EventKind, name: str) -> None:
-        """React to a watch."""
+        """Handle a watch event for the child ``name`` or for ``PARENT``: wake the participant."""
         if kind is EventKind.DELETED and name == self._name:
             self._on_deleted()
         self.scheduler.wake(self)
@@ -199,31 +201,31 @@ class Participant(ABC):
         return False
 
     def wind_down(self, error: QuorateError) -> None:
-        """Leave, because the client is closing; its session stays while another one is at work."""
+        """Leave because the client is closing; a caller that still waits gets ``error``."""
         if not self.was_granted:
             self.error = self.error or copy(error)
         self.leave()
 
     def end(self, error: QuorateError) -> None:
-        """Stop at once because the client is closed, which deletes the znode."""
-        self._recall()
+        """Stop at once because the client is closed; the end of the session deletes the znode."""
+        self._cancel_unsent_create()
         if not self.was_granted:
             self.error = self.error or copy(error)  # each caller adds its own traceback
         self._set_stage(Stage.OUT)
 
     @abstractmethod
     def _take_part(self) -> Steps[None]:
-        """Run the recipe. Called again after a transient error; returning starts over."""
+        """Run the recipe with an existing znode. Retried after transient errors."""
 
-    def _persist(self) -> Steps[None]:
-        """Keep the znode, and so the place in the queue, through transient errors."""
+    def _take_part_with_retries(self) -> Steps[None]:
+        """Run ``_take_part`` again after transient errors, keeping the place in the queue."""
         while self.stage is not Stage.LEAVING:
             try:
                 return (yield from self._take_part())
             except QuorateError as error:
-                yield from self._handle(error)
+                yield from self._on_error(error)
 
-    def _handle(self, error: QuorateError) -> Steps[None]:
+    def _on_error(self, error: QuorateError) -> Steps[None]:
         if self._may_retry(error):
             yield self.core.now_ms + RETRY_MS
         else:
@@ -241,19 +243,19 @@ class Participant(ABC):
 
     @property
     def _is_present(self) -> bool:
-        """Whether it still takes part, in the session that owns its znode."""
+        """Whether the participant is not leaving, and the current session owns its znode."""
         owner = self._owner
         return self.stage is not Stage.LEAVING and owner in (self.core.session.id, ADOPTED)
 
     @property
     def _has_znode(self) -> bool:
-        """Whether its session owns its znode, as far as it knows."""
+        """Whether the current session owns the participant's znode, as far as the client knows."""
         return self._owner in (self.core.session.id, ADOPTED)
 
     # ---- its znode -----------------------------------------------------------------------------
 
-    def _recall(self) -> None:
-        """Take back a create that was not sent, so that no znode appears after an outage."""
+    def _cancel_unsent_create(self) -> None:
+        """Cancel the create if it is still unsent, so that no znode appears after an outage."""
         if self._creation and not self._creation[0].sendings:
             for request in self._creation:
                 self.scheduler.cancel(request)
@@ -263,13 +265,13 @@ class Participant(ABC):
         return prefix_of(self.core.rng.randrange(UNIQUE_MAX), self._label)
 
     def _listing_for_create(self) -> Request[list[str]] | None:
-        """A listing to send right behind the create, which saves a round trip."""
+        """An optional listing of the parent to pipeline with the create, saving a round trip."""
         return None
 
     def _creation_of(self, prefix: str) -> Request[tuple[str, Stat]]:
-        wire_path = self._wire_above + prefix.encode()
-        part = requests.with_path(self._blank, wire_path)
-        return requests.create(part, wire_path, self._above + "*")
+        wire_path = self._wire_child_prefix + prefix.encode()
+        part = requests.with_path(self._create_template, wire_path)
+        return requests.create(part, wire_path, self._child_prefix + "*")
 
     def _create(self) -> Steps[None]:
         while not self._name and self.stage is not Stage.LEAVING:
@@ -294,13 +296,13 @@ class Participant(ABC):
             else:
                 created, stat = answer
                 self._name = created.rpartition("/")[2]
-                self.path, self.fence = self._above + self._name, stat.czxid
+                self.path, self.fence = self._child_prefix + self._name, stat.czxid
                 self._owner, self._created_date_ms = stat.ephemeral_owner, stat.ctime
                 if core.sibling is not None:
                     self._note_creation(core, creation.sent_ms)
 
     def _note_creation(self, asked: SessionState, sent_ms: int) -> None:
-        """It may have moved since it asked, and then either group may have answered."""
+        """In groups, start a new znode's lease; none if the path moved during the create."""
         self.own_until_ms = sent_ms + asked.lease.span_ms if asked is self.core else 0
         if self._has_moved:
             self._owner = ADOPTED
@@ -313,7 +315,7 @@ class Participant(ABC):
             )
 
     def _create_parents(self) -> Steps[None]:
-        """Create the recipe's path, which goes when it is unused unless a client writes to it."""
+        """Create the recipe's path and its missing ancestors."""
         whole, above = self._at()[0], b""
         if self.parent != "/":  # most often only the last name is new, and each attempt is a write
             answer = yield from self._create_own_path()
@@ -329,7 +331,7 @@ class Participant(ABC):
             else:
                 part = requests.create_part(above, b"", self._acl)
                 (answer,) = yield [requests.create(part, above, path)]
-            if isinstance(answer, NoAuth):  # the answer even if the znode exists
+            if isinstance(answer, NoAuth):  # the service answers so even if the znode exists
                 (stat,) = yield [requests.exists(above, path)]
                 if isinstance(stat, NoNode):
                     raise answer
@@ -337,12 +339,12 @@ class Participant(ABC):
                 value_of(answer)
 
     def _create_own_path(self) -> Steps[object]:
-        """Return the answer. A container would do, but it is deleted with its data."""
+        """Create the recipe's path; return the value or error. A container could lose its data."""
         wire_path, path = self._at()
         if not self.core.is_foreign:
             part = requests.recipe_path_part(wire_path, self._acl)
             (answer,) = yield [requests.create(part, wire_path, path)]
-            if not isinstance(answer, UsageError):  # the refusal of an unknown mode
+            if not isinstance(answer, UsageError):  # which means that the mode is unsupported
                 return answer
         part = requests.create_part(wire_path, b"", self._acl)
         (answer,) = yield [requests.create(part, wire_path, path)]
@@ -367,11 +369,11 @@ class Participant(ABC):
     def _delete_own(self) -> Steps[None]:
         if not self._name:
             yield from self._search()
-        elif self._owner == self.core.session.id or self._has_moved:  # a later one may claim it
+        elif self._owner == self.core.session.id or self._has_moved:  # a moved znode may live on
             yield from self._delete(self._name)
 
     def _search(self) -> Steps[None]:
-        """Delete what an unanswered create may have made, in whichever session."""
+        """Find and delete the znode of a create whose outcome is unknown, if it exists."""
         for name in (yield from self._find()):
             yield from self._delete(name)
 
@@ -383,14 +385,14 @@ class Participant(ABC):
 
     @property
     def wire_path(self) -> bytes:
-        """That of its znode."""
-        return self._wire_above + self._name.encode()
+        """The path of the participant's znode, encoded and with the chroot."""
+        return self._wire_child_prefix + self._name.encode()
 
     def _at(self, name: str = PARENT) -> tuple[bytes, str]:
-        """The wire path and the path of a child, or of the parent."""
+        """The wire path and the caller's path of the child ``name``, or of the recipe's path."""
         if not name:
             return self.wire_parent, self.parent
-        return self._wire_above + name.encode(), self._above + name
+        return self._wire_child_prefix + name.encode(), self._child_prefix + name
 
     def _delete(self, name: str) -> Steps[None]:
         wire_path, path = self._at(name)
@@ -403,7 +405,7 @@ class Participant(ABC):
         return names or []
 
     def _stats(self, names: Sequence[str], *, watch: bool = False) -> Steps[list[Stat | None]]:
-        """The Stats of these children. One that is watched and unchanged is not read again."""
+        """Read these children's Stats (None: missing), reusing those under an unfired watch."""
         stats = {name: self._watches.get(name) for name in names}
         unknown = [name for name, stat in stats.items() if stat is None]
         if unknown:
@@ -423,11 +425,13 @@ class Participant(ABC):
         try:
             return [None if isinstance(each, NoNode) else value_of(each) for each in answers]
         except QuorateError:
-            self._unwatch(keep=())  # the next attempt must not rely on them
+            self._unwatch(keep=())  # the next attempt must not rely on the watches
             raise
 
-    def _alike(self, places: list[Place], argument: str, count: int) -> Steps[list[Place]]:
-        """The places with this number of permits or parties; raises if a live one differs."""
+    def _with_same_count(
+        self, places: list[Place], argument: str, count: int
+    ) -> Steps[list[Place]]:
+        """Keep the places made with ``count`` permits or parties; raise if a live one differs."""
         others = [place for place in places if place.count_max != count]
         stats = yield from self._stats([place.name for place in others])
         for place, stat in zip(others, stats, strict=True):
@@ -441,13 +445,13 @@ class Participant(ABC):
     # ---- watches -------------------------------------------------------------------------------
 
     def watched_paths(self) -> list[bytes]:
-        """The wire paths of its alarms."""
+        """The wire paths on which the participant has a watch that has not fired."""
         return [self._at(name)[0] for name in self._watches]
 
     def _watch(self, name: str, read: Request[Any]) -> None:
-        """Wake at the first change after this read of a child or of the parent."""
+        """Attach a one-shot watch to an unsent read of the child ``name``, or of ``PARENT``."""
         self._watches[name] = None
-        if self.scheduler.alarms.add(self._at(name)[0], self, name):
+        if self.scheduler.one_shots.add(self._at(name)[0], self, name):
             requests.set_watch_flag(read)
 
     def _note_watched(self, name: str, stat: Stat | None) -> None:
@@ -456,22 +460,22 @@ class Participant(ABC):
                 self._watches[name] = stat
         else:  # the service watches for a creation that never comes
             self._forget(name)
-            self.scheduler.alarms.unwatch(self._at(name)[0])
+            self.scheduler.one_shots.unwatch(self._at(name)[0])
 
     def _forget(self, name: str) -> None:
         if name in self._watches:
             del self._watches[name]
-            self.scheduler.alarms.remove(self._at(name)[0], self)
+            self.scheduler.one_shots.remove(self._at(name)[0], self)
 
     def _unwatch(self, keep: Sequence[str]) -> None:
         for name in list(self._watches):
             if name not in keep:
                 self._forget(name)
-                if name not in (PARENT, self._name):  # deleting its znode consumes those two
-                    self.scheduler.alarms.unwatch(self._at(name)[0])
+                if name not in (PARENT, self._name):  # deleting its znode fires these two
+                    self.scheduler.one_shots.unwatch(self._at(name)[0])
 
     def _while_it_exists(self) -> Steps[None]:
-        """Sleep until its znode or its session is gone, or it leaves."""
+        """Sleep until the participant leaves, or its znode or its session is gone."""
         while self._is_present:
             if not self._is_watched:
                 (stat,) = yield from self._stats([self._name], watch=True)
@@ -482,7 +486,7 @@ class Participant(ABC):
 
     @property
     def _is_watched(self) -> bool:
-        """Whether the deletion of its znode would wake it."""
+        """Whether a watch is set that fires if the participant's own znode is deleted."""
         return PARENT in self._watches or self._name in self._watches
 
 
@@ -493,7 +497,7 @@ def ask(request: Request[T]) -> Steps[T]:
 
 
 def value_of(answer: Any) -> Any:
-    """Raise an answer that is an error."""
+    """Return a request's answer, or raise it if it is an error."""
     if isinstance(answer, QuorateError):
         raise answer
     return answer

@@ -4,7 +4,7 @@ Participants advance only in ``advance``, never from within the processing of a 
 submit requests freely. The work of a turn does not grow with the number of sleeping participants.
 
 A participant can be handed to the session of another group at any point. Its requests stay where
-they are; those that are answered ``Moved`` are sent again, and it notices only ``MISSED`` alarms.
+they are; those that are answered ``Moved`` are sent again, and it notices only ``MISSED`` events.
 
 Invariant: a wake-up is never lost: one that comes during a request ends the next sleep at once.
 """
@@ -15,10 +15,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from quorate.client.core.alarms import Alarms, parents_of_deleted
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.made_paths import MadePaths
+from quorate.client.core.one_shot_watches import OneShotWatches, parents_of_deleted
 from quorate.client.core.participant import RETRY_MS, Participant, Steps
 from quorate.client.core.requests import Request, Submit
 from quorate.client.core.session_state import SessionState
@@ -33,7 +33,7 @@ from quorate.protocol.zookeeper import OpCode
 
 
 class _Run:
-    """Where one participant stands."""
+    """A participant's generator, and the requests that the generator waits for."""
 
     asked: Sequence[Request[Any]] = ()
     resend_ms: int | None = None  # when to send again what was answered ``Moved``
@@ -46,31 +46,31 @@ class _Run:
 
 
 class Participants:
-    """All participants of one client.
+    """The ``Scheduler`` of one session: resumes its participants and submits their requests.
 
     Attributes:
-        changed: those whose stage changed since the last ``SessionCore.take``.
-        runs: where each stands.
-        ready: those that can take a step.
-        crowded: the path at which the latest contender had to wait, if it had to.
-        is_misplaced: one was answered ``Moved``; for the router, as is the next.
-        wants_claim: one has found its znode adopted.
+        changed: the participants with news for observers since the last ``SessionCore.take``.
+        runs: the generator of each participant.
+        ready: the participants that can take a step.
+        contended_path: the wire path of the last granted lock if it had a queue; only a hint.
+        is_misplaced: tells the router that a participant's request was answered ``Moved``.
+        wants_claim: tells the router that a participant's znode has moved here and is unclaimed.
     """
 
     def __init__(
         self,
         core: SessionState,
         traffic: Traffic,
-        alarms: Alarms,
+        one_shots: OneShotWatches,
         lease_keeper: LeaseKeeper,
         submit: Submit,
     ) -> None:
         self._core, self._traffic, self._submit = core, traffic, submit
-        self.alarms, self.lease_keeper = alarms, lease_keeper
+        self.one_shots, self.lease_keeper = one_shots, lease_keeper
         self.made_paths = MadePaths(core, lambda made: self.add(Sweeper(made)))
         self.changed: dict[Participant, None] = {}
         self.ready: dict[Participant, None] = {}
-        self.crowded = b""
+        self.contended_path = b""
         self.is_misplaced = self.wants_claim = False
         self.runs: dict[Participant, _Run] = {}
         self._timers: dict[Participant, int] = {}
@@ -86,7 +86,7 @@ class Participants:
 
     @property
     def are_at_work(self) -> bool:
-        """Whether ending the session would hand over a hold whose work still runs."""
+        """Whether a closing client must wait for a participant, such as a holder still working."""
         return any(participant.is_at_work for participant in self.runs)
 
     @property
@@ -131,8 +131,8 @@ class Participants:
         A caller that deletes the znode of its own hold then finds the hold lost with the reply.
         """
         for parent in parents_of_deleted(request):
-            if self.alarms.has(parent):
-                self.alarms.ring(parent, EventKind.CHILDREN)
+            if self.one_shots.has(parent):
+                self.one_shots.fire(parent, EventKind.CHILDREN)
                 self.advance()
 
     def ask_for_claim(self) -> None:
@@ -140,10 +140,10 @@ class Participants:
         self.wants_claim = True
 
     def hand_over(self, participant: Participant, target: Participants) -> None:
-        """Let a participant go on in another session."""
+        """Move a running participant to the scheduler of another group's session."""
         assert participant.scheduler is self
         for wire_path in participant.watched_paths():
-            self.alarms.ring(wire_path, EventKind.MISSED)
+            self.one_shots.fire(wire_path, EventKind.MISSED)
         run = target.runs[participant] = self.runs.pop(participant)
         self.ready.pop(participant, None)
         self._timers.pop(participant, None)
@@ -163,7 +163,7 @@ class Participants:
                 self.ready[participant] = None
 
     def advance(self) -> None:
-        """Let every participant take the steps that it can."""
+        """Resume the ready participants until each waits for a reply, sleeps or has finished."""
         while self.ready:
             for participant in list(self.ready):
                 self._step(participant, self.runs[participant])
@@ -227,7 +227,7 @@ class Participants:
     ) -> QuorateError:
         is_create = request.opcode == OpCode.CREATE2
         if is_create and not is_within(Reader(request.body).string(), participant.wire_parent):
-            return NodeExists(str(error))  # else this group would own nothing below that ancestor
+            return NodeExists(str(error))  # an ancestor of a path that this group owns exists
         layout = self._core.layout
         if layout is not None and participant.wire_parent in layout.shards.spread:
             return NoNode(str(error))  # a path in use is never spread, so it has no znode there
@@ -241,7 +241,7 @@ class Participants:
     # ---- time ----------------------------------------------------------------------------------
 
     def deadlines_ms(self) -> Iterable[int]:
-        """When ``tick`` is due."""
+        """The times at which sleeping participants need ``tick`` to wake them."""
         return self._timers.values()
 
     def tick(self) -> None:
@@ -253,7 +253,7 @@ class Participants:
     # ---- the session ---------------------------------------------------------------------------
 
     def end_session(self) -> None:
-        """End all holds; the other participants notice that their znodes are gone."""
+        """Handle the session's expiry: end all holds, and wake every participant."""
         self.lease_keeper.end_holds("the session has expired")
         assert not self.lease_keeper.holders
         for participant in self.runs:
@@ -261,7 +261,7 @@ class Participants:
             self.wake(participant)
 
     def wind_down(self, error: QuorateError) -> None:
-        """End all holds and waits, because the client closes when their work has ended."""
+        """Begin to close: end all holds and waits, but let the participants clean up."""
         self.lease_keeper.end_holds("the client was closed")
         for participant in self.runs:
             participant.wind_down(error)

@@ -36,13 +36,13 @@ _NOT_WITHDRAWN: Final = "no node confirmed that this party has withdrawn, so the
 
 
 class MemberCore(Participant):
-    """Keeps a znode in a group, and creates another whenever it is gone."""
+    """A member of the membership recipe: keeps an ephemeral znode, and recreates it if lost."""
 
     _was_listed = False  # an earlier znode may have existed
 
     @property
     def may_have_joined(self) -> bool:
-        """Whether others may have seen it, or may yet."""
+        """Whether other clients may have seen a znode of this member, or may still see one."""
         return self._was_listed or bool(self._prefix)
 
     def _take_part(self) -> Steps[None]:
@@ -55,11 +55,11 @@ class MemberCore(Participant):
 
 
 class PartyCore(Participant):
-    """Waits at a barrier; ``was_granted`` says that it has passed, which it may after ``leave``.
+    """One party at a barrier. ``was_granted`` means passed, which can happen after ``leave``.
 
     Args:
-        parties: the size of a group.
-        wait: False: withdraw unless it completes a group.
+        parties: how many parties pass together.
+        wait: False: withdraw at once unless enough parties are there.
     """
 
     def __init__(
@@ -75,26 +75,28 @@ class PartyCore(Participant):
         label = layout.label_of(layout.PARTY, parties)
         super().__init__(parent, label, root=root, note=note, acl=acl)
         self._parties, self.wait = parties, wait
-        self._doubt: OutcomeUnknown | None = None  # why it will never know if it was counted
+        self._unknown_outcome: OutcomeUnknown | None = (
+            None  # why it will never know if it was counted
+        )
         self._may_be_withdrawn = False  # its delete was sent, and the answer is lost
 
     def is_decided(self) -> bool:
-        """Whether waiting longer would not change what ``conclude`` says."""
+        """Whether the party's outcome is final: passed, withdrawn, or unknown for good."""
         is_out = self.stage is Stage.OUT or (self.stage is Stage.LEAVING and not self._prefix)
-        return self.was_granted or self._doubt is not None or is_out
+        return self.was_granted or self._unknown_outcome is not None or is_out
 
     @property
     def is_at_work(self) -> bool:
-        """Whether it can still withdraw. The end of the session would hide if it was counted."""
+        """Whether a closing client should wait for this party to withdraw, to learn its outcome."""
         return bool(self._prefix) and not self.is_decided() and self.core.state is State.CONNECTED
 
     def conclude(self) -> QuorateError | None:
-        """The answer for a caller that has left and waits no longer; None if it has passed."""
-        if self.was_granted or self._doubt is not None:
-            return self._doubt
+        """The error to raise in a caller that has stopped waiting; None if the party has passed."""
+        if self.was_granted or self._unknown_outcome is not None:
+            return self._unknown_outcome
         error = self.error or self._timeout()
         if self._prefix:
-            error = self._doubt = as_unknown(error, _NOT_WITHDRAWN)
+            error = self._unknown_outcome = as_unknown(error, _NOT_WITHDRAWN)
         return error
 
     def _timeout(self) -> TimedOutBefore:
@@ -124,7 +126,7 @@ class PartyCore(Participant):
         """Try to let the oldest parties pass; return False if too few are waiting."""
         places = layout.queue((yield from self._list()), layout.PARTY)
         ahead = list(takewhile(lambda place: place.name != self._name, places))
-        yield from self._alike(ahead, "parties", self._parties)
+        yield from self._with_same_count(ahead, "parties", self._parties)
         names = [place.name for place in places if place.count_max == self._parties]
         if len(names) < self._parties:
             return False
@@ -156,24 +158,24 @@ class PartyCore(Participant):
             yield from super()._delete_own()
 
     def _withdraw(self) -> Steps[bool]:
-        """Delete its znode unless it was counted; return whether it was not."""
+        """Delete the party's znode unless the barrier has counted it; True if it has withdrawn."""
         try:
             if (yield from self._delete_uncounted()):
                 return True
             # Starting over could wait for ever for parties that have passed.
             reason = "its session or znode is gone; the others may have passed"
-            self._doubt = ExpiredMeanwhile(f"barrier {self.parent}: {reason}")
+            self._unknown_outcome = ExpiredMeanwhile(f"barrier {self.parent}: {reason}")
         except BadVersion:
             self._pass()
         except TRANSIENT:
             raise
         except QuorateError as error:  # such as an ACL
-            self._doubt = as_unknown(error, _NOT_WITHDRAWN)
+            self._unknown_outcome = as_unknown(error, _NOT_WITHDRAWN)
         self._set_stage(Stage.LEAVING)
         return False
 
     def _delete_uncounted(self) -> Steps[bool]:
-        """Return False if the znode may have gone in another way, which hides its version."""
+        """Delete the znode at version 0; False if it vanished, and so may have been counted."""
         if not self._has_znode:
             return False
         names = [self._name] if self._name else (yield from self._find())

@@ -4,7 +4,7 @@ One ``Request`` lives from the call to its result; the session assigns its xid w
 Builders take wire paths (bytes, including the chroot); errors name the path that the caller used.
 This module is independent of connections, sessions and time.
 
-Arguments that come from programs unchecked are typed ``object``: compiled code would refuse a
+Arguments that users' programs pass unchecked are typed ``object``: compiled code would refuse a
 ``memoryview`` for ``bytes``, and raise ``TypeError`` where a ``UsageError`` is due.
 
 Invariant: a request's body never changes once it is sent, so it can be resent byte for byte.
@@ -126,7 +126,7 @@ DISCARD: Final = Callback(lambda _answer: None)
 
 
 class Request(Generic[T]):
-    """One request.
+    """One request to the service, with its progress from submission to completion.
 
     Args:
         name: the operation, for error messages.
@@ -142,7 +142,7 @@ class Request(Generic[T]):
         origin: who waits for the result.
         future: receives the value or the error.
         deadline_ms: when ``request_timeout_ms`` has passed.
-        due_ms: when the caller's own timeout has passed; None: it has none. The engine watches it.
+        due_ms: when the caller's own timeout has passed; None: never. The driver enforces it.
         sent_ms: when it was first sent; 0 if it bypassed the queue.
         is_bound: a write that must not be carried over to another session.
         is_ephemeral: it creates an ephemeral znode.
@@ -212,7 +212,7 @@ class Request(Generic[T]):
         self.origin, self.future = Origin.TASK, Callback(on_answer)
 
     def renew(self) -> None:
-        """Make a request that was answered ``Moved`` a new command, for another session."""
+        """Reset a request that was refused with ``Moved``, so that it can be sent as a new one."""
         self.is_settled = self.in_doubt = False
         self.serial = self.sendings = 0
 
@@ -259,7 +259,7 @@ def _znode(frame: bytes, at: int) -> Znode:
 
 
 def _names(frame: bytes, at: int) -> list[str]:
-    """Inlines ``Reader.strings``, whose calls would take most of the time for a long list."""
+    """Decode and sort a list of names; ``Reader.strings`` would be much slower for long lists."""
     names = []
     unpack, end = _SIZE.unpack_from, at + 4
     for _ in range(Reader(frame, at).count(4)):
@@ -319,12 +319,12 @@ def _identities(frame: bytes, at: int) -> list[tuple[str, str]]:
 
 
 def get(wire_path: bytes, path: str) -> Request[Znode]:
-    """Data and Stat."""
+    """Build a request for a znode's data and Stat."""
     return Request("get", path, (_GET_DATA, encode_buffer(wire_path) + _NO_WATCH), _znode)
 
 
 def exists(wire_path: bytes, path: str) -> Request[Stat]:
-    """The Stat; NoNode when there is none."""
+    """Build a request for a znode's Stat, which fails with ``NoNode`` if the znode is missing."""
     return Request("exists", path, (_EXISTS, encode_buffer(wire_path) + _NO_WATCH), _stat)
 
 
@@ -340,7 +340,7 @@ class WatchProbe(Request[Any]):
 
 
 def children(wire_path: bytes, path: str) -> Request[list[str]]:
-    """The names of the children, sorted."""
+    """Build a request for the sorted names of a znode's children."""
     return Request("children", path, (_GET_CHILDREN, encode_buffer(wire_path) + _NO_WATCH), _names)
 
 
@@ -351,29 +351,29 @@ def set_watch_flag(read: Request[Any]) -> None:
 
 
 def get_acl(wire_path: bytes, path: str) -> Request[Acl]:
-    """The access control list."""
+    """Build a request for a znode's access control list and Stat."""
     return Request("get_acl", path, wire.get(OpCode.GET_ACL, wire_path), _acl)
 
 
 def counter(wire_path: bytes, path: str) -> Request[int]:
-    """The number of the next sequential child."""
+    """Build a request for the number that a znode's next sequential child would get."""
     return Request("get_acl", path, wire.get(OpCode.GET_ACL, wire_path), _counter)
 
 
 def count(wire_path: bytes, path: str) -> Request[int]:
-    """How many znodes are below."""
+    """Build a request for the number of a znode's descendants."""
     part = wire.Part(OpCode.GET_ALL_CHILDREN_NUMBER, encode_buffer(wire_path))
     return Request("count", path, part, _number)
 
 
 def ephemerals(wire_path: bytes, path: str) -> Request[list[str]]:
-    """The session's ephemeral znodes below a path."""
+    """Build a request for the paths of this session's ephemeral znodes below a path."""
     part = wire.Part(OpCode.GET_EPHEMERALS, encode_buffer(wire_path))
     return Request("ephemerals", path, part, _names)
 
 
 def whoami() -> Request[list[tuple[str, str]]]:
-    """Schemes and ids that the service knows this connection by."""
+    """Build a request for this connection's authenticated identities, as (scheme, id)."""
     return Request("whoami", "", wire.Part(OpCode.WHO_AM_I, b""), _identities)
 
 
@@ -396,7 +396,7 @@ def remove_watch(wire_path: bytes, path: str) -> Request[None]:
 
 
 def set_watches(body: bytes) -> Request[None]:
-    """Restore the watches of an earlier connection; see ``Watching.restoring``."""
+    """Restore an earlier connection's watches; ``Watching.encode_watches`` makes the body."""
     return Request("watch", "", wire.Part(OpCode.SET_WATCHES2, body), _nothing)
 
 
@@ -411,18 +411,22 @@ def reauthenticate(body: bytes) -> Request[None]:
 
 
 def sasl(token: bytes) -> Request[bytes | None]:
-    """A step of a SASL exchange; the answer is the service's token."""
+    """Build one step of a SASL exchange; the request's value is the service's token."""
     part = wire.Part(OpCode.SASL, encode_buffer(token))
     return Request("authenticate", "", part, _token)
 
 
 def claim(map_version: int, passwords: list[bytes], wire_paths: list[bytes]) -> Request[bytes]:
-    """A write to a group that is safe to resend; its value has a ``Presence`` for each path."""
+    """Take over the ephemeral znodes that moved to a group from sessions with these passwords.
+
+    The value has one ``Presence`` byte per path. The request is logged, and safe to resend.
+    """
     body = LONG.pack(map_version) + encode_strings(passwords) + encode_strings(wire_paths)
-    return Request("claim", "", (OpCode.CLAIM, body), _rest)
+    return Request("claim", "", (OpCode.CLAIM, body), raw_body)
 
 
-def _rest(frame: bytes, at: int) -> bytes:
+def raw_body(frame: bytes, at: int) -> bytes:
+    """A decoder that returns a reply's body unparsed."""
     return frame[at:]
 
 
@@ -476,17 +480,17 @@ def create_part(
 
 
 def with_path(blank: wire.Part, wire_path: bytes) -> wire.Part:
-    """A create that was encoded with an empty path, for this path."""
+    """Insert ``wire_path`` into a create that was encoded with an empty path."""
     return wire.Part(blank.opcode, encode_buffer(wire_path) + blank.body[4:])
 
 
 def recipe_path_part(wire_path: bytes, acl: Sequence[AclEntry]) -> wire.Part:
-    """Encode the create of a path that the service removes when it is unused and unwritten."""
+    """Encode the create of a znode that the service deletes when unused, unless data was set."""
     return wire.create(wire_path, b"", RECIPE_MODE, encode_acl(acl), opcode=OpCode.CREATE2)
 
 
 def create(part: wire.Part, wire_path: bytes, path: str) -> Request[tuple[str, Stat]]:
-    """Create a znode: its path on the wire, and its Stat."""
+    """Build a create from ``create_part``; its value is the new znode's wire path and Stat."""
     parent = wire_path[: wire_path.rfind(b"/")] or b"/"
     request = Request("create", path, part, _created, Kind.WRITE, (Clue.SAME_CHILDREN, parent))
     request.is_ephemeral = part.opcode == OpCode.CREATE2 and bool(part.body[-1] & _EPHEMERAL)
@@ -494,13 +498,13 @@ def create(part: wire.Part, wire_path: bytes, path: str) -> Request[tuple[str, S
 
 
 def raise_counter(wire_path: bytes, path: str, number: int) -> Request[None]:
-    """Let sequential children go on from this number, unless they are past it."""
+    """Raise the number of a znode's next sequential child to at least ``number``."""
     part = wire.create(wire_path, b"", COUNTER_MODE, encode_acl(OPEN_ACL), ttl_ms=number)
     return Request("raise counter", path, part, _nothing, Kind.WRITE)
 
 
 def set_data(wire_path: bytes, path: str, data: object, version: object) -> Request[Stat]:
-    """Replace data."""
+    """Build a request that replaces a znode's data; ``version`` None matches any version."""
     value = _checked_data(data)
     expected = _ANY_VERSION if version is None else _pack_int(expected_version(version))
     body = b"".join((_pack_int(len(wire_path)), wire_path, _pack_int(len(value)), value, expected))
@@ -516,7 +520,7 @@ def delete(wire_path: bytes, path: str, version: object) -> Request[None]:
 
 
 def set_acl(wire_path: bytes, path: str, acl: Sequence[AclEntry], version: object) -> Request[Stat]:
-    """Replace the access control list. No probe can determine the outcome afterwards."""
+    """Replace a znode's access control list. If the write is in doubt, no Stat can resolve it."""
     part = wire.set_acl(wire_path, encode_acl(acl), expected_version(version))
     return Request("set_acl", path, part, _stat, Kind.WRITE)
 
@@ -553,7 +557,7 @@ def _checked_data(data: object) -> bytes:
 
 
 def encode_acl(acl: Sequence[Any]) -> bytes:
-    """An access control list as it is sent."""
+    """Encode an access control list; raises ``UsageError`` for an invalid or inherited one."""
     if acl is OPEN_ACL:
         return wire.OPEN_ACL_WIRE
     if inherits(acl):
@@ -580,13 +584,13 @@ def check(wire_path: bytes, path: str, version: object) -> Request[None]:
 
 
 def unchanged(wire_path: bytes, path: str, mzxid: int, pzxid: int) -> Request[None]:
-    """A precondition that a znode which was deleted and created again does not satisfy."""
+    """A transaction's precondition on a znode's zxids; unlike a version, it detects recreation."""
     body = encode_buffer(wire_path) + LONG.pack(mzxid) + LONG.pack(pzxid)
     return Request("check", path, wire.Part(OpCode.UNCHANGED, body), _nothing)
 
 
-class Errand(Request[Any]):
-    """A caller's request that a router serves with a procedure of its context; no node gets it."""
+class ProcedureRequest(Request[Any]):
+    """A request that no node gets: the router answers it by running ``work(context)``."""
 
     __slots__ = ("work",)
 
@@ -597,7 +601,7 @@ class Errand(Request[Any]):
 
 
 class Pinned(Request[None]):
-    """An ``unchanged`` part for one group's copy of a spread path."""
+    """An ``unchanged`` check that must go to ``group``, for a path spread over several groups."""
 
     __slots__ = ("group",)
 
@@ -619,7 +623,7 @@ class Listing(NamedTuple):
 
 
 def listing(wire_path: bytes, path: str) -> Request[Listing]:
-    """The names of the children, with what validates them. No other request is getChildren2."""
+    """Read a znode's children for a transaction. Its opcode, getChildren2, identifies it."""
     part = wire.get(OpCode.GET_CHILDREN2, wire_path)
     return Request("children", path, part, partial(_listing, wire_path, path))
 
@@ -638,9 +642,9 @@ class Multi(Request[list[str | Stat | None]]):
         first: the number of the first part in errors; -1 if it is a guard that the client added.
 
     Attributes:
-        zxid: of the transaction, once it is answered.
-        zxids: across groups, that of each part instead; 0 if it is unknown.
-        labels: for some positions, the operation and the number that an error names instead.
+        zxid: the transaction's zxid, once it is answered.
+        zxids: for a transaction across groups, the zxid of each part; 0 if it is unknown.
+        labels: by position, the operation name and part number that override those in errors.
     """
 
     __slots__ = ("first", "labels", "parts", "zxid", "zxids")
@@ -669,11 +673,11 @@ class Multi(Request[list[str | Stat | None]]):
 
     @property
     def has_unchanged(self) -> bool:
-        """Whether it has a part that only quorate knows, from feature level 2."""
+        """Whether a part is an ``unchanged`` check, which needs quorate at feature level 2."""
         return any(part.opcode == OpCode.UNCHANGED for part in self.parts)
 
     def error_at(self, position: int, code: int) -> QuorateError:
-        """The error for a refused part, in the caller's terms."""
+        """The exception for a refused part, with the name and number that the caller knows."""
         part = self.parts[position]
         name, number = self.labels.get(position, (part.name, self.first + position))
         if code == ErrorCode.BAD_VERSION and part.opcode == OpCode.UNCHANGED:
@@ -693,7 +697,7 @@ def lacks_unchanged(request: Request[Any]) -> Unsupported:
 
 
 def _parts_of(frame: bytes, at: int) -> list[tuple[int, int, bytes | WireStat | None]]:
-    """Each part's result: type (-1: error), error, and path or Stat; empty without a body."""
+    """Split a transaction's reply into (opcode or -1, error code, path or Stat) for each part."""
     return wire.Reply(0, 0, 0, frame[at:]).results() if len(frame) > at else []
 
 

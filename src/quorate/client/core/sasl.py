@@ -40,14 +40,9 @@ class Response(NamedTuple):
 def respond(
     challenge: bytes, user: str, password: str, nonce: bytes, service: bytes = SERVICE
 ) -> Response:
-    """Answer a challenge.
+    """Compute the response to a server's DIGEST-MD5 challenge.
 
-    Args:
-        challenge: the server's.
-        user: the user name.
-        password: the user's password.
-        nonce: the client's, never used before.
-        service: the server's digest URI.
+    ``nonce`` is the client's, and must never be reused. ``service`` is the server's digest URI.
 
     Raises:
         RemoteProtocolError: it is not a DIGEST-MD5 challenge.
@@ -80,7 +75,7 @@ def prove(
 
     Args:
         credentials: user and password.
-        nonce: never used before.
+        nonce: the client's random value, which must never be reused.
         send: sends a request ahead of the queue.
         done: called with the error, or with ``None`` once both sides are authenticated.
     """

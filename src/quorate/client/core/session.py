@@ -1,9 +1,7 @@
 """The client session as a pure state machine: bytes and time in, bytes and results out.
 
-It decides when and where to connect, when to ping, and when to abandon a node. It has no clock,
-socket, randomness or asyncio, so the simulator can run it: the engine reports events and the time,
-and performs the effects that ``take`` returns. ``traffic.py`` tracks individual requests, and
-``participants.py`` runs locks and the other recipes.
+``SessionCore`` decides when and where to connect, when to ping, and when to abandon a node. The
+driver reports events and the time, and performs the effects that ``take`` returns.
 
     submit, opened, received, closed, tick  ->  SessionCore  ->  take: dial, bytes, results, events
 
@@ -22,11 +20,11 @@ from itertools import count
 from typing import Any, Final
 
 from quorate.client.core import requests
-from quorate.client.core.alarms import Alarms
 from quorate.client.core.effects import Effects, Phase, SessionSettings
 from quorate.client.core.frames import Frames
 from quorate.client.core.host_selector import Endpoint, HostSelector, Rng
 from quorate.client.core.lease_keeper import LeaseKeeper
+from quorate.client.core.one_shot_watches import OneShotWatches
 from quorate.client.core.participant import Participant
 from quorate.client.core.participants import Participants
 from quorate.client.core.requests import Origin, Request, internal
@@ -68,7 +66,7 @@ class SessionCore(SessionState):
         settings: hosts, timeouts and credentials.
         endpoint: the node it is connected or connecting to.
         watching: the persistent watches of callers.
-        alarms: the one-shot watches of participants.
+        one_shots: the one-shot watches of participants.
         traffic: the pending requests.
         lease_keeper: renews the lease while a lock is held.
         participants: the locks and other recipes in progress.
@@ -83,7 +81,7 @@ class SessionCore(SessionState):
         self.settings = settings
         self.endpoint: Endpoint | None = None
         self.watching = Watching()
-        self.alarms = Alarms(self, self.watching, self.submit)
+        self.one_shots = OneShotWatches(self, self.watching, self.submit)
         self.traffic = Traffic(
             self.lease,
             settings.exactly_once,
@@ -94,13 +92,13 @@ class SessionCore(SessionState):
         )
         self.lease_keeper = LeaseKeeper(self, self.traffic)
         self.participants = Participants(
-            self, self.traffic, self.alarms, self.lease_keeper, self.submit
+            self, self.traffic, self.one_shots, self.lease_keeper, self.submit
         )
         self.made_paths = self.participants.made_paths
         self.is_lingering = False
         self.call_tokens = count(1)
-        self._is_kept = False  # it is closing, and its router says when
-        self._is_new_session = False  # made by the latest handshake
+        self._awaits_close = False  # ``wind_down`` has run, and ``close`` not yet
+        self._is_new_session = False  # the latest handshake created the session
         self._hangup_timeout_ms = settings.hangup_timeout_ms
         self._ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS
         self._hosts = HostSelector(settings.endpoints, rng)
@@ -108,16 +106,16 @@ class SessionCore(SessionState):
         self._phase_due_ms = now_ms  # end of the backoff or of the connection attempt
         self._sent_ms = self._ready_ms = self._handshake_ms = now_ms
         self._seen_zxid = 0  # highest zxid seen on earlier connections
-        self._failed_handshakes = 0  # consecutive
+        self._failed_handshakes = 0  # since the last handshake that was answered
         self._pending_replies = 0  # to auth and negotiate requests, before the state is CONNECTED
-        self._knows_limits = False
+        self._knows_limits = False  # the node's size limits; queued requests wait for them
         self._frames = Frames()
-        self._closing_due_ms: int | None = None
+        self._closing_due_ms: int | None = None  # the deadline for the reply to closeSession
         self._hang_up = self._linger = False
         self._dial: Endpoint | None = None
         self._states: list[State] = []
 
-    # ---- engine interface ----------------------------------------------------------------------
+    # ---- driver interface ----------------------------------------------------------------------
 
     def submit(self, request: Request[Any], now_ms: int) -> None:
         """Queue a request. The next ``take`` sends it if there is a connection."""
@@ -140,7 +138,7 @@ class SessionCore(SessionState):
             self.expect_participants()
 
     def expect_participants(self) -> None:
-        """Ask for the hang-up timeout, and connect soon."""
+        """Prepare for recipes: ask for the default hang-up timeout, and shorten any backoff."""
         if self._hangup_timeout_ms is None:
             self._hangup_timeout_ms = HANGUP_TIMEOUT_MS
             if self._phase is _READY and self.is_own:
@@ -148,12 +146,12 @@ class SessionCore(SessionState):
         self._limit_backoff()
 
     def leave(self, participant: Participant, now_ms: int) -> None:
-        """Release a participant or cancel its wait. It cleans up by itself; idempotent."""
+        """Release a participant or cancel its wait; it then deletes its znode. Idempotent."""
         self.now_ms = now_ms
         self.participants.leave(participant)
 
     def wake(self, participant: Participant, now_ms: int) -> None:
-        """Let a participant see what its caller has changed."""
+        """Resume a sleeping participant, because its caller has changed its attributes."""
         self.now_ms = now_ms
         self.lease_keeper.check_lease()
         self.participants.wake(participant)
@@ -165,11 +163,11 @@ class SessionCore(SessionState):
     def unwatch(self, inbox: WatchInbox) -> None:
         """Unregister an inbox, and the service's watch if no other inbox needs it."""
         if self.watching.remove(inbox):
-            self.alarms.ring(inbox.wire_path, EventKind.MISSED)
-            self.alarms.unwatch(inbox.wire_path)
+            self.one_shots.fire(inbox.wire_path, EventKind.MISSED)
+            self.one_shots.unwatch(inbox.wire_path)
 
     def add_credentials(self, body: bytes) -> None:
-        """Use an identity that another group has accepted, from the next request on."""
+        """Authenticate with the body of an auth request, on this and all later connections."""
         if self.traffic.add_credentials(body) and self._phase is _READY:
             self._pending_replies += 1
             self.traffic.send(internal(requests.reauthenticate(body), self._on_auth_reply))
@@ -180,13 +178,13 @@ class SessionCore(SessionState):
         self.sibling = self.traffic.hooks = sibling
         self.lease_keeper = self.participants.lease_keeper = lease_keeper
         if self.layout is not None:
-            self._take_layout(self.layout)
+            self._on_layout(self.layout)
         else:
             reason = self.last_failure if self._hosts.endpoints else "it has no valid address yet"
             self.last_failure = f"group {self.group}: {reason}"
 
     def use_nodes(self, endpoints: tuple[Endpoint, ...]) -> None:
-        """Choose the next connections among these."""
+        """Replace the addresses for future connections, and end a backoff at once."""
         self.settings = self.settings._replace(endpoints=endpoints)
         self._hosts = HostSelector(endpoints, self.rng)
         if self._phase is Phase.BACKOFF:
@@ -194,17 +192,17 @@ class SessionCore(SessionState):
 
     @property
     def is_quiet(self) -> bool:
-        """Whether it is connected and expects no reply, so that requests may take a shortcut."""
+        """Whether ``shortcut.py`` may be used: connected to a single cluster, and idle."""
         is_ready = self._phase is _READY and self._knows_limits and not self.is_closing
         return is_ready and self.traffic.is_quiet and self._frames.is_empty and not self.layout
 
     @property
     def has_negotiated_recipes(self) -> bool:
-        """Whether ``enter`` has nothing more to ask of the node."""
+        """Whether the hang-up timeout is chosen, so that ``enter`` need not negotiate one."""
         return self._hangup_timeout_ms is not None
 
     def note_exchange(self, sent_ms: int, heard_ms: int) -> None:
-        """Record a request and its reply that have taken the shortcut."""
+        """Update the ping and silence timers for a round trip made through ``shortcut.py``."""
         self._sent_ms, self._heard_ms, self.now_ms = sent_ms, heard_ms, heard_ms
 
     def give_up(self, request: Request[Any]) -> None:
@@ -220,7 +218,7 @@ class SessionCore(SessionState):
         self._drop(reason, retry_same_node=True)
 
     def opened(self, now_ms: int, ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS) -> None:
-        """Start the handshake on a new connection, whose socket has this local and remote end."""
+        """Start the handshake on a new connection; ``ends`` is its local and remote address."""
         assert self._phase is Phase.DIALLING and self.traffic.oldest_sent is None
         self.now_ms = self._handshake_ms = now_ms
         self._phase, self._ends = Phase.HANDSHAKING, ends
@@ -228,7 +226,7 @@ class SessionCore(SessionState):
             self.sibling.touch()
         # Resume with the granted timeout, so that a handshake whose reply is lost keeps it.
         traffic, timeout_ms = self.traffic, self.session.timeout_ms
-        if self._is_unknown_everywhere:
+        if self._is_rejected_everywhere:
             traffic.forget_zxid()
         self._seen_zxid = traffic.last_zxid
         traffic.out.append(
@@ -248,7 +246,7 @@ class SessionCore(SessionState):
         if self._phase is _READY and not by_node:
             self.lease.hung_up(now_ms)
         if self._phase not in (Phase.BACKOFF, Phase.OVER):
-            self._lose(reason)
+            self._on_disconnect(reason)
 
     def received(self, chunk: bytes, now_ms: int) -> None:
         """Process received bytes."""
@@ -277,7 +275,7 @@ class SessionCore(SessionState):
         self.now_ms = now_ms
         self.lease_keeper.check_lease()
         self.participants.tick()
-        if self._sweeps:
+        if self._may_sweep:
             self.made_paths.sweep()
         self.traffic.expire(now_ms, self.last_failure)
         if self._work_due_ms is not None and now_ms >= self._work_due_ms:
@@ -294,19 +292,19 @@ class SessionCore(SessionState):
                 self.traffic.ping(now_ms)
         elif self._phase is not Phase.OVER and now_ms >= self._phase_due_ms:
             if self._phase is Phase.BACKOFF:
-                self._begin()
+                self._dial_next()
             else:
                 self._drop("no answer in time")
 
     def close(self, now_ms: int) -> None:
-        """Refuse further calls; end the session after all submitted requests and all work."""
+        """Refuse new calls; end the session after pending requests and the work under holds."""
         self.now_ms = now_ms
-        if self._is_kept:
+        if self._awaits_close:
             self._close_session()
         if self.is_closing:
             return
         wait_ms = self.work_span_ms if self.participants.are_at_work else CLOSE_TIMEOUT_MS
-        if self._sweeps:
+        if self._may_sweep:
             self.made_paths.sweep(everything=True)
         self.is_closing = True
         if self.failure is None and self.participants.are_at_work:
@@ -316,15 +314,15 @@ class SessionCore(SessionState):
 
     @property
     def work_span_ms(self) -> int:
-        """How long closing waits for work: a lease, or for replicas until there is a session."""
+        """How long ``close`` waits for work: one lease, or a timeout for unconnected replicas."""
         if self.lease.span_ms or not any(each.outlives_sessions for each in self.participants):
             return self.lease.span_ms
         return self.settings.timeout_ms
 
     def wind_down(self, due_ms: int) -> None:
-        """Refuse further calls and end all holds; keep the session until ``close``, or then."""
+        """Refuse new calls and end all holds; keep the session until ``close`` or ``due_ms``."""
         if not self.is_closing:
-            self.is_closing = self._is_kept = True
+            self.is_closing = self._awaits_close = True
             self._wind_down(due_ms)
 
     def _wind_down(self, due_ms: int) -> None:
@@ -333,11 +331,11 @@ class SessionCore(SessionState):
         self.watching.end()
 
     @property
-    def _sweeps(self) -> bool:
+    def _may_sweep(self) -> bool:
         return bool(self.made_paths) and self._phase is _READY and not self.is_closing
 
     def _close_session(self) -> None:
-        self._work_due_ms, self._is_kept = None, False
+        self._work_due_ms, self._awaits_close = None, False
         if self._phase is not _READY:
             self.end()
             return
@@ -359,7 +357,7 @@ class SessionCore(SessionState):
             due_ms = min(due_ms, self._closing_due_ms)
         if self._work_due_ms is not None:
             due_ms = min(due_ms, self._work_due_ms)
-        if self.made_paths and self._sweeps:
+        if self.made_paths and self._may_sweep:
             due_ms = min(due_ms, self.made_paths.due_ms)
         if self.participants:
             due_ms = min([due_ms, *self.participants.deadlines_ms()])
@@ -377,7 +375,9 @@ class SessionCore(SessionState):
         while True:
             if participants.ready:
                 participants.advance()
-            if self._work_due_ms is not None and not (participants.are_at_work or self._is_kept):
+            if self._work_due_ms is not None and not (
+                participants.are_at_work or self._awaits_close
+            ):
                 self._close_session()
             if self._phase is _READY and self._knows_limits:
                 traffic.pump(self.now_ms)
@@ -406,7 +406,7 @@ class SessionCore(SessionState):
 
     # ---- connections ---------------------------------------------------------------------------
 
-    def _begin(self) -> None:
+    def _dial_next(self) -> None:
         if not self._hosts.endpoints:  # until ``use_nodes``
             self._phase_due_ms = self.now_ms + self.session.timeout_ms
             return
@@ -421,12 +421,12 @@ class SessionCore(SessionState):
         self._hang_up = True
         if self._phase is _READY and self.lease.hangup_timeout_ms:
             self._linger = self.is_lingering = True
-        self._lose(reason)
+        self._on_disconnect(reason)
         if retry_same_node:
             self._hosts.stay()
             self._phase_due_ms = self.now_ms
 
-    def _lose(self, reason: str) -> None:
+    def _on_disconnect(self, reason: str) -> None:
         """Clean up after a lost connection and schedule the next attempt."""
         if self._phase is Phase.HANDSHAKING:
             self._failed_handshakes += 1
@@ -461,7 +461,7 @@ class SessionCore(SessionState):
         self._states.append(state)
 
     def end(self) -> None:
-        """Close the client permanently, without a word to the node."""
+        """Close the client permanently, without asking the node to close the session."""
         if self._phase is Phase.OVER:
             return
         self._phase = Phase.OVER
@@ -477,26 +477,26 @@ class SessionCore(SessionState):
         if frame[4:8] == _EVENT_XID:
             event_type, path, zxid = decode_event(frame)
             if event_type == LAYOUT_EVENT:
-                self._keep_own_leases()
-                self._take_layout(read_layout(Reader(path, 0)))
+                self._copy_lease_to_holds()
+                self._on_layout(read_layout(Reader(path, 0)))
                 return
             self.watching.on_event(event_type, path, zxid)
-            self.alarms.on_event(event_type, path)
+            self.one_shots.on_event(event_type, path)
         else:
             self.traffic.receive(frame, self.now_ms)
 
-    def _keep_own_leases(self) -> None:
-        """When a single cluster becomes a group, each hold begins with its session's lease."""
+    def _copy_lease_to_holds(self) -> None:
+        """Copy the session's lease to each hold, in case the cluster has just become a group."""
         if self.layout is None and self.sibling is None:
             for holder in self.lease_keeper.holders:
                 holder.set_own_lease(self.lease.until_ms)
 
-    def _take_layout(self, layout: Layout | None) -> None:
-        """Note what the node knows of the groups, or leave a node that is not of this one."""
+    def _on_layout(self, layout: Layout | None) -> None:
+        """Record the layout that the node has sent; reconnect if it is in the wrong group."""
         if self.sibling is None:
             self.layout = layout
         elif objection := self.sibling.objection_to(layout):
-            if self._is_new_session:  # nothing was done in it, and it is unknown elsewhere
+            if self._is_new_session:  # still unused, and the right group does not know it
                 self.session, self.password = (
                     Session(0, self.settings.timeout_ms),
                     self._initial_password,
@@ -515,7 +515,7 @@ class SessionCore(SessionState):
     # ---- sessions ------------------------------------------------------------------------------
 
     @property
-    def _is_unknown_everywhere(self) -> bool:
+    def _is_rejected_everywhere(self) -> bool:
         """Whether all nodes have rejected the handshake for longer than the session can live.
 
         A node rejects a client that has seen a higher zxid than its own. If that lasts this long,
@@ -525,7 +525,6 @@ class SessionCore(SessionState):
         return is_late and self._failed_handshakes >= 2 * len(self.settings.endpoints)
 
     def _on_handshake(self, frame: bytes) -> None:
-        """Process the handshake reply."""
         timeout_ms, session_id, password = parse_connected(frame)
         self._failed_handshakes = 0
         self.is_lingering = False
@@ -549,7 +548,7 @@ class SessionCore(SessionState):
             return
         self.session, self.password = Session(session_id, timeout_ms), password
         self._is_new_session = session_id != known
-        self._keep_own_leases()  # it may be a group by now, where a handshake renews no hold
+        self._copy_lease_to_holds()  # in a group, a handshake must not renew a hold
         self.lease.attached(
             self._handshake_ms,
             self.now_ms,
@@ -580,10 +579,10 @@ class SessionCore(SessionState):
         traffic = self.traffic
         self._knows_limits = not self.is_own
         if self._knows_limits:
-            self._take_layout(None)
+            self._on_layout(None)
             traffic.refuse_unchanged()
         self._pending_replies = len(traffic.credentials)
-        self.alarms.reconnected()
+        self.one_shots.reconnected()
         for body in traffic.credentials:
             traffic.send(internal(requests.reauthenticate(body), self._on_auth_reply))
         for request in self.watching.restore(self._seen_zxid):
@@ -604,7 +603,7 @@ class SessionCore(SessionState):
     def _on_negotiated(self, asked_ms: int, granted: Granted | QuorateError) -> None:
         if isinstance(granted, QuorateError):  # a node of an older release
             granted = Granted(0, self.settings.request_bytes_max, 0)
-        self._take_layout(granted.layout)
+        self._on_layout(granted.layout)
         if asked_ms:
             self.lease.set_hangup_timeout(granted.hangup_timeout_ms)
         self.traffic.request_bytes_max = granted.request_bytes_max
@@ -618,7 +617,7 @@ class SessionCore(SessionState):
     def _connect_if_restored(self) -> None:
         assert self._pending_replies >= 0
         if not self._pending_replies:
-            self._knows_limits = True  # and no write goes out ahead of a refusal of credentials
+            self._knows_limits = True  # only now, so no write precedes a refused login
             if self.state is not State.CONNECTED:
                 self._set_state(State.CONNECTED)
 

@@ -1,10 +1,10 @@
-"""Requests that bypass a quiet ``SessionCore``, one at a time, and how it catches up with them.
+"""The blocking client's fast path: single requests that bypass an idle ``SessionCore``.
 
 A signal handler may interrupt the blocking client's caller anywhere, so that caller must not change
 the core. It uses this module, which changes nothing that is shared: each answered request leads
 from one ``Position`` to a new one. ``sync/lane.py`` does the I/O.
 
-Only the plain case is decided here. In any other the core catches up with the last position, is
+This module handles only ordinary replies. Otherwise the core catches up with the last position, is
 given the request as of the time when it was sent, and then gets the bytes that have arrived.
 
 Invariants:
@@ -17,8 +17,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.client.core.alarms import parents_of_deleted
 from quorate.client.core.contender import ContenderCore
+from quorate.client.core.one_shot_watches import parents_of_deleted
 from quorate.client.core.requests import Kind, Request
 from quorate.client.core.session import SessionCore
 from quorate.client.core.traffic import MALFORMED, XID_MAX
@@ -27,7 +27,7 @@ from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode, encode_r
 from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX, ONCE_HEADER
 
 _XID_MAX: Final = XID_MAX - 2
-"""The core sends the requests at which the numbers start again."""
+"""Beyond this xid the core sends the requests, because only it handles the wrap-around."""
 _READ: Final = Kind.READ
 _WRITE: Final = Kind.WRITE
 _ONCE: Final = int(OpCode.ONCE)
@@ -36,21 +36,20 @@ _HEADER_BYTES: Final = REPLY_HEADER.size
 _PLAIN_CODES: Final = frozenset(
     map(int, (ErrorCode.OK, ErrorCode.NO_NODE, ErrorCode.NODE_EXISTS, ErrorCode.BAD_VERSION))
 )
-"""Codes that concern the caller alone."""
+"""Reply codes that do not affect the session's state."""
 
 
 class Position:
-    """Where a session stands after an answered request. It does not change once others see it.
+    """A session's counters after a request that bypassed the core. Immutable once shared.
 
     Attributes:
-        xid: of that request.
-        serial: of the last numbered write.
-        zxid: the highest in any reply.
-        sent_ms: when that request was sent.
-        heard_ms: when it was answered.
-        proof: these two times of the last successful write.
-        holds: those that the core does not know yet (``free_locks.py``).
-        until_ms: when the core's next ``tick`` is due, or it must learn of those holds.
+        xid: the number of that request.
+        serial: the serial number of the last numbered write.
+        zxid: the highest zxid in any reply.
+        sent_ms, heard_ms: when that request was sent, and when it was answered.
+        proof: when the last successful write was sent and answered, which renews the lease.
+        holds: the locks granted by ``free_locks.py``, of which the core does not know yet.
+        until_ms: when the core must take over again, for its next ``tick`` or for those locks.
     """
 
     __slots__ = ("heard_ms", "holds", "proof", "sent_ms", "serial", "until_ms", "xid", "zxid")
@@ -63,12 +62,12 @@ class Position:
 
 
 class Shortcut:
-    """What a caller must know of a quiet core. The core must not change until ``catch_up``.
+    """Encodes and decodes requests for an idle core, which must not change until ``catch_up``.
 
     Attributes:
-        core: callers only read it.
-        start: the core's position.
-        has_locks: free locks may take the shortcut too.
+        core: the session; calling threads only read it.
+        start: the core's counters when the shortcut was created.
+        has_locks: uncontended locks may take the shortcut too.
     """
 
     def __init__(self, core: SessionCore) -> None:
@@ -79,15 +78,15 @@ class Shortcut:
         self.core = core
         self.has_locks = core.has_negotiated_recipes and not (core.is_foreign or core.made_paths)
         self._body_bytes_max = traffic.request_bytes_max - HEADS_BYTES_MAX
-        # None: the core sends the next write, to detect numbering or because it gave one up.
+        # None: the core sends the next write, to detect numbering or after an unanswered write.
         self._is_numbered = traffic.numbering.known if traffic.numbering.is_settled else None
         self._has_ephemerals = traffic.has_ephemerals
-        self._has_alarms = len(core.alarms) > 0
+        self._has_one_shots = len(core.one_shots) > 0
 
     def encode(self, at: Position, request: Request[Any]) -> bytes:
-        """The request's frame; empty if the core must see it."""
+        """Encode the request that follows position ``at``; empty if the core must send it."""
         if request.kind is _WRITE:
-            if (at.holds or self._has_alarms) and self._may_end_a_hold(at, request):
+            if (at.holds or self._has_one_shots) and self._may_end_a_hold(at, request):
                 return b""
             is_first = request.is_ephemeral and not self._has_ephemerals
             return b"" if is_first else self.encode_write(at, request)
@@ -100,14 +99,14 @@ class Shortcut:
         return encode_request(at.xid + 1, request.opcode, request.body)
 
     def _may_end_a_hold(self, at: Position, request: Request[Any]) -> bool:
-        """The core sends a read ahead of such a delete (``Alarms.precede``)."""
+        """Whether the write deletes a child of a lock in use (``Participants.before_request``)."""
         held = [each.wire_parent for each in at.holds]
         return any(
-            path in held or self.core.alarms.has(path) for path in parents_of_deleted(request)
+            path in held or self.core.one_shots.has(path) for path in parents_of_deleted(request)
         )
 
     def encode_write(self, at: Position, request: Request[Any]) -> bytes:
-        """The same for a write, whatever it creates."""
+        """Encode a write like ``encode``, without its checks for holds and ephemeral znodes."""
         body, xid, serial = request.body, at.xid + 1, at.serial + 1
         if self._is_numbered is None or len(body) > self._body_bytes_max or at.xid > _XID_MAX:
             return b""
@@ -119,7 +118,7 @@ class Shortcut:
     def decode(
         self, at: Position, request: Request[Any], frame: bytes, sent_ms: int, now_ms: int
     ) -> tuple[Position, Any, QuorateError | None] | None:
-        """The next position, and the value or error; None unless this is just a plain reply."""
+        """Return (next position, value, error), or None if the core must process these bytes."""
         if len(frame) < _HEADER_BYTES or now_ms >= at.until_ms:
             return None
         size, xid, zxid, code = _HEADER(frame)
@@ -130,7 +129,7 @@ class Shortcut:
         except MALFORMED:
             if _is_malformed(request, code, frame):
                 return None
-            raise  # from a signal handler
+            raise  # the reply is valid, so a signal handler raised this
         after = Position(xid, at.serial, at.zxid, at.until_ms)
         after.sent_ms, after.heard_ms, after.proof, after.holds = (
             sent_ms,
@@ -148,7 +147,7 @@ class Shortcut:
         return after, value, error
 
     def catch_up(self, at: Position) -> None:
-        """Let the core count the requests up to this position as its own."""
+        """Update the core's counters, lease and holds, as if it had sent the requests itself."""
         if at is self.start:
             return
         core = self.core

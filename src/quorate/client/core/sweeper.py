@@ -29,20 +29,20 @@ class Sweeper(Participant):
 
     @property
     def is_at_work(self) -> bool:
-        """Whether a closing client should wait for it."""
+        """Whether a closing client should wait: the removal is under way, and it is connected."""
         return self.stage is Stage.WAITING and self.core.state is State.CONNECTED
 
     def wind_down(self, error: QuorateError) -> None:
-        """Go on: this is the client's last chance."""
+        """Keep running although the client is closing, since nobody else would remove the path."""
 
     def run(self) -> Steps[None]:
-        """Remove the path, forget it, or leave it for another attempt."""
+        """Try to remove the path; if it is in use or the error is transient, schedule a retry."""
         try:
             yield from self._take_part()
         except (NotEmpty, *TRANSIENT):
             self.scheduler.made_paths.retry(self._made)
         except QuorateError:
-            pass  # it is gone, written or protected
+            pass  # the path is gone, has data, or is protected by an ACL
         self._set_stage(Stage.LEAVING)
         yield from self._clean_up()
         self._set_stage(Stage.OUT)

@@ -7,8 +7,6 @@ so no lookup is needed. When a connection breaks:
     numbered writes      are sent again, too: the service applies each once (``numbering.py``)
     other writes         are in doubt; ``in_doubt_writes.py`` resolves them on the next connection
 
-Connections, handshakes and backoff belong to ``session.py``.
-
 Invariants:
     * writes take effect in the order in which they were submitted; a read sees all writes before
       it (and later ones only if it had to be sent again)
@@ -49,7 +47,7 @@ MALFORMED: Final = (RemoteProtocolError, struct.error, ValueError, LookupError)
 """Exceptions raised by decoding a malformed reply."""
 
 VIEW_SENDINGS_MAX: Final = 5
-"""A read in a view goes from node to node until one has the view, but no more often than this."""
+"""How often a snapshot's read is sent, each time to another node, if the nodes lack its view."""
 
 XID_MAX: Final = 2**31 - 1
 _HEADER: Final = REPLY_HEADER.unpack_from
@@ -62,7 +60,7 @@ _PING_XID: Final = int(Xid.PING)
 _AUTH_XID: Final = int(Xid.AUTH)
 _SET_WATCHES: Final = int(OpCode.SET_WATCHES2)
 _CALL: Final = int(OpCode.CALL)
-_OF_LATER_LEVELS: Final = (int(OpCode.CALL), int(OpCode.CUT))
+_NEWER_OPCODES: Final = (int(OpCode.CALL), int(OpCode.CUT))
 """A cluster that numbers writes may still answer these with UNIMPLEMENTED."""
 _UNIMPLEMENTED: Final = int(ErrorCode.UNIMPLEMENTED)
 _VIEW_MISSING: Final = int(ErrorCode.VIEW_MISSING)
@@ -73,12 +71,7 @@ _PING: Final = encode_request(Xid.PING, OpCode.PING)
 
 
 class Reconnect(Exception):
-    """The session must close this connection. The request queues remain consistent.
-
-    Args:
-        reason: for error messages.
-        retry_same_node: reconnect to the same node.
-    """
+    """Makes the session replace its connection. The request queues remain consistent."""
 
     def __init__(self, reason: str, *, retry_same_node: bool) -> None:
         super().__init__(reason)
@@ -94,11 +87,11 @@ class SendHooks(Protocol):
 
 
 class Traffic:
-    """All pending requests of one client.
+    """All pending requests of one session.
 
     Attributes:
-        xid: of the last request that was sent.
-        has_ephemerals: callers have created some in this session.
+        xid: the number of the last request that was sent.
+        has_ephemerals: callers may have created ephemeral znodes in this session.
         last_zxid: the highest zxid seen in a reply.
         credentials: bodies of the auth requests to send on every connection.
         numbering: serial numbers of the writes.
@@ -106,10 +99,10 @@ class Traffic:
         expects_close: the end of this connection is no failure, so it needs no backoff. The node
             lacks a view; or a write was over a quota or the cap on data, and the node may close
             the connection to have that reply confirmed.
-        request_bytes_max: the limit of the current or latest node.
+        request_bytes_max: the largest request that the current or latest node accepts.
         lease: renewed by every successful write.
         out: frames to send.
-        finished: (request, value, error), until the session collects them.
+        finished: (request, value, error) of callers' requests, until the session collects them.
         hooks: the router's; None on a single cluster.
     """
 
@@ -135,7 +128,7 @@ class Traffic:
         self._timeout_ms = timeout_ms
         self._outstanding_max = outstanding_max
         self.xid = 0
-        self._pings = self._ping_ms = 0  # how many are unanswered; none was sent before this time
+        self._pings = self._ping_ms = 0  # unanswered pings; none was sent before this time
         self._queue: deque[Request[Any]] = deque()
         self._sent: deque[Request[Any]] = deque()
         self._auths: deque[Request[Any]] = deque()  # answered out of order by some services
@@ -208,7 +201,7 @@ class Traffic:
             request.future.set_exception(error)
 
     def pending(self) -> Iterator[Request[Any]]:
-        """The requests that callers wait for, roughly oldest first."""
+        """The unfinished requests that came through ``submit``, roughly oldest first."""
         return (
             request
             for request in chain(self._sent, self._auths, self._queue)
@@ -216,13 +209,13 @@ class Traffic:
         )
 
     def refuse_unchanged(self) -> None:
-        """Fail the queued requests with a part at which ZooKeeper would close the connection."""
+        """Fail queued transactions with an ``unchanged`` check; ZooKeeper would disconnect."""
         for request in list(self._queue):
             if isinstance(request, Multi) and request.has_unchanged and not request.is_settled:
                 self.finish(request, None, requests.lacks_unchanged(request))
 
     def recall(self) -> list[Request[Any]]:
-        """Take back the queued requests of callers, but for writes that were sent before."""
+        """Remove and return callers' queued requests, except writes that were sent before."""
         recalled, kept = [], []
         for request in self._queue:
             if request.origin is not _CALLER or (request.kind is _WRITE and request.sendings):
@@ -234,7 +227,7 @@ class Traffic:
         return recalled
 
     def first_deadline_ms(self) -> int:
-        """The deadline of the first of ``pending``, without its generator; 0 if there is none."""
+        """The deadline of the oldest pending request, or 0; faster than using ``pending``."""
         for queue in (self._sent, self._auths, self._queue):
             if queue:
                 for request in queue:
@@ -361,7 +354,7 @@ class Traffic:
         if not waiting or waiting[0].xid != xid:
             raise RemoteProtocolError(f"an answer to request {xid}, which is not the next")
         if error in _ASK_ELSEWHERE:
-            if error != _VIEW_MISSING:  # the next handshake tells which
+            if error != _VIEW_MISSING:  # the next handshake tells if it expired or moved
                 raise Reconnect("the session has expired or moved", retry_same_node=False)
             if waiting[0].sendings < VIEW_SENDINGS_MAX and not waiting[0].is_settled:
                 self.expects_close = True
@@ -378,7 +371,7 @@ class Traffic:
         It need not be the oldest request: ZooKeeper's refusal overtakes replies to earlier reads.
         """
         return self.numbering.known is None and any(
-            request.xid == xid and request.serial and request.opcode not in _OF_LATER_LEVELS
+            request.xid == xid and request.serial and request.opcode not in _NEWER_OPCODES
             for request in self._sent
         )
 

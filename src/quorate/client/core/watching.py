@@ -41,15 +41,12 @@ KINDS: Final = {
 
 
 class Inbox(Generic[T]):
-    """The queue behind one iterator.
-
-    Args:
-        items_max: capacity; the oldest items are dropped beyond it.
+    """The queue behind one iterator. Beyond ``items_max``, it drops the oldest items.
 
     Attributes:
         items: received and not yet consumed.
         is_over: no more items will arrive.
-        waiter: future of the waiting consumer; owned by the engine, opaque to the core.
+        waiter: future of the waiting consumer; owned by the driver, opaque to the core.
     """
 
     __slots__ = ("__weakref__", "is_over", "items", "waiter")
@@ -69,7 +66,7 @@ class WatchInbox(Inbox[Event]):
         recursive: include descendants.
 
     Attributes:
-        is_armed: the service has answered its request.
+        is_armed: the service has confirmed the watch.
         unchecked_zxid: events after it may be lost, and no probe has been answered yet.
     """
 
@@ -93,7 +90,7 @@ class WatchInbox(Inbox[Event]):
 
 
 class Watching:
-    """All watches of a client.
+    """The persistent watches that callers have set in one session.
 
     Attributes:
         woken: inboxes with new items since the last ``SessionCore.take``.
@@ -112,7 +109,7 @@ class Watching:
         return (inbox for inboxes in self._by_path.values() for inbox in inboxes)
 
     def has(self, wire_path: bytes) -> bool:
-        """Whether an inbox watches this very path."""
+        """Whether an inbox watches exactly this path; watches on its ancestors do not count."""
         return wire_path in self._by_path
 
     def add(self, inbox: WatchInbox) -> bool:
@@ -170,7 +167,7 @@ class Watching:
                 self.woken.append(inbox)
 
     def miss(self, inbox: WatchInbox) -> None:
-        """Report that events may have been lost."""
+        """Put a ``MISSED`` event into an inbox, because events may have been lost."""
         inbox.deliver(EventKind.MISSED, inbox.wire_path)
         self.woken.append(inbox)
 
@@ -188,7 +185,7 @@ class Watching:
         The service replays no events of persistent watches. So an inbox gets ``MISSED`` unless its
         probe shows no change after ``since_zxid``, the last zxid seen on the old connection.
         """
-        for body in self.restoring(since_zxid):
+        for body in self.encode_watches(since_zxid):
             yield internal(set_watches(body))
         for inbox in list(self):
             if inbox.is_armed:
@@ -203,12 +200,12 @@ class Watching:
     ) -> None:
         zxid, stat = (0, None) if isinstance(answer, QuorateError) else answer
         inbox.unchecked_zxid = None
-        if zxid == since_zxid or inbox.is_over:  # only this zxid can vouch for a whole subtree
+        if zxid == since_zxid or inbox.is_over:  # no write at all, or no reader
             return
         if inbox.recursive or stat is None or max(stat.czxid, stat.mzxid, stat.pzxid) > since_zxid:
             self.miss(inbox)
 
-    def restoring(self, relative_zxid: int) -> Iterator[bytes]:
+    def encode_watches(self, relative_zxid: int) -> Iterator[bytes]:
         """Yield ``setWatches2`` bodies of bounded size that restore all watches."""
         persistent: list[bytes] = []
         recursive: list[bytes] = []

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from quorate.client.core import requests
-from quorate.client.core.alarms import parent_of
+from quorate.client.core.one_shot_watches import parent_of
 from quorate.client.engine import Engine
 from quorate.client.errors import NoAuth, NodeExists
 from quorate.client.values import AclEntry, inherited, inherits

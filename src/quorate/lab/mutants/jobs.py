@@ -163,7 +163,7 @@ def follows_a_clock_back(self: Agenda) -> None:
     self.record = self.record._replace(settled_ms=min(self.record.settled_ms, self._date_ms))
 
 
-@GROUP.mutant(JobCore, "_step_back", _JOBS, clients=1)
+@GROUP.mutant(JobCore, "_on_refusal", _JOBS, clients=1)
 def stops_at_a_refusal(original: Any, self: JobCore, error: QuorateError) -> Any:
     """A job whose write is refused keeps trying."""
     self.leave()

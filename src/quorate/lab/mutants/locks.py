@@ -14,10 +14,10 @@ from contextlib import suppress
 from typing import Any
 
 from quorate.client.core import lease, participant, parties, requests
-from quorate.client.core.alarms import Alarms
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease import Lease
 from quorate.client.core.lease_keeper import LeaseKeeper
+from quorate.client.core.one_shot_watches import OneShotWatches
 from quorate.client.core.participant import Participant, Stage, Steps
 from quorate.client.core.participants import Participants
 from quorate.client.core.parties import PartyCore
@@ -63,8 +63,8 @@ def takes_over_from_a_holder_with_a_delay(place: Place) -> bool:
     return not place.delay_ms
 
 
-@GROUP.mutant(Alarms, "reconnected", _LOCKS)
-def trusts_the_watches_of_a_lost_connection(_self: Alarms) -> None:
+@GROUP.mutant(OneShotWatches, "reconnected", _LOCKS)
+def trusts_the_watches_of_a_lost_connection(_self: OneShotWatches) -> None:
     """A participant reads and watches again on a new connection."""
 
 
@@ -100,8 +100,8 @@ def waits_for_foreign_znodes(
 ) -> Steps[None]:
     """A persistent znode is no contender, whatever its name."""
     yield from original(self, places)
-    if self._foreign:
-        self._foreign.clear()
+    if self._persistent:
+        self._persistent.clear()
         yield None
 
 

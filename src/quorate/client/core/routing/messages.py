@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
-from quorate.client.core.alarms import parent_of
+from quorate.client.core.one_shot_watches import parent_of
 from quorate.client.core.requests import Kind, Multi, Pinned, Request
 from quorate.client.values import Stat
 from quorate.errors import RemoteProtocolError

@@ -6,8 +6,8 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.client.core import requests
-from quorate.client.core.alarms import parent_of
-from quorate.client.core.requests import Errand, Multi, Pinned, Request
+from quorate.client.core.one_shot_watches import parent_of
+from quorate.client.core.requests import Multi, Pinned, ProcedureRequest, Request
 from quorate.client.core.routing import listing, messages
 from quorate.client.core.routing.commit import RIDERS_MAX, Committer, Part
 from quorate.client.core.routing.procedure import Context, Procedure
@@ -75,7 +75,7 @@ class Procedures:
         if opcode == _COUNT and len(shards.groups_within(messages.path_of(request))) > 1:
             return listing.count(context, request)
         if opcode == _RESHARD:
-            if isinstance(request, Errand):
+            if isinstance(request, ProcedureRequest):
                 work: Procedure[Any] = request.work(context)
                 return work
             return reshard(context, request)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
-from quorate.client.core.requests import Errand, Request, sync
+from quorate.client.core.requests import ProcedureRequest, Request, sync
 from quorate.client.core.routing import messages
 from quorate.client.core.routing.commit import end_ms_of
 from quorate.client.core.routing.listing import await_map
@@ -59,7 +59,7 @@ def errand(
         request.body = caller.body
         return reshard(context, request, report, even=even)
 
-    request = Errand(caller.name, work)
+    request = ProcedureRequest(caller.name, work)
     request.path = caller.path
     return request
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
-from quorate.client.core.alarms import parent_of
+from quorate.client.core.one_shot_watches import parent_of
 from quorate.client.core.requests import Kind, Multi, Request
 from quorate.client.core.routing import messages
 from quorate.client.core.routing.commit import end_ms_of

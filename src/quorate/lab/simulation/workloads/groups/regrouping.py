@@ -95,7 +95,7 @@ class _Commands(Program):
     async def _run(self, work: Callable[[Context], Procedure[None]]) -> str:
         await self.client.groups()  # then there is a router
         try:
-            await self.process.engine.call(requests.Errand("groups", work))
+            await self.process.engine.call(requests.ProcedureRequest("groups", work))
         except (Refused, UsageError) as error:
             if type(error) not in (Refused, UsageError):
                 raise

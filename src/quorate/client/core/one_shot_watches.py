@@ -1,10 +1,10 @@
-"""The one-shot watches of participants. Each rides on a read, so it costs no request of its own.
+"""The one-shot watches of participants. Each is a flag on a read, so it costs no extra request.
 
 Before 3.9, ZooKeeper keeps one kind of watch per path and connection, so a one-shot watch would
-replace a persistent one (ZOOKEEPER-4466). Where ``watching.py`` has one, an alarm uses its events.
+replace a persistent one (ZOOKEEPER-4466). Where ``watching.py`` has one, its events are used.
 
-Invariant: an alarm that has not rung has a watch on the service, once its read was answered. When
-that watch may be gone, the alarm rings with ``MISSED``. It may also ring without a change.
+Invariant: a watch that has not fired exists on the service, once its read was answered. When the
+service may have lost it, it fires with ``MISSED``. It may also fire without a change.
 """
 
 from __future__ import annotations
@@ -24,57 +24,57 @@ _CHANGE_THE_PARENT: Final = (EventKind.CREATED, EventKind.DELETED)
 class Watcher(Protocol):
     """Receives the event of a one-shot watch, with the name that it gave to ``add``."""
 
-    def on_alarm(self, kind: EventKind, name: str) -> None: ...
+    def on_watch_fired(self, kind: EventKind, name: str) -> None: ...
 
 
-class Alarms:
-    """The alarms of one client."""
+class OneShotWatches:
+    """The one-shot watches of one session, by path."""
 
     def __init__(self, core: SessionState, watching: Watching, submit: Submit) -> None:
         self._core, self._watching, self._submit = core, watching, submit
-        self._by_path: dict[bytes, dict[Watcher, str]] = {}  # with its name for the znode
+        self._by_path: dict[bytes, dict[Watcher, str]] = {}  # each watcher's name for the znode
 
     def __len__(self) -> int:
         return len(self._by_path)
 
     def has(self, wire_path: bytes) -> bool:
-        """Whether this path has an alarm."""
+        """Whether this path has a one-shot watch that has not fired."""
         return wire_path in self._by_path
 
     def add(self, wire_path: bytes, watcher: Watcher, name: str) -> bool:
-        """Set an alarm; return whether its read must ask for a watch."""
+        """Register a watch; return whether its read needs the watch flag on the wire."""
         self._by_path.setdefault(wire_path, {})[watcher] = name
         return not self._watching.has(wire_path)
 
     def remove(self, wire_path: bytes, watcher: Watcher) -> None:
-        """Take an alarm back."""
+        """Unregister one watcher from a path, without telling the service."""
         waiting = self._by_path[wire_path]
         del waiting[watcher]
         if not waiting:
             del self._by_path[wire_path]
 
     def unwatch(self, wire_path: bytes) -> None:
-        """Remove the service's watch, unless somebody needs it."""
+        """Ask the service to remove its watches on a path, unless this session still uses one."""
         if wire_path not in self._by_path and not self._watching.has(wire_path):
             self._submit(internal(remove_watch(wire_path, "")), self._core.now_ms)
 
     def on_event(self, event_type: int, wire_path: bytes) -> None:
-        """Ring for an event. A recursive watch does not report that the children have changed."""
+        """Fire the watches on an event's path, and on the parent of a created or deleted znode."""
         if self._by_path and (kind := KINDS.get(event_type)) is not None:
-            self.ring(wire_path, kind)
-            if kind in _CHANGE_THE_PARENT:
-                self.ring(parent_of(wire_path), EventKind.CHILDREN)
+            self.fire(wire_path, kind)
+            if kind in _CHANGE_THE_PARENT:  # a recursive watch sends no event for the parent
+                self.fire(parent_of(wire_path), EventKind.CHILDREN)
 
-    def ring(self, wire_path: bytes, kind: EventKind) -> None:
-        """Ring and remove the alarms on one path."""
+    def fire(self, wire_path: bytes, kind: EventKind) -> None:
+        """Remove the watches on one path, and pass the event to their watchers."""
         if waiting := self._by_path.pop(wire_path, None):
             for watcher, name in waiting.items():
-                watcher.on_alarm(kind, name)
+                watcher.on_watch_fired(kind, name)
 
     def reconnected(self) -> None:
-        """Ring all alarms, whose watches have ended with their connection."""
+        """Fire all watches with ``MISSED``: the service dropped them with the old connection."""
         for wire_path in list(self._by_path):
-            self.ring(wire_path, EventKind.MISSED)
+            self.fire(wire_path, EventKind.MISSED)
 
 
 def parents_of_deleted(request: Request[Any]) -> list[bytes]:
@@ -84,5 +84,5 @@ def parents_of_deleted(request: Request[Any]) -> list[bytes]:
 
 
 def parent_of(wire_path: bytes) -> bytes:
-    """The wire path above this one."""
+    """The parent of a wire path; the root is its own parent."""
     return wire_path.rpartition(b"/")[0] or b"/"
