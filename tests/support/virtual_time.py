@@ -58,25 +58,27 @@ def in_virtual_time(*, limit_seconds=LIMIT_SECONDS, **options):
     def decorate(body):
         names = inspect.signature(body).parameters
 
-        async def main(cluster, arguments):
-            async with AsyncExitStack() as stack:
-                for name in names:
-                    if name in CLIENTS:
-                        arguments[name] = await stack.enter_async_context(cluster.connect())
-                    elif name == "cluster":
-                        arguments[name] = cluster
-                await body(**arguments)
-
         @wraps(body)
         def test(**arguments):
             cluster = SimulatedCluster(**{"seed": arguments.get("seed", 0)} | options)
-            cluster.run(partial(main, cluster, arguments), limit_seconds)
+            cluster.run(partial(call_with_clients, body, cluster, arguments), limit_seconds)
 
         fixtures = [each for name, each in names.items() if name not in ("cluster", *CLIENTS)]
         test.__signature__ = inspect.Signature(fixtures)
         return test
 
     return decorate
+
+
+async def call_with_clients(body, cluster, arguments):
+    """Await a test's body with these arguments, and with the cluster and clients that it names."""
+    async with AsyncExitStack() as stack:
+        for name in inspect.signature(body).parameters:
+            if name in CLIENTS:
+                arguments[name] = await stack.enter_async_context(cluster.connect())
+            elif name == "cluster":
+                arguments[name] = cluster
+        await body(**arguments)
 
 
 async def until(condition):
@@ -183,7 +185,11 @@ class SimulatedCluster:
 
     def hosts(self, group=1):
         """A group's connection string."""
-        return ",".join(f"{address_of(group, n.number)}:{CLIENT_PORT}" for n in self.nodes(group))
+        return ",".join(map(self.address, self.nodes(group)))
+
+    def address(self, node):
+        """The connection string of one node."""
+        return f"{address_of(node.group, node.number)}:{CLIENT_PORT}"
 
     def connect(self, hosts=None, **options):
         """Like ``quorate.connect``. By default the client enters through group 1."""
@@ -246,6 +252,10 @@ class SimulatedCluster:
         """The node that leads a group, or None."""
         nodes = self.groups[group].living()
         return next((node for node in nodes if node.replica.leadership.established), None)
+
+    def tree(self, group=1):
+        """The replicated state on a group's leader."""
+        return self.leader(group).core.service.tree
 
     async def serving(self):
         """Wait until every group has a leader."""

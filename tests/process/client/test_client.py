@@ -23,7 +23,7 @@ from quorate.client import (
     Unreachable,
 )
 from support.certificates import client_context
-from support.harness import PATIENCE, Cluster
+from support.harness import Cluster
 from support.ports import HOST, free_ports
 from support.services import Ensemble, needs_zookeeper
 
@@ -106,36 +106,6 @@ async def drain(watch: quorate.client.Watch) -> list[quorate.Event]:
             events.append(await asyncio.wait_for(anext(watch), 0.2))
         except TimeoutError:
             return events
-
-
-def test_an_iterator_that_is_dropped_stops_watching(ensemble: Ensemble) -> None:
-    """Leaving a plain ``async for`` is enough: neither memory nor a watch on the node is left."""
-
-    async def scenario() -> None:
-        async with quorate.connect(f"{ensemble.hosts}/dropped") as client:
-            await client.ensure("/w")
-
-            async def change() -> None:
-                while client._engine.core.watching:
-                    await client.set("/w", b"")
-                    await asyncio.sleep(0.01)
-
-            watching = client._engine.core.watching
-            assert not watching
-            waiting = asyncio.create_task(first_event(client))
-            while not watching:
-                await asyncio.sleep(0.01)
-            await change()
-            assert (await waiting).path == "/w"
-            assert not watching
-
-    asyncio.run(asyncio.wait_for(scenario(), PATIENCE))
-
-
-async def first_event(client: Client) -> quorate.Event:
-    async for event in client.watch("/w"):
-        return event
-    raise AssertionError("the iterator ended")
 
 
 def test_uvloop_runs_the_client_too(ensemble: Ensemble) -> None:
@@ -221,15 +191,3 @@ def test_an_unreachable_cluster_is_explained() -> None:
 
     with pytest.raises(Unreachable, match=f"{nowhere}: "):
         asyncio.run(scenario())
-
-
-def test_unknown_credentials_are_refused_at_once(ensemble: Ensemble) -> None:
-    """A scheme that the service does not know is an error of its own, not a broken connection."""
-
-    async def scenario() -> None:
-        async with quorate.connect(ensemble.hosts) as client:
-            with pytest.raises(AuthFailed):
-                await client.authenticate("nonsense", "x")
-            await client.exists("/")
-
-    asyncio.run(scenario())

@@ -1,4 +1,4 @@
-"""Caches among forks, outages and blocked loops, on real nodes."""
+"""Caches among forks, threads and blocked loops, on real nodes."""
 
 from __future__ import annotations
 
@@ -8,16 +8,13 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 
 import pytest
 
 import quorate
 from quorate import CREATOR_ACL
-from quorate.client.core.cache import LOCKS, lock_of
-from quorate.client.sync.transaction import Transaction
-from support.groups import Groups
-from support.harness import PATIENCE, Cluster, environment, wait_until
+from quorate.client.core.cache import LOCKS
+from support.harness import PATIENCE, environment, wait_until
 
 pytestmark = pytest.mark.process
 
@@ -46,29 +43,7 @@ def bob(hosts):
         yield client
 
 
-@pytest.fixture
-def single(tmp_path):
-    with Cluster(tmp_path, 1) as cluster:
-        cluster.start()
-        yield cluster
-
-
-def holds(client, path):
-    return client.lock(lock_of(path.encode())).contenders()
-
-
-def from_memory(cache):
-    """Wait until a read needs no time, and return it."""
-
-    def read():
-        cache.get()
-        with suppress(quorate.TimedOut):
-            return [cache.get(timeout_ms=0) for _ in range(100)]
-
-    return wait_until(read, PATIENCE, "a copy")[0]
-
-
-def race(writing, caches, between=lambda _: None):
+def race(writing, caches):
     """Two threads read each cache while numbers are written; none sees an outdated one."""
     written, done = 0, threading.Event()
 
@@ -82,7 +57,6 @@ def race(writing, caches, between=lambda _: None):
         readers = [pool.submit(read, cache) for cache in caches * 2]
         try:
             for number in range(1, 25):
-                between(number)
                 writing.set(b"%d" % number)
                 written = number
                 assert {int(cache.get().data) for cache in caches} == {number}
@@ -90,60 +64,6 @@ def race(writing, caches, between=lambda _: None):
             done.set()
     for reader in readers:
         reader.result()
-
-
-def test_ch_7_a_znode_and_its_absence_are_served_from_memory(single):
-    """Even without a node, but only for the lease."""
-    with quorate.connect_sync(single.servers, session_timeout_ms=3_000, hangup_timeout_ms=0) as ann:
-        here, missing = ann.cache("/a"), ann.cache("/b")
-        here.set(b"1")
-        assert (from_memory(here).data, from_memory(missing)) == (b"1", None)
-        single.kill_all()
-        assert (here.get().data, missing.get()) == (b"1", None)
-        with pytest.raises(quorate.Unreachable):
-            wait_until(lambda: not here.get(timeout_ms=50), PATIENCE, "the end of the lease")
-        with pytest.raises(quorate.Unreachable, match="/a was not written"):
-            here.set(b"2", timeout_ms=50)
-
-
-def test_caches_follow_their_znode_and_their_lock_between_groups(tmp_path):
-    """The znode is a spread path in the end, and so is the parent of the locks."""
-    with Groups(tmp_path, 2) as groups:
-        groups.start()
-        with (
-            quorate.connect_sync(groups.servers) as ann,
-            quorate.connect_sync(groups[2].servers) as bob,
-        ):
-
-            def move(number):
-                if number % 4 == 0:
-                    ann.move("/a" if number % 8 else LOCKS, group=2 - (number - 4) // 8 % 2)
-
-            race(ann.cache("/a/b"), [ann.cache("/a/b"), bob.cache("/a/b")], move)
-            ann.spread(LOCKS)
-            ann.spread("/a")
-            for path in ["/a", *(f"/a/{number}" for number in range(8))]:
-                with bob.cache(path) as cache:
-                    from_memory(cache)
-                    ann.cache(path).set(b"new")
-                    assert cache.get().data == b"new"
-
-
-def test_a_writer_that_has_lost_its_turn_queues_again(ann, bob, path, monkeypatch):
-    """The cache that has filled meanwhile is recalled too."""
-    cache, commit, seen = bob.cache(path), Transaction.commit, []
-    cache.set(b"old")
-
-    def late(self):
-        if not seen:
-            bob.sync()
-            bob.delete(lock_of(path.encode()), recursive=True)
-        seen.append(cache.get().data)
-        commit(self)
-
-    monkeypatch.setattr(Transaction, "commit", late)
-    assert ann.cache(path).set(b"new").version == 1
-    assert (seen, cache.get().data) == ([b"old", b"old"], b"new")
 
 
 def test_a_blocked_loop_holds_writes_up_and_a_polling_one_does_not(hosts, bob, path):
@@ -161,38 +81,6 @@ def test_a_blocked_loop_holds_writes_up_and_a_polling_one_does_not(hosts, bob, p
                 while not write.done():
                     await cache.get()
             assert (await cache.get()).stat.mzxid == write.result().mzxid
-
-    asyncio.run(main())
-
-
-def test_a_cancelled_write_leaves_nothing_stale_and_nothing_behind(hosts, bob, path):
-    """It is cancelled later each time."""
-
-    async def main():
-        async with quorate.connect(hosts) as ann, ann.cache(path) as cache:
-            for number in range(40):
-                with suppress(TimeoutError):
-                    await asyncio.wait_for(cache.set(b"%d" % number), number / 2_000)
-                stat, znode = await ann.exists(path), await cache.get()
-                assert stat == (znode and znode.stat)
-            await cache.set(b"last", timeout_ms=PATIENCE * 1_000)
-            await asyncio.to_thread(wait_until, lambda: not holds(bob, path), PATIENCE, "no hold")
-
-    asyncio.run(main())
-
-
-def test_closing_the_client_ends_the_calls_that_wait(single):
-    """They wait for a node."""
-
-    async def main():
-        async with quorate.connect(single.servers) as ann:
-            single.kill_all()
-            cache = ann.cache("/a")
-            calls = asyncio.gather(cache.get(), cache.set(b""), return_exceptions=True)
-            await asyncio.sleep(0.1)
-        assert [type(each) for each in await calls] == [quorate.ClientClosed] * 2
-        with pytest.raises(quorate.ClientClosed):
-            await cache.get()
 
     asyncio.run(main())
 

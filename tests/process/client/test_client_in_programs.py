@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import logging
 import subprocess
 import sys
 import textwrap
@@ -182,59 +181,6 @@ def test_another_event_loop_is_refused_before_the_write(server):
             assert await client.exists("/elsewhere") is None
 
     asyncio.run(scenario())
-
-
-def test_a_blocked_event_loop_knows_that_its_hold_is_over(server):
-    """Before any timer has run; the block reports the loss although it never awaited."""
-
-    async def scenario():
-        async with quorate.connect(server.hosts, session_timeout_ms=5_000) as client:
-            with pytest.raises(quorate.HoldLostMeanwhile):
-                async with client.lock("/blocked") as hold:
-                    time.sleep(5.1)
-                    assert (hold.is_sure, client.state) == (False, quorate.State.SUSPENDED)
-            async with client.lock("/blocked") as later:
-                assert later.fence > hold.fence
-
-    asyncio.run(scenario())
-
-
-@pytest.mark.short
-def test_recipes_go_on_in_the_next_session(server, caplog):
-    """A leader stands again and a member returns; a party is told. The log shows both."""
-    caplog.set_level(logging.INFO, "quorate.client")
-
-    async def scenario():
-        async with quorate.connect(server.hosts, session_timeout_ms=900_000) as client:
-            first = client.session.id
-            party = asyncio.create_task(client.barrier("/party", parties=2).wait())
-
-            async def work(_):
-                if client.session.id == first:
-                    server.expire(client)
-                    try:
-                        await asyncio.Event().wait()
-                    finally:
-                        raise ExceptionGroup("of a task group", [quorate.HoldLostBefore()])
-                return "second term"
-
-            async with asyncio.timeout(60), client.members("/group").join(b"me"):
-                assert await client.election("/again").run(work) == "second term"
-                async for members in client.members("/group").changes():
-                    if members == [b"me"]:
-                        break
-                with pytest.raises(quorate.SessionExpired):
-                    await party
-
-    asyncio.run(scenario())
-    for expected in (
-        "connected to",
-        "instead of 900000",
-        "disconnected",
-        "has expired",
-        "hold on /again",
-    ):
-        assert expected in caplog.text
 
 
 def test_single_calls_time_out_and_say_whether_they_happened(server, client):

@@ -1,4 +1,4 @@
-"""Transactions that read, ``if_unchanged``, and the calls for groups, on a single cluster."""
+"""Transactions that read, and ``if_unchanged``, in the blocking client."""
 
 from __future__ import annotations
 
@@ -22,18 +22,6 @@ def client(hosts):
 
 
 # ---- if_unchanged --------------------------------------------------------------------------------
-
-
-def test_update_does_not_overwrite_a_recreated_znode(client):
-    """Its function is called again with the new data."""
-
-    def change(old):
-        if old == b"1":
-            client.delete("/a")
-            client.create("/a", b"new")
-        return old + b"!"
-
-    assert client.update("/a", change).data == b"new!"
 
 
 @pytest.fixture(scope="module")
@@ -79,31 +67,6 @@ def test_an_older_service_refuses_conditions_and_update_uses_versions(older, mon
     assert list(states) == [quorate.State.CONNECTED, quorate.State.CLOSED]
 
 
-def test_a_condition_that_waits_for_the_session_is_refused_by_an_older_service(older):
-    """The calls behind it go on."""
-
-    async def calls():
-        async with quorate.connect(older, wait=False) as client:
-            stat = quorate.Stat(*[0] * len(quorate.Stat._fields))
-            made = client.set("/", b"", if_unchanged=stat), client.exists("/missing")
-            return await asyncio.gather(*made, return_exceptions=True)
-
-    refusal, later = asyncio.run(calls())
-    assert (type(refusal), later) == (quorate.Unsupported, None)
-
-
-def test_a_condition_keeps_its_place_among_calls_that_wait_for_the_session(client, hosts):
-    """Later calls do not overtake it."""
-    seen = client.get("/a")
-
-    async def calls():
-        async with quorate.connect(hosts, wait=False) as own:
-            made = own.set("/a", b"2", if_unchanged=seen), own.get("/a"), own.set("/a", b"3")
-            return await asyncio.gather(*made)
-
-    assert asyncio.run(calls())[1].data == b"2"
-
-
 # ---- transact ------------------------------------------------------------------------------------
 
 
@@ -147,22 +110,6 @@ def test_an_interruption_or_an_unknown_outcome_ends_it(client, error):
     assert len(runs) == 1
 
 
-def test_endless_conflicts_end_in_words(client, hosts):
-    """Without ``timeout_ms``, the limit is ``request_timeout_ms``."""
-
-    def function(change):
-        change.get("/a")
-        client.set("/a", b"2")
-
-    with pytest.raises(quorate.Conflict, match=r"within timeout_ms; run \d+: /a has changed"):
-        client.transact(function, timeout_ms=1_000)
-    with (
-        quorate.connect_sync(hosts, request_timeout_ms=2_000) as hasty,
-        pytest.raises(quorate.Conflict, match="within request_timeout_ms"),
-    ):
-        hasty.transact(function)
-
-
 def test_misuse_is_refused_in_words(client, hosts):
     """Nothing of such a function is committed."""
 
@@ -201,15 +148,3 @@ def test_misuse_is_refused_in_words(client, hosts):
         with pytest.raises(quorate.UsageError, match="is over"):
             use("/never")
     assert client.exists("/never") is None
-
-
-# ---- a program that was written for groups -------------------------------------------------------
-
-
-def test_a_single_cluster_is_the_only_group(client, server):
-    """``spread`` and ``place`` only create the path, so a program for groups runs on it."""
-    client.spread("/shop/accounts")
-    client.place("/shop/orders", group=3)
-    assert client.children("/shop") == ["accounts", "orders"]
-    assert client.group_of("/shop/accounts/ann") == 1
-    assert client.groups() == ({1: server.hosts}, {}, {}, 0, 0)

@@ -1,19 +1,17 @@
-"""Both clients on a tree that lies in several groups at once.
+"""The blocking client on a tree that lies in several groups at once.
 
 The clients enter through group 3. Their chroot is in group 1, ``/far`` is placed in group 2, and
-``/wide`` is spread.
+``/wide`` is spread. tests/simulation/client/test_groups.py runs the scenarios with asyncio.
 """
 
 from __future__ import annotations
 
-import asyncio
 import os
 from contextlib import suppress
 
 import pytest
 
 import quorate
-from faults.nemesis import pause
 from quorate import EventKind, State
 from quorate.objects.shipped import Counter, Queue
 from support.behaviour import behaviour
@@ -23,12 +21,7 @@ pytestmark = pytest.mark.process
 
 NAMES = [f"name-{number:02}" for number in range(20)]
 
-in_both_clients = behaviour(under=["three_groups"])
-
-
-@pytest.fixture
-def groups(clusters):
-    return clusters["three_groups"].groups
+on_three_groups = behaviour(under=["three_groups"], only="blocking")
 
 
 @pytest.fixture(autouse=True)
@@ -43,7 +36,7 @@ def hosts(clusters, monkeypatch):
     return cluster.hosts(root)
 
 
-@in_both_clients
+@on_three_groups
 async def test_the_layout_is_shown_within_the_chroot(site, ann, bob):
     """Placing and spreading are idempotent, and what cannot be done is refused in words."""
     assert [await bob.group_of(path) for path in ("/", "/far", "/far/missing")] == [1, 2, 2]
@@ -65,7 +58,7 @@ async def test_the_layout_is_shown_within_the_chroot(site, ann, bob):
     assert await bob.children("/") == ["far", "full", "wide"]
 
 
-@in_both_clients
+@on_three_groups
 async def test_plain_calls_find_their_group(site, ann, bob):
     """One tree is read and written, whichever group owns a path."""
     made = await bob.create("/far/a/b", b"1", make_parents=True)
@@ -87,7 +80,7 @@ async def test_plain_calls_find_their_group(site, ann, bob):
     assert await ann.children("/wide") == NAMES
 
 
-@in_both_clients
+@on_three_groups
 async def test_identities_and_ephemerals_hold_in_all_groups(site, ann, bob):
     """They also reach groups that the client uses later, and end with the client."""
     await bob.authenticate("digest", "bob:secret")
@@ -109,7 +102,7 @@ async def test_identities_and_ephemerals_hold_in_all_groups(site, ann, bob):
     assert await ann.descendants("/") == ["/far", "/wide"]
 
 
-@in_both_clients
+@on_three_groups
 async def test_watches_report_from_all_groups(site, ann, bob):
     """Each change is reported once, also below a path that is placed while it is watched."""
     paths = ["/far/a", "/near", *(f"/wide/{name}" for name in NAMES)]
@@ -128,7 +121,7 @@ async def test_watches_report_from_all_groups(site, ann, bob):
         assert await value.next(timeout_ms=WAIT_MS) == await value.get() == 7
 
 
-@in_both_clients
+@on_three_groups
 async def test_a_transaction_across_groups_has_the_results_and_errors_of_one_cluster(
     site, ann, bob
 ):
@@ -154,7 +147,7 @@ async def test_a_transaction_across_groups_has_the_results_and_errors_of_one_clu
     assert await ann.exists("/near")
 
 
-@in_both_clients
+@on_three_groups
 async def test_locks_exclude_in_any_group(site, ann, bob):
     """A holder sees what the last one wrote in another group, and fences rise."""
     async with bob.lock("/far/lock", note="bob") as hold:
@@ -182,7 +175,7 @@ async def test_locks_exclude_in_any_group(site, ann, bob):
         await ann.lock("/wide").acquire(timeout_ms=WAIT_MS)
 
 
-@in_both_clients
+@on_three_groups
 async def test_closing_within_a_block_frees_the_locks_of_all_groups(site, ann, bob):
     """The block of a lock in another group than the entry ends, and then all sessions do."""
     states = bob.states()
@@ -196,7 +189,7 @@ async def test_closing_within_a_block_frees_the_locks_of_all_groups(site, ann, b
         assert await ann.lock(path).acquire(timeout_ms=WAIT_MS)
 
 
-@in_both_clients
+@on_three_groups
 async def test_the_other_recipes_work_in_any_group(site, ann, bob):
     """Members, elections, barriers and counters."""
     async with bob.members("/far/web").join(b"bob"), ann.members("/far/web").changes() as seen:
@@ -212,7 +205,7 @@ async def test_the_other_recipes_work_in_any_group(site, ann, bob):
     assert sorted(added) == list(range(1, 9))
 
 
-@in_both_clients
+@on_three_groups
 async def test_a_job_runs_in_any_group(site, ann, bob):
     """Its work writes to another group under the job's hold."""
 
@@ -227,7 +220,7 @@ async def test_a_job_runs_in_any_group(site, ann, bob):
     assert (await ann.get("/near")).data == b"ran"
 
 
-@in_both_clients
+@on_three_groups
 async def test_objects_answer_in_any_group(site, ann, bob):
     """Commands, queries, and a call that is parked until another client's command."""
     for name in NAMES[:6]:
@@ -238,7 +231,7 @@ async def test_objects_answer_in_any_group(site, ann, bob):
     assert job.data == b"work"
 
 
-@in_both_clients
+@on_three_groups
 async def test_a_setting_shows_its_clients_own_commit(site, ann, bob):
     """The event comes through another session than the commit's answer."""
     await bob.create("/near")
@@ -251,57 +244,13 @@ async def test_a_setting_shows_its_clients_own_commit(site, ann, bob):
         assert await limit.get() == number
 
 
-@in_both_clients
+@on_three_groups
 async def test_a_recursive_delete_above_a_shard_deletes_nothing(site, ann, bob):
     """It could not delete the shard's top."""
     await ann.create("/far/kept")
     with pytest.raises(quorate.UsageError, match="/far is placed or spread"):
         await bob.delete("/", recursive=True)
     assert await ann.children("/far") == ["kept"]
-
-
-def test_many_creates_under_the_same_parents_all_commit(groups, hosts):
-    """Each locks both parents, so without turns they would abort each other."""
-
-    async def order(client, number):
-        async with client.transaction() as change:
-            change.create(f"/far/{number}")
-            change.create(f"/{number}")
-
-    async def orders():
-        async with quorate.connect(hosts) as client:
-            await asyncio.gather(*(order(client, number) for number in range(200)))
-
-    def conflicts():
-        return sum(node.status()["group"]["conflicts"] for node in groups.nodes)
-
-    before = conflicts()
-    asyncio.run(orders())
-    assert conflicts() - before < 20
-
-
-def test_parents_are_made_without_the_root_group(groups, hosts):
-    """Those above the shard exist."""
-    with quorate.connect_sync(hosts) as client, pause(groups[1].leader().process):
-        assert client.create("/far/a/b/c", make_parents=True, timeout_ms=5_000) == "/far/a/b/c"
-
-
-def test_an_outage_of_one_group_leaves_the_others(groups, hosts):
-    """The state reports it, calls there time out, and a setting elsewhere stays current."""
-    with quorate.connect_sync(hosts) as client:
-        client.create("/far/a")
-        setting, states = client.follow("/value", int), client.states()
-        assert (setting.get(), states.next()) == (None, State.CONNECTED)
-        groups[2].leader().kill()
-        try:
-            assert states.next(timeout_ms=WAIT_MS) is State.SUSPENDED
-            client.create("/value", b"1")
-            assert setting.get() == 1
-            with pytest.raises(quorate.TimedOutUnreachable, match="group 2"):
-                client.lock("/far/lock").acquire(timeout_ms=200)
-        finally:
-            groups[2].start()
-        assert client.exists("/far/a")
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")

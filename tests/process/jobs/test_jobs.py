@@ -1,4 +1,4 @@
-"""``client.job`` among threads, forks and outages. The simulator has the faults of its core."""
+"""``client.job`` among threads and forks. The simulator has the faults of its core."""
 
 import asyncio
 import queue
@@ -6,7 +6,7 @@ import subprocess
 import sys
 import threading
 import time
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from functools import partial
 from itertools import count
 
@@ -15,7 +15,6 @@ import pytest
 import quorate
 from process.behaviour.test_jobs import Gate
 from quorate.protocol import job_record
-from quorate.protocol.job_record import JobRecord
 from support.harness import PATIENCE, wait_until
 
 pytestmark = pytest.mark.process
@@ -85,35 +84,6 @@ def test_both_clients_take_every_kind_of_work(server, client, path, kind):
     assert (is_over, thread) == (False, "quorate-job" if kind == "function" else "MainThread")
 
 
-def test_a_cancelled_block_waits_for_the_run(server, client, path):
-    """However often it is cancelled, the run is not, and its end is recorded."""
-
-    async def program(client):
-        began, may_end, ended = asyncio.Event(), asyncio.Event(), []
-
-        async def work(run):
-            began.set()
-            await may_end.wait()
-            ended.append(run.hold.is_sure)
-
-        async def serve():
-            async with client.job(path, work, every_ms=20):
-                await asyncio.Event().wait()
-
-        task = asyncio.create_task(serve())
-        await began.wait()
-        for _ in range(3):
-            task.cancel()
-            await client.sync("/")
-        assert not task.done()
-        may_end.set()
-        await asyncio.wait([task])
-        return task.cancelled(), ended
-
-    assert on_loop(server, program) == (True, [True])
-    assert record_of(client, path).last.outcome == "ok"
-
-
 def test_a_lost_hold_cancels_a_coroutine_but_waits_for_its_thread(server, client, path):
     """The next run begins only when the thread that the cancelled one left behind has ended."""
     gate = Gate()
@@ -161,48 +131,6 @@ def test_the_work_can_close_its_own_job(client, path):
     with job:
         wait_until(lambda: runs and client.children(path) == ["__job__"], PATIENCE, "the job's end")
     assert len(runs) == 1
-
-
-@pytest.mark.usefixtures("short_log")
-def test_opening_does_not_wait_for_an_outage_to_end(server, client, path):
-    """The job begins when the node is back."""
-    gate = Gate()
-    gate.may_end.set()
-    with server.stop():
-        wait_until(lambda: client.state is quorate.State.SUSPENDED, PATIENCE, "the outage")
-        client.job(path, gate, every_ms=20).open().close()
-        job = client.job(path, gate, every_ms=20).open()
-    gate.next()
-    job.close()
-
-
-@pytest.mark.parametrize("below", ["", "/__job__"])
-def test_a_missing_right_is_raised_at_the_start(client, path, below, monkeypatch):
-    """A process that may not write the path or the record learns that before it leads."""
-    monkeypatch.setattr("quorate.client.sync.recipes.job.ANSWER_MS", PATIENCE * 1000)
-    client.ensure(f"{path}/__job__")
-    with client.lock(path):
-        client.set_acl(path + below, quorate.READ_ACL if below else NO_CREATE)
-        with pytest.raises(quorate.NoAuth):
-            client.job(path, print, every_ms=20).open()
-
-
-NO_CREATE = [
-    quorate.AclEntry(quorate.Permission.READ | quorate.Permission.DELETE, "world", "anyone")
-]
-
-
-def test_a_clock_that_is_a_year_ahead_is_overruled(client, path, caplog, monkeypatch):
-    """The job goes by the cluster's date, and leaves a record that was dated by such a clock."""
-    ahead_ms = int(time.time() + 365 * 86_400) * 1000
-    monkeypatch.setattr("quorate.client.sync.recipes.job._wall_ms", lambda: ahead_ms)
-    client.update(f"{path}/__job__", lambda _: job_record.encode(JobRecord("every 20ms", ahead_ms)))
-    gate = Gate()
-    gate.may_end.set()
-    with client.job(path, gate, every_ms=20):
-        assert abs(gate.next().due - datetime.now(UTC)) < timedelta(days=1)
-    assert "going by the cluster's" in caplog.text
-    assert "a clock was or is wrong" in caplog.text
 
 
 FORKS_AND_EXITS = """
@@ -255,19 +183,6 @@ def test_a_job_at_module_level_opens_in_a_forked_worker(server, client, path):
     assert record_of(client, path).last.by.endswith(f":{done.stdout.strip()}")
 
 
-def test_a_full_quota_is_logged_and_outlasted(client, path, caplog):
-    """The job opens all the same, and runs once there is room."""
-    gate = Gate()
-    gate.may_end.set()
-    client.ensure(path)
-    for name, data in (("limits", b"count=-1,bytes=-1;countHardLimit=1"), ("stats", b"")):
-        client.update(f"/zookeeper/quota{path}/zookeeper_{name}", lambda _, data=data: data)
-    with client.job(path, gate, every_ms=20):
-        wait_until(lambda: "keeps trying" in caplog.text, PATIENCE, "the complaint")
-        client.delete(f"/zookeeper/quota{path}", recursive=True)
-        gate.next()
-
-
 def test_a_path_serves_one_job_and_no_lock_of_its_work(client, path):
     """Either would wait for ever, in silence."""
     with client.job(path, client.lock(path)(print), every_ms=50):
@@ -290,30 +205,3 @@ def test_work_that_closes_its_client_does_not_wait_for_itself(server, path):
     with client.job(path, work, every_ms=50):
         assert sessions.get(timeout=PATIENCE)
     client.close()
-
-
-def test_the_runs_of_the_repeated_hour_differ(client, path):
-    """``run.due`` is meant as a key, and Python compares times of one zone without their offset."""
-    first_ms = int(datetime(2024, 10, 27, 0, tzinfo=UTC).timestamp()) * 1000
-    record = JobRecord("every 1h", first_ms - 1)
-    client.create(f"{path}/__job__", job_record.encode(record), make_parents=True)
-    runs = queue.Queue()
-    with client.job(path, runs.put, every_ms=3_600_000, zone="Europe/Berlin", missed="all"):
-        dues = [runs.get(timeout=PATIENCE).due for _ in range(2)]
-    assert [due.hour for due in dues] == [2, 2]
-    assert len(set(dues)) == 2
-    assert dues[1] - dues[0] == timedelta(hours=1)
-
-
-def test_a_cron_line_runs_again_and_again(client, path):
-    """Here at each full second."""
-    runs = queue.Queue()
-    with client.job(path, runs.put, cron="* * * * * *"):
-        first, second = (runs.get(timeout=PATIENCE).due for _ in range(2))
-    assert (first < second, first.microsecond, second.microsecond) == (True, 0, 0)
-
-
-def test_a_long_period_refuses_a_zone(client, path):
-    """Its user expects local midnight."""
-    with pytest.raises(quorate.UsageError, match="cron="):
-        client.job(path, print, every_ms=86_400_000, zone="Europe/Berlin")

@@ -1,7 +1,6 @@
-"""Locks in ordinary programs: shutdown, threads, decorators, keys, and what a timeout means."""
+"""Locks in ordinary programs: shutdown, threads, and what a timeout means."""
 
 import asyncio
-import logging
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -245,14 +244,22 @@ def test_the_halves_of_a_dependency_may_run_in_any_threads(other, path):
             assert [hold.is_sure for hold in holds] == [False] * ended + [True] * (3 - ended)
 
 
-# ---- decorators, skipping, keys ----------------------------------------------------------------
+def test_an_exit_may_be_closed_outside_its_loop(hosts):
+    """The collector does that to a task that was dropped with its loop."""
+    with asyncio.Runner() as runner:
+        client = quorate.connect(hosts)
 
+        async def begin_to_exit():
+            await client.open()
+            lock = client.lock("/closed-exit")
+            await lock.__aenter__()
+            steps = lock.__aexit__(None, None, None)
+            steps.send(None)
+            return steps
 
-def test_a_stray_child_does_not_change_a_contenders_name(other, path):
-    """Behind a real contender of Curator it takes that label, which kazoo does not know."""
-    other.create(f"{path}/row-lock-", sequential=True, make_parents=True)
-    with other.lock(path) as hold:
-        assert "__lock__" in hold.path
+        runner.run(begin_to_exit()).close()
+        assert runner.run(client.lock("/closed-exit").acquire(timeout_ms=10_000)).is_sure
+        runner.run(client.close())
 
 
 # ---- errors ------------------------------------------------------------------------------------
@@ -268,13 +275,3 @@ def test_an_outage_is_not_a_busy_lock(server, fault):
             lock.acquire()
         with pytest.raises(quorate.TimedOutUnreachable), lock.if_free():
             pass
-
-
-def test_an_election_whose_work_raises_is_logged(other, path, caplog):
-    """With its traceback, on a logger that Python prints without any configuration."""
-    with pytest.raises(ZeroDivisionError):
-        other.election(path).run(lambda _term: 1 / 0)
-    (record,) = [each for each in caplog.records if each.levelno >= logging.ERROR]
-    assert (record.name, record.exc_info[0]) == ("quorate.work", ZeroDivisionError)
-    assert path in record.getMessage()
-    assert not logging.getLogger("quorate.work").handlers + logging.getLogger("quorate").handlers

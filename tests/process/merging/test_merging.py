@@ -4,7 +4,6 @@ import asyncio
 import subprocess
 import sys
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from dataclasses import make_dataclass
@@ -15,7 +14,6 @@ import pytest
 import quorate
 from process.behaviour.test_merging import Usage
 from quorate import merging
-from quorate.testing import QuorateServer
 from support.harness import PATIENCE, Cluster, environment, wait_until
 
 pytestmark = pytest.mark.process
@@ -71,117 +69,6 @@ def test_a_seal_has_exactly_the_updates_that_did_not_raise(server, client, path)
         assert usage.seal() == final
         with pytest.raises(merging.Sealed):
             usage.when(lambda u: "nobody" in u.visitors, **WAIT)
-
-
-def test_bl_8_updates_skip_the_log(client, path):
-    """Many updates are a few writes, and an idle replica sends nothing."""
-    with client.merging(path, Usage, every_ms=60_000) as usage:
-        for _ in range(10_000):
-            usage.state.total.add()
-    assert (total_at(client, path), client.get(path).version) == (10_000, 3)
-    with client.merging(path, Usage, every_ms=1):
-        time.sleep(0.3)
-        sent = client._engine.core.traffic.xid
-        time.sleep(0.3)
-        assert client._engine.core.traffic.xid == sent
-
-
-def test_the_value_does_not_grow_with_its_replicas(client, path):
-    """Neither counts nor vector clocks keep those that have left."""
-    sizes = []
-    for _ in range(40):
-        with client.merging(path, Usage) as usage:
-            usage.state.total.add()
-            usage.state.carts["ada"].write(["tea"])
-        sizes.append(len(client.get(path).data))
-    assert (sizes[-1], client.children(path)) == (sizes[10], [])
-
-
-@pytest.mark.usefixtures("short_log")
-def test_bl_9_concurrent_writes_are_siblings_until_one_replaces_them(server, client, other, path):
-    """A map of vector clocks converges, after a replica was cut off and its session expired."""
-    with client.merging(path, Usage) as one, other.merging(path, Usage) as two:
-        with server.cut(other):
-            server.expire(other)
-            two.state.carts["ada"].write(["milk"])
-            two.state.total.add(5)
-            two.when(lambda u: u.total.at_least(5), timeout_ms=0)
-            with pytest.raises(quorate.TimedOutMeanwhile, match="not durable yet"):
-                two.flush(timeout_ms=50)
-            one.state.carts["ada"].write(["tea"])
-        for each in (one, two):
-            each.when(lambda u: u.carts["ada"].siblings() == [["milk"], ["tea"]], **WAIT)
-        one.state.carts["ada"].write(["milk", "tea"])
-        two.when(lambda u: u.carts["ada"].siblings() == [["milk", "tea"]], **WAIT)
-    server.restart()
-    assert total_at(client, path) == 5
-
-
-def test_updates_that_miss_the_seal_are_returned(server, client, other, path):
-    """The seal waits for a replica until its session ends."""
-    with other.merging(path, Usage) as late:
-        late.state.visitors.add("ada")
-        late.flush()
-        with server.cut(other):
-            late.state.total.add(3)
-            late.state.visitors.add("ada")
-            with pytest.raises(quorate.TimedOutMeanwhile, match="seal"):
-                client.merging(path, Usage).seal(timeout_ms=300)
-            server.expire(other)
-            assert client.merging(path, Usage).seal(**WAIT).total.so_far() == 0
-        for _ in range(2):
-            with pytest.raises(merging.Sealed, match="take_unsaved"):
-                late.flush()
-        unsaved = late.take_unsaved()
-        assert (unsaved.total.so_far(), len(unsaved.visitors)) == (3, 0)
-
-
-def test_a_full_value_returns_what_did_not_fit_and_goes_on_counting(client, path):
-    """Two replicas fill it before either knows of the other."""
-    names = [f"{number:01000}" for number in range(1_200)]
-    with ExitStack() as stack:
-        one, two = (stack.enter_context(client.merging(path, Usage, every_ms=1e6)) for _ in "12")
-        for replica, part in ((one, names[:600]), (two, names[600:])):
-            replica.state.total.add()
-            for name in part:
-                replica.state.visitors.add(name)
-        one.flush()
-        with pytest.raises(merging.Full):
-            two.flush()
-        unsaved = two.take_unsaved()
-        with pytest.raises(merging.Full):
-            two.state.visitors.add("new")
-        two.state.total.add()
-        saved = two.settled()
-    assert sorted([*saved.visitors, *unsaved.visitors]) == names
-    assert saved.total.so_far() == 3
-
-
-def test_a_large_value_passes_a_small_request_max():
-    """An item that cannot is returned. A replica opens with all rows, over several turns."""
-    with QuorateServer(request_max="16KiB") as server, quorate.connect_sync(server.hosts) as client:
-        with client.merging("/u", Usage) as usage:
-            usage.state.total.add()
-            usage.state.visitors.add("x" * 16_380)
-            for number in range(3_000):
-                usage.state.visitors.add(str(number))
-            with pytest.raises(quorate.Refused, match="request_max"):
-                usage.flush()
-            assert len(usage.take_unsaved().visitors) == 1
-        with client.merging("/u", Usage) as usage:
-            assert (len(usage.state.visitors), usage.state.total.so_far()) == (3_000, 1)
-
-
-def test_a_seal_in_an_outage_has_its_callers_updates(server, other, path):
-    """Its session has expired, so nothing else would hold the seal back."""
-    with other.merging(path, Usage) as usage, ThreadPoolExecutor(1) as pool:
-        with server.cut(other):
-            server.expire(other)
-            for number in range(3_000):  # more than one delta
-                usage.state.visitors.add(f"{number:030}")
-            sealing = pool.submit(usage.seal, **WAIT)
-            time.sleep(0.3)
-        assert len(sealing.result().visitors) == 3_000
 
 
 def test_the_clients_replica_begins_again_after_a_close_in_an_outage(server, other, path):

@@ -4,7 +4,7 @@ Most need only the faults of clients, which the workload injects by itself.
 
 Some rules need ZooKeeper, a node that lags, or one exact order of replies. Their mutants are in
 ``tests/simulation/mutants/test_lock_rules.py``, where the test plays the service. Those of the
-asyncio client are in ``tests/process/locking/test_hold_rules.py``, and those that need a rare
+asyncio client are in ``tests/simulation/client/test_hold_rules.py``, and those that need a rare
 coincidence in ``tests/support/lock_mutants.py``.
 """
 

@@ -1,4 +1,4 @@
-"""Rules of holds that lie outside the client's core, and so outside the simulator.
+"""Rules of holds that lie outside the client's core.
 
 Each scenario passes as the code is, and fails with its mutant.
 """
@@ -13,8 +13,7 @@ from quorate.client.caller import Interruption
 from quorate.client.core.draft import Draft
 from quorate.client.recipes import election
 from quorate.client.recipes.lock import Lock
-
-pytestmark = pytest.mark.process
+from support.virtual_time import in_virtual_time
 
 
 async def depose(client, hold):
@@ -100,55 +99,10 @@ RULES = [
 ]
 
 
-@pytest.mark.short
 @pytest.mark.parametrize(("scenario", "mutant"), RULES, ids=[rule[1].__name__ for rule in RULES])
-def test_each_rule_is_needed(hosts, monkeypatch, scenario, mutant):
+@in_virtual_time()
+async def test_each_rule_is_needed(ann, bob, monkeypatch, scenario, mutant):
     """What the scenario's name claims is true with the rule, and false without it."""
-
-    async def run(path):
-        async with asyncio.timeout(60), quorate.connect(hosts) as client:
-            return await scenario(client, path)
-
-    assert asyncio.run(run(f"/{scenario.__name__}"))
+    assert await scenario(ann, "/with")
     mutant(monkeypatch)
-    assert not asyncio.run(run(f"/{mutant.__name__}"))
-
-
-def test_a_cancelled_exit_releases_all_blocks_that_end_with_it(hosts):
-    """Exits in other tasks match no block, so the last one ends them all."""
-
-    async def run():
-        async with asyncio.timeout(60), quorate.connect(hosts) as client:
-            permits = client.semaphore("/cancelled-exit", permits=2)
-
-            async def enter():
-                await permits.__aenter__()
-
-            for _ in range(2):
-                await asyncio.create_task(enter())
-            await asyncio.create_task(permits.__aexit__(None, None, None))
-            last = asyncio.create_task(permits.__aexit__(None, None, None))
-            await asyncio.sleep(0)
-            assert last.cancel()
-            async with permits:
-                return await permits.acquire(timeout_ms=10_000) is not None
-
-    assert asyncio.run(run())
-
-
-def test_an_exit_may_be_closed_outside_its_loop(hosts):
-    """The collector does that to a task that was dropped with its loop."""
-    with asyncio.Runner() as runner:
-        client = quorate.connect(hosts)
-
-        async def begin_to_exit():
-            await client.open()
-            lock = client.lock("/closed-exit")
-            await lock.__aenter__()
-            steps = lock.__aexit__(None, None, None)
-            steps.send(None)
-            return steps
-
-        runner.run(begin_to_exit()).close()
-        assert runner.run(client.lock("/closed-exit").acquire(timeout_ms=10_000)).is_sure
-        runner.run(client.close())
+    assert not await scenario(bob, "/without")

@@ -1,0 +1,49 @@
+"""Locks and elections: exits in other tasks, foreign znodes, and the log."""
+
+import asyncio
+import logging
+
+import pytest
+
+from support.virtual_time import in_virtual_time
+
+
+@in_virtual_time()
+async def test_a_cancelled_exit_releases_all_blocks_that_end_with_it(client):
+    """Exits in other tasks match no block, so the last one ends them all."""
+    permits = client.semaphore("/cancelled-exit", permits=2)
+
+    async def enter():
+        await permits.__aenter__()
+
+    for _ in range(2):
+        await asyncio.create_task(enter())
+    await asyncio.create_task(permits.__aexit__(None, None, None))
+    last = asyncio.create_task(permits.__aexit__(None, None, None))
+    await asyncio.sleep(0)
+    assert last.cancel()
+    async with permits:
+        assert await permits.acquire(timeout_ms=10_000) is not None
+
+
+@in_virtual_time()
+async def test_an_election_whose_work_raises_is_logged(client, caplog):
+    """With its traceback, on a logger that Python prints without any configuration."""
+
+    async def work(_term):
+        return 1 / 0
+
+    with pytest.raises(ZeroDivisionError):
+        await client.election("/failing").run(work)
+    (record,) = [each for each in caplog.records if each.levelno >= logging.ERROR]
+    assert (record.name, record.exc_info[0]) == ("quorate.work", ZeroDivisionError)
+    assert "/failing" in record.getMessage()
+    assert not logging.getLogger("quorate.work").handlers + logging.getLogger("quorate").handlers
+
+
+@in_virtual_time()
+async def test_a_stray_child_does_not_change_a_contenders_name(client):
+    """Behind a real contender of Curator it takes that label, which kazoo does not know."""
+    await client.create("/l/row-lock-", sequential=True, make_parents=True)
+    async with client.lock("/l") as hold:
+        assert "__lock__" in hold.path

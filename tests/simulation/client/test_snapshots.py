@@ -1,0 +1,49 @@
+"""``client.snapshot()`` where only groups have something to show."""
+
+import pytest
+
+import quorate
+from support.virtual_time import in_virtual_time
+
+
+@in_virtual_time(groups=3)
+async def test_max_age_accepts_an_older_cut_also_of_another_client(cluster, ann, bob):
+    """Without it the same client gets a new one."""
+    await ann.create("/aged", b"0")
+    async with ann.snapshot() as first:
+        old = await first.get("/aged")
+    await ann.set("/aged", b"")
+    async with bob.snapshot(max_age_ms=5_000) as shared:
+        assert await shared.get("/aged") == old
+    async with cluster.connect(cluster.hosts(3)) as far:
+        for client in (bob, far):
+            async with client.snapshot() as fresh:
+                assert await fresh.get("/aged") == await ann.get("/aged") != old
+
+
+@in_virtual_time(groups=3)
+async def test_a_timeout_names_the_group_that_does_not_answer(cluster, client):
+    """Snapshots work again when it is back."""
+    async with client.snapshot():
+        pass
+    with (
+        cluster.pause(cluster.leader(3)),
+        pytest.raises(quorate.TimedOutBefore, match=r"snapshot: .*group 3"),
+    ):
+        async with client.snapshot(timeout_ms=3_000):
+            pass
+    async with client.snapshot() as then:
+        assert await then.exists("/")
+
+
+@in_virtual_time(groups=2)
+async def test_a_snapshot_needs_no_permission_to_write_and_passes_no_acl(cluster):
+    """An anonymous client takes one of a tree that it may not change."""
+    async with cluster.connect() as owner:
+        await owner.authenticate("digest", "ann:secret")
+        await owner.create("/secret", acl=quorate.CREATOR_ACL)
+        await owner.set_acl("/", quorate.READ_ACL)
+    async with cluster.connect() as client, client.snapshot() as then:
+        assert "secret" in await then.children("/")
+        with pytest.raises(quorate.NoAuth):
+            await then.get("/secret")
