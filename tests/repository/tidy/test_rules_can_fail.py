@@ -69,6 +69,7 @@ VIOLATIONS: list[tuple[Rule, str, str]] = [
     (style.test_sleeps, TEST, f"import asyncio\nasync def f(): await asyncio.{SLEEP}(0.1)"),
     (style.test_sleeps, TEST, f"from time import {SLEEP}"),
     (style.test_sleeps, "tests/support/virtual_client.py", f"import time\ntime.{SLEEP}(1)"),
+    (style.test_sleeps, TEST, f"from support.virtual_time import until\ntime.{SLEEP}(1)"),
     (style.test_claims, TEST, "def test_something(): ..."),
     (style.acceptance_ids, TEST, "x = 'proves " + "RA" + "_3'"),
     (style.acceptance_ids, TEST, "# see " + "ZK" + "12"),
@@ -97,6 +98,7 @@ INNOCENT: list[tuple[Rule, str, str]] = [
     (style.glossary, NODE, "config = 1\nserver = 2"),
     (style.test_sleeps, TEST, f"import asyncio\nasync def f(): await asyncio.{SLEEP}(0)"),
     (style.test_sleeps, "tests/process/test_x.py", f"import time\ntime.{SLEEP}(1)"),
+    (style.test_sleeps, TEST, f"from support.virtual_time import until\nasyncio.{SLEEP}(1)"),
     (style.test_claims, TEST, 'def test_it():\n    """It holds."""'),
     (style.acceptance_ids, TEST, "def test_ra_3_holds(): 'RA-3, ZK-12 and TH-10'"),
 ]

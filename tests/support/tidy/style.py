@@ -43,6 +43,8 @@ SLEEP_ALLOWED = (
     "tests/conformance/",
     "tests/support/harness.py",
 )
+VIRTUAL_LOOP_IMPORT = re.compile(r"(?m)^from (support\.virtual_time|\S+\.model\.event_loop) import")
+"""In a module with such an import, ``asyncio.sleep`` takes virtual time."""
 MISSPELT_ID = re.compile(rf"\b(?:{PREFIXES})(?:_| |\.)?0*[1-9][0-9]?\b(?!-)")
 
 
@@ -97,8 +99,8 @@ def test_sleeps(source: Source) -> list[Finding]:
         elif isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute):
             where = getattr(node.func.value, "id", "")
             zero = [getattr(argument, "value", None) for argument in node.args] == [0]
-            yields = where == "asyncio" and zero
-            if node.func.attr == "sleep" and where in ("time", "asyncio") and not yields:
+            is_free = where == "asyncio" and (zero or VIRTUAL_LOOP_IMPORT.search(source.text))
+            if node.func.attr == "sleep" and where in ("time", "asyncio") and not is_free:
                 found.append(source.find(node, f"{where}.sleep in a test"))
     return found
 
