@@ -10,10 +10,13 @@ their files in an order in which none mentions a class of a later one.
 from __future__ import annotations
 
 from graphlib import CycleError, TopologicalSorter
+from itertools import combinations
 from pathlib import Path
 
 import grimp
 import pytest
+
+from quorate.client import core
 
 READ_IN_ORDER: list[str] = ["quorate.actors.core", "quorate.client.core"]
 
@@ -76,3 +79,14 @@ def test_a_planted_circle_is_found(
     assert bool(find_circle("planted")) == is_circle
     assert bool(find_circle("planted", with_types=True)) == (is_circle or "TYPE_CHECKING" in text)
     assert not find_circle("planted.inner", with_types=True)
+
+
+def test_the_reading_order_of_the_clients_core_is_true() -> None:
+    """The package's docstring lists every module, each after those that it imports."""
+    rows = core.__doc__.split("\n\n")[2].splitlines()
+    names = [name.strip("/") for row in rows for name in row.rpartition("  ")[2].split(", ")]
+    order = [f"{core.__name__}.{name}" for name in names]
+    graph = grimp.build_graph("quorate", cache_dir=None)
+    assert sorted(order) == sorted(graph.find_children(core.__name__))
+    for earlier, later in combinations(order, 2):
+        assert not graph.direct_import_exists(importer=earlier, imported=later, as_packages=True)
