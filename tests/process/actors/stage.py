@@ -26,12 +26,12 @@ from support.behaviour_site import Site
 from support.configurations import EVERYWHERE, Clusters, Configuration
 from support.harness import PATIENCE
 
-_STAGE: ContextVar[Stage] = ContextVar("stage")
+STAGE: ContextVar[Stage] = ContextVar("stage")
 
 
 def stage() -> Stage:
     """The stage of the running test."""
-    return _STAGE.get()
+    return STAGE.get()
 
 
 def staged(test: Callable[..., Any]) -> Callable[..., None]:
@@ -57,7 +57,7 @@ async def _play(
     test: Callable[..., Any], cluster: Configuration, kind: str, fixtures: dict
 ) -> None:
     async with asyncio.timeout(PATIENCE), AsyncExitStack() as stack:
-        _STAGE.set(it := Stage(cluster, stack))
+        STAGE.set(it := Stage(cluster, stack))
         it.client = await it.connect()
         if kind == "blocking":
             it.client = _BlockingCalls(

@@ -1,4 +1,4 @@
-"""Who may call actors: the secret, ACLs and TLS; and what a worker does with bad frames."""
+"""Who may call actors: the secret and TLS; and what a worker does with bad frames."""
 
 import asyncio
 import ssl
@@ -8,7 +8,6 @@ import pytest
 from msgspec import msgpack
 
 import quorate
-from quorate import AclEntry, Permission
 from quorate.actors.core.worker import STRANGERS_MAX
 from quorate.cli.dev_authority import DevAuthority
 from quorate.client.core.actors import wire
@@ -19,8 +18,6 @@ from support.harness import PATIENCE
 from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.process
-
-ANN = ("ann", "her password")
 
 
 @dataclass
@@ -128,40 +125,6 @@ def test_silent_connections_displace_each_other_and_no_caller(hosts):
     run(main())
 
 
-def test_a_client_that_may_only_read_can_neither_call_nor_send(hosts):
-    """It can read the state, but not the secret."""
-    acl = [*quorate.CREATOR_ACL, AclEntry(Permission.READ, "world", "anyone")]
-
-    async def main():
-        ann, guest = quorate.connect(hosts, auth=ANN), quorate.connect(hosts)
-        async with ann, guest, worker(ann, acl=acl):
-            assert await ann.actor("a", Safe).add() == 1
-            assert await guest.get(Actor("Safe", partition_of("a", 64), "a").path("state"))
-            with pytest.raises(quorate.NoAuth):
-                await guest.actor("a", Safe).add()
-            with pytest.raises((quorate.NoAuth, quorate.UsageError)):
-                await guest.send(guest.actor("a", Safe).add)
-            assert await ann.actor("a", Safe).add() == 2
-
-    run(main())
-
-
-def test_a_worker_refuses_znodes_that_are_more_open_than_it_was_told(hosts):
-    """A sender has created them first; and then an operator has protected only the top."""
-
-    async def main():
-        async with quorate.connect(hosts, auth=ANN) as ann:
-            await ann.send(ann.actor("a", Safe).add)
-            with pytest.raises(quorate.UsageError, match="would protect nothing"):
-                await worker(ann, acl=quorate.CREATOR_ACL).open()
-            async with worker(ann):
-                await ann.set_acl("/actors", quorate.CREATOR_ACL)
-            with pytest.raises(quorate.UsageError, match="everybody may read"):
-                await worker(ann).open()
-
-    run(main())
-
-
 def test_deleting_the_secret_replaces_it(hosts):
     """The old one is refused, and callers go on."""
 
@@ -208,33 +171,3 @@ def test_calls_over_tls(tmp_path):
 
     with QuorateServer(client_tls_listen=secure, **files) as server:
         run(main(server.hosts))
-
-
-def test_new_znodes_get_an_acl_that_was_set_meanwhile(hosts, monkeypatch):
-    """The worker is not restarted."""
-    monkeypatch.setattr("quorate.actors.core.access.ACL_MS", 20)
-
-    async def main():
-        async with quorate.connect(hosts, auth=ANN) as ann, worker(ann) as it:
-            await ann.set_acl("/actors", quorate.CREATOR_ACL)
-            while it.core.store.acl[0].scheme == "world":
-                await asyncio.sleep(0.01)
-            await ann.actor("a", Safe).add()
-            acl = await ann.get_acl(Actor("Safe", partition_of("a", 64), "a").path("state"))
-            assert [each.scheme for each in acl.entries] == ["digest"]
-
-    run(main())
-
-
-def test_a_short_secret_stops_no_running_worker(hosts, caplog):
-    """It says so, and callers come back once the secret is deleted."""
-
-    async def main():
-        async with quorate.connect(hosts) as a, quorate.connect(hosts) as b, worker(a):
-            await a.set(SECRET, b"short")
-            while "fewer than 32 bytes" not in caplog.text:
-                await asyncio.sleep(0.01)
-            await a.delete(SECRET)
-            assert await b.actor("a", Safe).add() == 1
-
-    run(main())

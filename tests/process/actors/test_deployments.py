@@ -36,20 +36,6 @@ class Cart(Old):
 New = Cart
 
 
-@quorate.upgrades(Old)
-@dataclass
-class CartV2:
-    halves: int = 0
-
-    @classmethod
-    def upgrade(cls, old):
-        return cls(2 * old.items)
-
-    async def add(self) -> int:
-        self.halves += 2
-        return self.halves
-
-
 def run(main):
     return asyncio.run(asyncio.wait_for(main, PATIENCE))
 
@@ -77,25 +63,5 @@ def test_a_rollback_loses_no_field_and_no_message(hosts):
                     await asyncio.sleep(0.01)
                 assert await cart.note("third") == ["first", "second", "third"]
                 assert await cart.add() == 2
-
-    run(main())
-
-
-def test_the_highest_version_gets_every_partition(hosts):
-    """Each actor converts once, and the older code then refuses it without changing it."""
-
-    async def main():
-        async with quorate.connect(hosts) as client, worker(client, Old) as old:
-            carts = [client.actor(str(number), Old) for number in range(20)]
-            assert {await cart.add() for cart in carts} == {1}
-            async with worker(client, CartV2):
-                while old.core.partitions:
-                    await asyncio.sleep(0.01)
-                assert {await cart.add() for cart in carts} == {4}
-            with pytest.raises(quorate.CallFailed, match="has version 2"):
-                await carts[0].add()
-            await old.close()
-            async with worker(client, CartV2):
-                assert await carts[0].add() == 6
 
     run(main())

@@ -43,7 +43,9 @@ SLEEP_ALLOWED = (
     "tests/conformance/",
     "tests/support/harness.py",
 )
-VIRTUAL_LOOP_IMPORT = re.compile(r"(?m)^from (support\.virtual_time|\S+\.model\.event_loop) import")
+VIRTUAL_LOOP_IMPORT = re.compile(
+    r"(?m)^from (support\.virtual_time|simulation\.actors\.stage|\S+\.model\.event_loop) import"
+)
 """In a module with such an import, ``asyncio.sleep`` takes virtual time."""
 MISSPELT_ID = re.compile(rf"\b(?:{PREFIXES})(?:_| |\.)?0*[1-9][0-9]?\b(?!-)")
 

@@ -1,4 +1,4 @@
-"""Messages to actors, on a real node."""
+"""Messages to actors, in virtual time."""
 
 import asyncio
 from dataclasses import dataclass
@@ -6,10 +6,9 @@ from dataclasses import dataclass
 import pytest
 
 import quorate
-from process.actors.stage import staged, until
+from process.actors.stage import until
 from process.behaviour.test_actor_messages import Log
-
-pytestmark = pytest.mark.process
+from simulation.actors.stage import staged
 
 
 @staged
