@@ -81,7 +81,7 @@ class ActorsInGroupsWorkload(GroupsWorkload):
 
     usual_duration_us = 2 * SECOND
     plan = staticmethod(draw_steps)
-    parse_step = STEPS  # type: ignore[assignment]
+    parse_step = STEPS
 
     def enter(self, stage: Stage) -> None:
         super().enter(stage)
