@@ -79,9 +79,9 @@ def test_rc_6_a_rebuild_outlives_its_coordinator():
 
 def test_rc_4_a_rebuild_is_faster_on_more_machines():
     """Four machines rebuild three times as fast as one, and keep writes and deletes."""
-    assert fleet_trials.rebuild_seconds(1, 2_000_000) >= 3 * fleet_trials.rebuild_seconds(
-        4, 2_000_000
-    )
+    # With less data, the fixed time around the copy brings the ratio to about three.
+    one, four = (fleet_trials.rebuild_seconds(targets, 4_000_000) for targets in (1, 4))
+    assert one >= 3 * four
 
 
 def test_writes_grow_with_groups():
@@ -283,7 +283,8 @@ def test_a_founder_that_was_given_up_gets_a_new_replica():
     assert fleet.run_until(lambda: fleet.coordinator, 40)
     fleet.machines["m3"].boot()
     assert fleet.run_until(lambda: not fleet.flaws(), 20), fleet.flaws()
-    assert set(fleet.machines["m3"].hosts) == {Key(1, 4)}
+    # The machine deletes its old directory when the next plan reaches it.
+    assert fleet.run_until(lambda: set(fleet.machines["m3"].hosts) == {Key(1, 4)}, 2)
 
 
 def test_a_late_founder_takes_its_place():

@@ -354,15 +354,19 @@ class Fleet:
             for group in (1, *self.clusters)
         }
 
-    def client(
-        self, name: str, program: Callable[[Router], Procedure[None]], *, is_machine: bool = False
-    ) -> ClientProcess:
-        """Start a client, and its program once it is connected."""
+    def connect(self, name: str, *, is_machine: bool = False) -> ClientProcess:
+        """Start a client's process. With ``is_machine`` it has the machines' credentials."""
         settings = SessionSettings(self.endpoints[1], timeout_ms=3_000, request_timeout_ms=3_000)
         if is_machine:
             settings = settings._replace(credentials=credentials(SECRET), is_supervisor=True)
         route = Route(name, self.world.rng(f"{name} at {self.world.now_us}"), sees_power_loss=True)
-        process = ClientProcess(name, settings, self.sockets, route)
+        return ClientProcess(name, settings, self.sockets, route)
+
+    def client(
+        self, name: str, program: Callable[[Router], Procedure[None]], *, is_machine: bool = False
+    ) -> ClientProcess:
+        """Start a client, and run a procedure on its router, as a machine runs its rounds."""
+        process = self.connect(name, is_machine=is_machine)
 
         def begin() -> None:
             if process.router is None:

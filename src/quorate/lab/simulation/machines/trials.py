@@ -2,40 +2,45 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
 from functools import partial
 from itertools import count, pairwise, product
-from typing import Any
 
 from quorate.client.core import requests
-from quorate.client.core.routing import messages
-from quorate.client.core.routing.procedure import Pause, Procedure, Role, Send
-from quorate.client.core.routing.reshard import reshard
-from quorate.client.core.routing.router import Router
-from quorate.client.values import OPEN_ACL
-from quorate.errors import QuorateError
-from quorate.lab.simulation.faults.draft import SECOND
+from quorate.errors import DidNotHappen, OutcomeUnknown, UsageError
+from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.machines.fleet import Fleet
+from quorate.lab.simulation.model.client_process import ClientProcess, sleep
 from quorate.machines.records import Verb, Wish
 from quorate.machines.rounds import submit
-from quorate.protocol.groups import SPREAD
-from quorate.protocol.shards import ROOT_GROUP
+from quorate.protocol.shards import ROOT_GROUP, ShardMap
 
 
-def _write(router: Router, request: requests.Request[Any]) -> Procedure[bool]:
-    (answer,) = yield [Send(router.shards.owner_of(request.path.encode()), Role.MAIN, request)]
-    return not isinstance(answer, QuorateError)
+async def _succeeds(call: Awaitable[object]) -> bool:
+    with suppress(DidNotHappen, OutcomeUnknown, UsageError):
+        await call
+        return True
+    return False
 
 
-def _create(path: str, data: bytes = b"") -> requests.Request[Any]:
-    part = requests.create_part(path.encode(), data, OPEN_ACL)
-    return requests.create(part, path.encode(), path)
+async def _insist(attempt: Callable[[], Awaitable[object]]) -> None:
+    """Repeat a call until it succeeds, at most 20 times."""
+    for _ in range(20):
+        if await _succeeds(attempt()):
+            return
+        await sleep(500 * MS)
 
 
-def _spread(router: Router) -> Procedure[None]:
-    request = messages.reshard(b"/t", "/t", SPREAD)
-    request.deadline_ms = router.now_ms + 20_000
-    yield from reshard(router, request, even=True)
+async def _spread(process: ClientProcess) -> None:
+    await process.client.spread("/t", even=True, timeout_ms=20_000)
+
+
+async def _shards(process: ClientProcess) -> ShardMap:
+    """The client's map, once it has one. ``Client.group_of`` would add a request to each write."""
+    while process.router is None:
+        await sleep(20 * MS)
+    return process.router.shards
 
 
 class Writers:
@@ -51,42 +56,36 @@ class Writers:
     ) -> None:
         self._fleet, self._pause_ms, self._size_bytes = fleet, pause_ms, size_bytes
         self.times_us: dict[int, list[int]] = {group: [] for group in fleet.plan.groups}
-        self.is_stopped = self._is_spread = False
+        self.is_stopped = False
         self.is_pinned = True
         self._exists: dict[str, bool] = {}
         self._numbers, self.count_max = count(), 1 << 62
         fleet.run_until(lambda: fleet.coordinator and not fleet.flaws(), 60)
-        fleet.client("first", self._spread)
-        assert fleet.run_until(lambda: self._is_spread, 20), fleet.flaws()
+        first = fleet.connect("first")
+        assert fleet.run_until(first.spawn(self._set_up, first).done, 20), fleet.flaws()
         for group, number in product(self.times_us, range(clients)):
-            fleet.client(f"writer {group}.{number}", partial(self._begin, group, depth))
+            process = fleet.connect(f"writer {group}.{number}")
+            for _ in range(depth):
+                process.spawn(self._write, process, group)
 
-    def _spread(self, router: Router) -> Procedure[None]:
-        yield from _write(router, _create("/t"))
-        if len(self.times_us) > 1:
-            yield from _spread(router)
-        self._is_spread = True
+    async def _set_up(self, process: ClientProcess) -> None:
+        await (_spread(process) if len(self.times_us) > 1 else process.client.ensure("/t"))
 
-    def _begin(self, group: int, depth: int, router: Router) -> Procedure[None]:
-        for _ in range(depth - 1):
-            router.spawn(self._run(group, router))
-        yield from self._run(group, router)
-
-    def _run(self, group: int, router: Router) -> Procedure[None]:
+    async def _write(self, process: ClientProcess, group: int) -> None:
         while not self.is_stopped and len(self.times_us[group]) < self.count_max:
             path = f"/t/{(number := next(self._numbers))}"
-            if self.is_pinned and router.shards.owner_of(path.encode()) != group:
+            if self.is_pinned and (await _shards(process)).owner_of(path.encode()) != group:
                 continue
             data = self._fleet.world.bytes(self._size_bytes)  # so that snapshots do not shrink
-            if is_done := (yield from _write(router, _create(path, data))):
+            if is_done := await _succeeds(process.client.create(path, data)):
                 self.times_us[group].append(self._fleet.world.now_us)
                 if number % 3:
                     self._exists[path] = True
-                elif (yield from _write(router, requests.delete(path.encode(), path, None))):
+                elif await _succeeds(process.client.delete(path)):
                     self.times_us[group].append(self._fleet.world.now_us)
                     self._exists[path] = False
             if self._pause_ms or not is_done:
-                yield Pause(self._pause_ms or 10)
+                await sleep((self._pause_ms or 10) * MS)
 
     def longest_pause_ms(self, since_us: int) -> int:
         """The longest time from then on in which one group has acknowledged nothing."""
@@ -111,33 +110,29 @@ class Writers:
         fleet.checker.rebuilds_keep_all_writes(wrong[True], wrong[False])
 
 
-def _insist(attempt: Callable[[], Procedure[None]]) -> Procedure[None]:
-    for _ in range(20):
-        try:
-            return (yield from attempt())
-        except QuorateError:
-            yield Pause(500)
-    return None
-
-
 def ask(fleet: Fleet, *wishes: Wish, pause_ms: int = 0) -> None:
     """An operator asks until the plan has each request, and gives an added group its share."""
+    process = fleet.connect(f"operator {wishes}", is_machine=True)
 
-    def program(router: Router) -> Procedure[None]:
+    async def request(wish: Wish) -> None:  # as the CLI does; `Client` has no such method
+        await process.engine.call(requests.Errand("groups", partial(submit, wish=wish)))
+
+    async def program() -> None:
+        await _shards(process)
         for wish in wishes:
             last_group = fleet.plan.last_group
-            yield from _insist(partial(submit, router, wish))
+            await _insist(partial(request, wish))
             if wish.verb is Verb.ADD:
                 for _ in range(60):
-                    if router.shards.last_group <= last_group:
-                        yield Pause(250)
-                        yield from _write(router, requests.sync(b"/", "/"))
-                yield from _insist(partial(_spread, router))
-            yield Pause(pause_ms)
+                    if (await _shards(process)).last_group <= last_group:
+                        await sleep(250 * MS)
+                        await _succeeds(process.client.sync())
+                await _insist(partial(_spread, process))
+            await sleep(pause_ms * MS)
         fleet.counts["operators"] -= 1
 
     fleet.counts["operators"] += 1
-    fleet.client(f"operator {wishes}", program, is_machine=True)
+    process.spawn(program)
 
 
 def run_seed(seed: int) -> Fleet:
@@ -146,10 +141,16 @@ def run_seed(seed: int) -> Fleet:
     Raises:
         Violation: a property does not hold.
     """
-    # A second loss for good could take a majority.
-    may_lose, dead = (False, f"m{1 + seed // 7 % 3}") if seed % 7 == 6 else (True, "")
+    dead = f"m{1 + seed // 7 % 3}" if seed % 7 == 6 else ""
     patience_ms = (1_000, 4_000)[seed % 2]  # less and more than the timeout of a machine's session
     fleet = Fleet(seed, "abcab", 2, founders=3 + seed % 3, dead=dead, rebuild_after_ms=patience_ms)
+    with closing(fleet.world):
+        _run_faults(fleet, dead)
+    return fleet
+
+
+def _run_faults(fleet: Fleet, dead: str) -> None:
+    may_lose = not dead  # a second loss for good could take a majority
     world, rng, machines = fleet.world, fleet.world.rng("faults"), list(fleet.machines.values())
     if dead:
         world.after(rng.draw(40 * SECOND), fleet.machines[dead].boot)
@@ -192,4 +193,3 @@ def run_seed(seed: int) -> Fleet:
     world.run(7 * SECOND)
     fleet.run_until(lambda: not fleet.counts["operators"], 60)
     writers.check()
-    return fleet
