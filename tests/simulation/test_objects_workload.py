@@ -190,6 +190,19 @@ def test_a_client_can_be_paused_again_as_it_resumes():
     assert passed(scenario(script)).figures["acknowledged"] == 1
 
 
+def test_parked_calls_that_time_out_never_happen():
+    """Client 3 limits one call by ``timeout_ms`` and the other by ``asyncio.timeout``."""
+    script = f"{ONE_ITEM}clients 3; 3 1s take /a x 2; 3 1s take /a x 2; 1 2s put /a x 9"
+    figures = passed(scenario(script)).figures
+    assert (figures["parked"], figures["woken"], figures["acknowledged"]) == (2, 0, 2)
+
+
+def test_a_cancelled_call_that_has_happened_returns_its_result():
+    """The caller is cancelled before it hears that its call was served."""
+    script = "2 1s take /a x 2; 2 2s deafen 300ms; 1 2.1s put /a x 1; 2 2.2s withdraw /a"
+    assert passed(scenario(ONE_ITEM + script)).figures["woken"] == 1
+
+
 @pytest.mark.sampled
 @pytest.mark.parametrize("mutant", SCRIPTED.mutants, ids=lambda mutant: mutant.name)
 def test_a_script_catches_the_mutant(mutant):
@@ -204,9 +217,9 @@ def test_a_script_catches_the_mutant(mutant):
         ("sell /a", "unknown step 'sell'"),
         ("take /a", "write take PATH ITEM COUNT"),
         ("look /a/b", "directly below the root"),
-        ("pad /a 2000000", "BYTES must be 0 to"),
+        ("pad /a 2000000", r"no BYTES \(0 to 100000\)"),
         ("pause -1s", "at least 0s"),
-        ("shaky /a x 0 1 value never", "WHEN must be one of live, replay, always"),
+        ("shaky /a x 0 1 value never", r"no WHEN \(live\|replay\|always\)"),
     ],
 )
 def test_invalid_steps_are_refused(step, message):

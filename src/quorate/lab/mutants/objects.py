@@ -7,9 +7,13 @@ coincidence are in ``tests/support/object_mutants.py``.
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
 from quorate.client.core import calls
+from quorate.client.driver import Driver
+from quorate.client.recipes.objects import ObjectLink
+from quorate.errors import OutcomeUnknown
 from quorate.lab.mutants.mutant import Group
 from quorate.lab.mutants.once import forget_answer
 from quorate.objects.classes import ObjectClass
@@ -68,6 +72,15 @@ def replays_calls_with_another_seed(original: Any, self: ObjectClass, it: Any, c
 def repeats_a_resent_call(original: Any, *arguments: Any) -> None:
     """A call that is sent again gets its first answer."""
     forget_answer(original, *arguments)
+
+
+@GROUP.mutant(ObjectLink, "command", _DOCS)
+async def repeats_a_command_in_doubt(original: Any, *given: Any) -> Any:
+    """A handle does not send a command again after an unknown outcome."""
+    try:
+        return await original(*given)
+    except OutcomeUnknown:
+        return await original(*given)
 
 
 # ---- snapshots -----------------------------------------------------------------------------------
@@ -131,6 +144,13 @@ def withdraws_a_served_call(original: Any, *given: Any) -> Any:
 def gives_up_without_withdrawing(original: Any, self: calls.ParkedCall, asked: bytes) -> Any:
     """A caller that gives up removes its call through the log."""
     return (yield from original(self, asked)) if self.answer else WITHDRAWN
+
+
+@GROUP.mutant(Driver, "finish", _DOCS)
+async def cancels_a_served_call(original: Any, *given: Any) -> None:
+    """A parked call that has happened returns its result, even if its task is cancelled."""
+    await original(*given)
+    await asyncio.sleep(0)  # delivers the postponed cancellation
 
 
 @GROUP.mutant(parked_calls, "changed", _DOCS)

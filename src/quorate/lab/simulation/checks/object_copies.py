@@ -11,7 +11,7 @@ from collections import defaultdict
 from copy import copy
 from typing import Any, NamedTuple
 
-from quorate.lab.simulation.checks.objects import DOCS, NAME, ObjectChecker
+from quorate.lab.simulation.checks.objects import DOCS, NAME, Call, ObjectChecker
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.scenario import NODES_MAX
 from quorate.objects.host import Host
@@ -118,9 +118,8 @@ class CopyChecker:
         for path in self.reference.state.frozen:
             self.only_spoiled_objects_are_frozen(path)
             self.objects.unusable.add(path)
-        ending = self._endings[context.node, context.incarnation, context.number] = ending_of(
-            self.reference
-        )
+        ending = ending_of(self.reference)
+        self._endings[context.node, context.incarnation, context.number] = ending
         sealed = {path for path, it in self.objects.plain.items() if it.is_sealed}
         self._indexes.append(context.index)
         self._at_index.append((ending, sealed))
@@ -161,6 +160,11 @@ class CopyChecker:
 
     # ---- nodes ---------------------------------------------------------------------------------
 
+    def on_open(self, task: object, call: Call) -> None:
+        """An attempt begins. A node may answer it from a wrong copy that no audit has found yet."""
+        self.objects.open[task] = call
+        call.is_suspect = call.verb == "shaky" or any(call.path in odd for odd in self.odd.values())
+
     def on_members(self, with_data: set[int], voters: int) -> None:
         """A node has seen this configuration."""
         self.stayers &= with_data
@@ -182,6 +186,8 @@ class CopyChecker:
     def _compare(self, node: int, tree: Tree, expected: Ending) -> None:
         found = ending_of(tree)
         self.odd[node] = {path for path, _ in found.hashes.items() ^ expected.hashes.items()}
+        for call in self.objects.open.values() if self.odd[node] else ():
+            call.is_suspect |= call.path in self.odd[node]
         self.replicas_have_equal_objects(node, tree)
         self.objects_never_split_the_tree(node, found.common, expected.common)
         if (marked := tree.host.marked) is not None:
@@ -255,7 +261,8 @@ class CopyChecker:
         self, node: int, state: State, run: Switch, sealed: set[bytes]
     ) -> str | None:
         """A switch needs the code on all members, a trial that passes, and the last sweep ended."""
-        kind = next(k for k in self._kind(run.fingerprint).versions() if _is(k, run))
+        versions = self._kind(run.fingerprint).versions()
+        kind = next(k for k in versions if run.fingerprint in (k.fingerprint, k.level1.fingerprint))
         active = state.classes.get(NAME)
         if active is not None and kind is active.kind:  # from level 1 to level 2
             return None
@@ -270,7 +277,3 @@ class CopyChecker:
             if instance.is_outdated and path not in self.objects.unusable:
                 return f"{path.decode()} still awaits the last conversion"
         return None
-
-
-def _is(kind: Any, run: Switch) -> bool:
-    return run.fingerprint in (kind.fingerprint, kind.level1.fingerprint)

@@ -7,16 +7,18 @@ the checker saw, unless some node had a wrong copy of the object meanwhile.
 
 from __future__ import annotations
 
+from collections import Counter
 from copy import deepcopy
 from dataclasses import dataclass, fields
 from typing import Any, Final
 
+from quorate.client.core.calls import ParkedCall
 from quorate.errors import NotYet, Refused
 from quorate.lab.simulation.properties import safety
 from quorate.objects.context import HERE
 from quorate.objects.declare import version_of
 from quorate.objects.interface import interface_of
-from quorate.objects.wire import OUT_OF_STEPS, PARKED, WITHDRAWN, pack_call
+from quorate.objects.wire import INACTIVE, OUT_OF_STEPS, PARKED, WITHDRAWN, pack_call
 from quorate.protocol.zookeeper import Permission
 from quorate.simulation.workloads.object_classes import TEXTS, Stock, StockV1
 from quorate.tree.state import State
@@ -25,44 +27,51 @@ from quorate.tree.znode import data_of
 NAME: Final = b"Stock"
 WAITS: Final = "waits"
 RUNS_AWAY: Final = "runs away"
+DENIED: Final = "did not happen"
+UNKNOWN: Final = "unknown"
+_OUTCOMES: Final = {OUT_OF_STEPS: RUNS_AWAY, WITHDRAWN: DENIED, INACTIVE: DENIED, b"": UNKNOWN}
 REST_MS: Final = 500
 DOCS: Final = "documentation: objects"
 
 
 @dataclass(eq=False, slots=True)
 class Call:
-    """One call of a client.
+    """One attempt at a call. A handle makes another if the nodes put a command off.
 
     Attributes:
-        token: unique in the run.
+        number: of the call; its attempts share it.
+        is_early: it began before the cluster ran the class.
+        token: names a command's attempt in the log, uniquely in the run; -1 for a query.
+        parked: the client's state machine that waits for it or withdraws it.
         outcome: in the log: its result, its error as text, or ``WAITS``; None if it was not tried.
         position: of its change among all changes.
-        is_abandoned: the caller has started to withdraw it.
-        is_denied: the caller was told that it did not happen.
+        is_denied: the caller was told that it did not happen, or the handle has sent it again.
         is_suspect: while it was open, some node had a wrong copy of its object.
     """
 
-    token: int
+    number: int
     path: bytes
     verb: str
     arguments: list[Any]
+    is_early: bool = False
+    token: int = -1
+    parked: ParkedCall | None = None
     outcome: int | str | None = None
     position: int = 0
     session_id: int = 0
-    is_abandoned: bool = False
     is_denied: bool = False
     is_suspect: bool = False
 
     def __str__(self) -> str:
         arguments = ", ".join(map(repr, self.arguments))
-        return f"call {self.token}, {self.path.decode()} {self.verb}({arguments})"
+        return f"call {self.number}, {self.path.decode()} {self.verb}({arguments})"
 
     def read(self, answer: bytes) -> Any:
         """An answer in the form of ``outcome``."""
         if answer[:1] == PARKED:
             return WAITS
-        if answer == OUT_OF_STEPS:
-            return RUNS_AWAY
+        if answer in _OUTCOMES:
+            return _OUTCOMES[answer]
         try:
             return interface_of(Stock).methods[self.verb].read(answer)
         except Exception as error:
@@ -87,6 +96,9 @@ class ObjectChecker:
 
     Attributes:
         calls: by token.
+        open: the attempts whose callers wait, by the caller's task.
+        seen: by path, the position of the newest state that any caller knows of.
+        abandoned: the numbers of the calls that their callers have given up.
         plain: the objects as they must be stored, by path.
         text: of the class, in the log.
         converted: how many switches have met existing objects.
@@ -95,6 +107,9 @@ class ObjectChecker:
 
     def __init__(self, state: State) -> None:
         self.calls: list[Call] = []
+        self.open: dict[Any, Call] = {}
+        self.seen: Counter[bytes] = Counter()
+        self.abandoned: set[int] = set()
         self.plain: dict[bytes, StockV1] = {}
         self.text: Any = None
         self.converted = 0
@@ -105,7 +120,6 @@ class ObjectChecker:
         self._asleep: set[bytes] = set()  # their parked calls wait for the leader's timer
         self._position = 0
         self._looks: dict[tuple[bytes, object], tuple[int, int]] = {}  # first and last position
-        self._seen: dict[bytes, int] = {}
         self._spun_ms = -REST_MS
 
     # ---- the plain objects ---------------------------------------------------------------------
@@ -280,19 +294,16 @@ class ObjectChecker:
         """A parked call ends with its session, and before that only if its caller withdraws it."""
         if call.session_id not in self._state.sessions:
             return f"{call} has outlived its session" if exists else None
-        return None if exists or call.is_abandoned or call.is_suspect else f"{call} is lost"
+        is_excused = call.number in self.abandoned or call.is_suspect
+        return None if exists or is_excused else f"{call} is lost"
 
     # ---- callers -------------------------------------------------------------------------------
-
-    def seen_position(self, path: bytes) -> int:
-        """Of the newest state of this object that any caller knows of."""
-        return self._seen.get(path, 0)
 
     @safety("Herlihy & Wing 1990")
     def callers_get_their_outcome(self, call: Call, told: int | str) -> str | None:
         """A caller gets the result or the error that its command had in the log."""
         if told == call.outcome:
-            self._seen[call.path] = max(call.position, self.seen_position(call.path))
+            self.seen[call.path] = max(call.position, self.seen[call.path])
             return None
         return None if call.is_suspect else f"{call} was told {told}, not {call.outcome}"
 
@@ -305,6 +316,8 @@ class ObjectChecker:
     @safety(DOCS)
     def sound_objects_are_served(self, call: Call, reason: str) -> str | None:
         """A call fails unrun only if its own object is frozen, forbidden or cannot be converted."""
+        if call.is_early and "is not active" in reason:
+            return None
         return None if call.path in self.unusable or call.is_suspect else f"{call}: {reason}"
 
     @safety("Herlihy & Wing 1990")
@@ -317,5 +330,5 @@ class ObjectChecker:
             first, last = 0, max(last, 0)
         if last < least:
             return f"{call} saw {told} after change {least} was known"
-        self._seen[call.path] = max(first, self.seen_position(call.path))
+        self.seen[call.path] = max(first, self.seen[call.path])
         return None

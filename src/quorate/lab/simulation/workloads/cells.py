@@ -5,11 +5,7 @@ took effect, so that a lost, doubled or reordered one shows (FoundationDB's advi
 invariant that any error breaks). Clients write, compare and set, read with a quorum and read
 locally.
 
-What clients can do, as scenario files write it:
-
-    write KEY VALUE | cas KEY OLD NEW | read KEY | local KEY | flood COUNT
-
-``flood`` submits many commands at once without waiting; all others wait for their answer.
+``flood`` submits many commands at once without waiting; all other steps wait for their answer.
 """
 
 from __future__ import annotations
@@ -23,6 +19,7 @@ from quorate.checking.models.catalogue import model_named
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.workloads.replicas import ReplicaWorkload, bursts
+from quorate.lab.simulation.workloads.syntax import Syntax
 from quorate.lab.simulation.world import Rng
 from quorate.replication.state_machine import ApplyContext
 
@@ -31,7 +28,6 @@ CHUNK_LINES_MIN = 7
 CHUNKS = 8
 FLOODS = (1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 60)
 """How many commands at once; the last is many entries, so that a leader cut off has a long tail."""
-_SHAPES = {"write": 3, "cas": 4, "read": 2, "local": 2, "flood": 2}
 
 
 class Cells:
@@ -85,6 +81,11 @@ class Cells:
 class CellsWorkload(ReplicaWorkload):
     """Clients of replicated registers."""
 
+    parse_step = Syntax(
+        {"write": "KEY VALUE", "cas": "KEY OLD NEW", "read": "KEY", "local": "KEY"},
+        **dict.fromkeys(("KEY", "VALUE", "OLD", "NEW"), ".+"),
+    ).extended({"flood": "COUNT"}, COUNT="0*([1-9][0-9]{0,2}|1000)  # 1 to 1000")
+
     def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
         """Draw what the clients do: a few keys, every value written once."""
         keys = KEYS[: rng.pick((1, 2, 4, len(KEYS)))]
@@ -108,16 +109,6 @@ class CellsWorkload(ReplicaWorkload):
             return ("write", key, str(count))
 
         return bursts(rng, scenario, words)
-
-    def parse_step(self, words: tuple[str, ...]) -> None:
-        """Check a step; it is used as it is."""
-        name, *rest = words
-        if _SHAPES.get(name) != len(words):
-            raise ValueError(
-                "a client can: write KEY VALUE, cas KEY OLD NEW, read KEY, local KEY, flood COUNT"
-            )
-        if name == "flood" and not (rest[0].isdecimal() and 0 < int(rest[0]) <= 1000):
-            raise ValueError(f"flood {rest[0]}: COUNT is 1 to 1000")
 
     # ---- the state machine ---------------------------------------------------------------------
 

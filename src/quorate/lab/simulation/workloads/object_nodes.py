@@ -6,7 +6,6 @@ A node keeps every text of the class that it has been started with, as a data di
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -33,7 +32,6 @@ class ObjectNodes:
 
     Attributes:
         texts: by node, the index in ``TEXTS`` of the code on its machine.
-        on_compared: called after ``checker.odd`` may have changed.
     """
 
     def __init__(self, stage: Stage, counts: Counter[str]) -> None:
@@ -42,7 +40,6 @@ class ObjectNodes:
         self._kinds = [register(text, is_checked=False) for text in TEXTS]
         self.checker = CopyChecker(stage.scenario.nodes, self._kinds)
         self.texts = dict.fromkeys(self._cluster.hosts, 0)
-        self.on_compared: Callable[[], None] = lambda: None
         is_old = any(step.words[0] == "renew" for step in stage.scenario.steps)
         self._old = set(range(1, stage.scenario.nodes + 1) if is_old else ())
         self._kept: dict[int, set[int]] = defaultdict(set)
@@ -82,7 +79,6 @@ class ObjectNodes:
             finally:
                 EFFECTS.clear()
             self.checker.on_applied(node, tree, context)
-            self.on_compared()
             return result
 
         def ticked(runs: list[Run]) -> None:
@@ -100,7 +96,6 @@ class ObjectNodes:
         self._counts["restored"] += bool(tree.host.instances)
         if tree.zxid:  # a witness keeps no state
             self.checker.on_restored(node, tree, server.replica.applied_index, is_own=is_own)
-            self.on_compared()
 
     def _on_first(self, payload: bytes, context: ApplyContext) -> None:
         effects = dict(EFFECTS)
@@ -122,20 +117,19 @@ class ObjectNodes:
         """Have a node make something else of a ``shaky`` call: at first, later, or always."""
         what = node if effect == "value" else effect
         if when != "replay":
-            self._effects[node][call.token] = what
+            self._effects[node][call.number] = what
         if when != "always":
-            self._next_effects[node, call.token] = what if when == "replay" else None
+            self._next_effects[node, call.number] = what if when == "replay" else None
         # A method that rests on one node is put off there for every object.
         self.checker.spoiled[b"" if effect == "spin" else call.path].add(node)
-        call.is_suspect = True
 
     def _on_tried(self, node: int, *tried: Any) -> None:
-        token = tried[-1]
-        if (node, token) in self._next_effects:
-            effect = self._next_effects.pop((node, token))
+        tag = self.checker.objects.calls[tried[-1]].number
+        if (node, tag) in self._next_effects:
+            effect = self._next_effects.pop((node, tag))
             for effects in (self._effects[node], EFFECTS):
-                effects.pop(token, None)
-                effects.update({} if effect is None else {token: effect})
+                effects.pop(tag, None)
+                effects.update({} if effect is None else {tag: effect})
 
     # ---- the operator --------------------------------------------------------------------------
 

@@ -7,23 +7,21 @@ Invariant: the same rng and scenario give the same steps.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from functools import partial
 from typing import Any, Final
 
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.scenario import Scenario, Step
-from quorate.lab.simulation.units import parse_duration_us, parse_whole
+from quorate.lab.simulation.workloads.programs import PATH
+from quorate.lab.simulation.workloads.syntax import ParsedStep, Syntax, at_least
 from quorate.lab.simulation.world import Rng
 
 FAULTS: Final = ("kill", "pause", "deafen")
 INSTALLS: Final = ("downgrade", "upgrade", "edit")
 """In the order of ``object_classes.TEXTS``."""
-CHOICES: Final = {
-    "EFFECT": ("value", "refusal", "wait", "spin"),
-    "WHEN": ("live", "replay", "always"),
-}
+EFFECTS: Final = ("value", "refusal", "wait", "spin")
+WHENS: Final = ("live", "replay", "always")
 USAGE: Final = {
     **dict.fromkeys(("put", "take", "grab"), "PATH ITEM COUNT"),
     "hold": "PATH MILLISECONDS",
@@ -34,36 +32,24 @@ USAGE: Final = {
     **dict.fromkeys(FAULTS, "TIME"),
     **dict.fromkeys((*INSTALLS, "renew"), "NODE TIME"),
 }
-NUMBER_MAX: Final = 100_000
+_NUMBERS: Final = ("COUNT", "MILLISECONDS", "BYTES", "NODE")
+STEPS: Final = Syntax(
+    USAGE,
+    PATH=PATH,
+    ITEM=".+",
+    TIME=at_least("0s"),
+    EFFECT="|".join(EFFECTS),
+    WHEN="|".join(WHENS),
+    **dict.fromkeys(_NUMBERS, "0*([0-9]{1,5}|100000)  # 0 to 100000"),
+)
 
 _PATHS: Final = ("/a", "/a", "/b")
 
 
-def parse_step(words: Sequence[str]) -> tuple[str, list[Any]]:
-    """The verb of a step, and its arguments."""
-    verb, *rest = words
-    if verb not in USAGE:
-        raise ValueError(f"unknown step {verb!r}; known: {', '.join(USAGE)}")
-    names = USAGE[verb].split()
-    if len(rest) != len(names):
-        raise ValueError(f"write {verb} {USAGE[verb]}")
-    return verb, list(map(_argument, names, rest))
-
-
-def _argument(name: str, text: str) -> str | int:
-    if name == "PATH" and not re.fullmatch(r"/(?!zookeeper$)[A-Za-z0-9_-]+", text):
-        raise ValueError("PATH must be directly below the root, such as /stock")
-    if name in CHOICES and text not in CHOICES[name]:
-        raise ValueError(f"{name} must be one of {', '.join(CHOICES[name])}")
-    if name in ("PATH", "ITEM", *CHOICES):
-        return text
-    if name == "TIME":
-        if (duration_us := parse_duration_us(text)) < 0:
-            raise ValueError("TIME must be at least 0s")
-        return duration_us
-    if not 0 <= (number := parse_whole(text)) <= NUMBER_MAX:
-        raise ValueError(f"{name} must be 0 to {NUMBER_MAX}")
-    return number
+def arguments_of(step: ParsedStep) -> list[Any]:
+    """The words after the verb, with counts as integers."""
+    words = zip(USAGE[step.verb].split(), step.names, strict=True)
+    return [int(word) if kind in _NUMBERS else word for kind, word in words]
 
 
 def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
@@ -117,10 +103,10 @@ def _mishaps(rng: Rng, scenario: Scenario) -> Iterator[tuple[int, list[str]]]:
     if rng.chance(0.3):
         yield (at_us := moment()), ["hold /a 100", "hold /a 1", "forbid /a"]
         yield at_us + rng.draw(SECOND // 2), ["permit /a"]
-    odd, effects = rng.between(1, scenario.nodes), rng.some(CHOICES["EFFECT"], 3)
+    odd, effects = rng.between(1, scenario.nodes), rng.some(EFFECTS, 3)
     for number in range(scenario.duration_us * rng.pick((0, 0, 1, 4, 4)) // (2 * SECOND)):
         what = f"{rng.pick(_PATHS)} {rng.pick('xy')} {rng.pick((0, 0, 1, 9))}"
-        when = rng.pick(CHOICES["WHEN"])
+        when = rng.pick(WHENS)
         yield moment(), [f"shaky {what} {odd} {rng.pick(effects)} {when}"]
         # A node that alone does not create an object has another parent znode, and stops.
         if "spin" not in effects and rng.chance(0.3):

@@ -1,7 +1,6 @@
 """The ``objects`` workload: calls of replicated objects, with edits and faults of their class.
 
-Servers and the client's core are the production code. ``object_steps.py`` defines the steps; none
-blocks its client's next one.
+Programs call the handles of ``Client.object``. ``object_steps.py`` defines the steps.
 
 Invariant: when the faults end, callers withdraw the calls that wait for a change. The operator
 completes an upgrade that has started, and sets the objects that the nodes cannot repair or convert.
@@ -9,73 +8,66 @@ completes an upgrade that has started, and sets the objects that the nodes canno
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from quorate.client.core import calls, requests
-from quorate.client.core.effects import SessionSettings
-from quorate.client.core.participant import Stage as CallStage
 from quorate.client.errors import NoAuth
 from quorate.client.values import OPEN_ACL, AclEntry
-from quorate.errors import DidNotHappen
+from quorate.errors import CallFailed, DidNotHappen, OutcomeUnknown
 from quorate.lab.simulation.checks.object_copies import ending_of
-from quorate.lab.simulation.checks.objects import NAME, Call, set_fields
+from quorate.lab.simulation.checks.objects import DENIED, RUNS_AWAY, UNKNOWN, Call, set_fields
 from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.model.client_process import ClientProcess
+from quorate.lab.simulation.model.client_process import FAULTS, ClientProcess, sleep
 from quorate.lab.simulation.model.host import Host
-from quorate.lab.simulation.model.sockets import Route
 from quorate.lab.simulation.properties import liveness
 from quorate.lab.simulation.scenario import Step
+from quorate.lab.simulation.units import parse_duration_us
 from quorate.lab.simulation.workloads.object_nodes import RETRY_US, ObjectNodes
-from quorate.lab.simulation.workloads.object_steps import FAULTS, INSTALLS, draw_steps, parse_step
-from quorate.lab.simulation.workloads.servers import ServerWorkload
+from quorate.lab.simulation.workloads.object_steps import INSTALLS, STEPS, arguments_of, draw_steps
+from quorate.lab.simulation.workloads.programs import ProgramWorkload
+from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.objects import codec
-from quorate.objects.interface import interface_of
-from quorate.objects.wire import FAILED, INACTIVE, OUT_OF_STEPS, PARKED, UNSURE, WITHDRAWN
+from quorate.objects.wire import OUT_OF_STEPS
 from quorate.protocol.zookeeper import Permission
 from quorate.service.server import CoordinationServer, ServerSettings
-from quorate.simulation.workloads.object_classes import TEXTS, Stock
+from quorate.simulation.workloads.object_classes import TEXTS, SoldOut, Stock
 
 OPERATOR: Final = 255
 """The number of the operator's client."""
+IMPATIENT: Final = 3
+"""This client limits its ``TIMED`` calls: some by ``timeout_ms``, some by ``asyncio.timeout``."""
+TIMED: Final = ("take", "grab", "hold", "look")
+PATIENCE_MS: Final = 200
 FORBIDDING_ACL: Final = (AclEntry(Permission.READ | Permission.ADMIN, "world", "anyone"),)
 NEED_LEVEL_2: Final = ("spin", "stare", "shaky", "first", "split")
 """At feature level 1 these would hang or stop the nodes."""
 OPEN_CALLS_MAX: Final = 50
 
 
-class ObjectsWorkload(ServerWorkload):
+class ObjectsWorkload(ProgramWorkload):
     """Programs that call objects, and an operator who upgrades their class."""
 
     plan = staticmethod(draw_steps)
-    parse_step = staticmethod(parse_step)
-    _entries = 0
+    parse_step = STEPS
+    _is_entered = False
 
     def enter(self, stage: Stage) -> None:
-        """Set up the checker. A client's process starts with its first step."""
         super().enter(stage)
-        self._entries += 1
+        # A run copies its workload for the nodes with another history, and enters the copy too.
+        self._is_for_outsiders, self._is_entered = self._is_entered, True
         if self._is_for_outsiders:
             return
         self._nodes = ObjectNodes(stage, self._counts)
-        self._nodes.on_compared = self._suspect
         self._copies, self._checker = self._nodes.checker, self._nodes.checker.objects
-        self._processes: dict[int, ClientProcess] = {}
-        self._open: dict[Call, ClientProcess] = {}
-        self._parked: dict[Call, calls.ParkedCall] = {}
-        self._is_repairing = False
-        self._world.at(stage.scenario.duration_us + 1, self._wind_up)
-
-    @property
-    def _is_for_outsiders(self) -> bool:
-        """Whether this is the run's copy of the workload, for nodes with another history."""
-        return self._entries > 1
-
-    @property
-    def _is_over(self) -> bool:
-        return self._world.now_us > self._scenario.duration_us
+        self._open, self._abandoned = self._checker.open, self._checker.abandoned
+        for client in range(0, stage.scenario.clients + 1, 4):
+            self._options[client] = {"request": 500 * MS}  # some outcomes stay unknown
+        end_us = stage.scenario.duration_us + 1
+        self._world.at(end_us, lambda: self._process(OPERATOR).spawn(self._wind_up))
 
     # ---- nodes ---------------------------------------------------------------------------------
 
@@ -94,69 +86,52 @@ class ObjectsWorkload(ServerWorkload):
         self._copies.odd.pop(host.node_id, None)
         super().on_down(host)
 
-    def _suspect(self) -> None:
-        """A node answers from a wrong copy until an audit finds it."""
-        if odd := set[bytes]().union(*self._copies.odd.values()):
-            for call in self._open:
-                call.is_suspect |= call.path in odd
-
     # ---- clients -------------------------------------------------------------------------------
 
+    def _start(self, client: int) -> ClientProcess:
+        process = super()._start(client)
+        process.core.call_tokens = iter(self._next_token, None)  # type: ignore[assignment]
+        process.on_enter = self._on_parked
+        return process
+
+    def _on_exit(self, client: int, restart_us: int) -> None:
+        super()._on_exit(client, restart_us)
+        for task in [each for each in self._open if each.get_loop().is_closed()]:
+            del self._open[task]
+
     def begin(self, step: Step, done: Callable[[], None]) -> None:
-        """Start a step; a dead process skips it."""
-        verb, arguments = parse_step(step.words)
+        verb, names, _ = parsed = STEPS(step.words)
         if verb in (*INSTALLS, "renew"):
-            node, down_us = arguments
-            self._nodes.install(node, down_us, None if verb == "renew" else INSTALLS.index(verb))
-        else:
+            text = None if verb == "renew" else INSTALLS.index(verb)
+            self._nodes.install(int(names[0]), parse_duration_us(names[1]), text)
+        else:  # each step has its own turn, so that a call is sent before the fault after it
             process = self._process(step.client)
-            if verb in FAULTS:
-                process.after(0, partial(self._strike, step.client, verb, *arguments))
-            else:
-                process.after(0, partial(self._perform, process, verb, *arguments))
+            run = self._suffer if verb in FAULTS else self._perform
+            process.loop.call_later(0, process.spawn, run, process, parsed)
         done()
 
-    def _process(self, client: int) -> ClientProcess:
-        if client not in self._processes:
-            self._start(client, Route(f"10.1.0.{client}", self._world.rng(f"client {client}")))
-        return self._processes[client]
+    async def _suffer(self, process: ClientProcess, step: ParsedStep) -> None:
+        duration_us = self._limited(parse_duration_us(step.name))
+        self._strike(process, step._replace(options={"for": duration_us}))
+        if step.verb == "deafen":  # the client may reconnect, and loses the delayed replies
+            process.route.no_dial_until_us = 0
+            self._world.after(duration_us, partial(process.strike, "reset", 0))
 
-    def _start(self, client: int, route: Route) -> None:
-        settings = SessionSettings(
-            self._endpoints(),
-            timeout_ms=1_500,
-            request_timeout_ms=30_000 if client % 4 else 500,  # some outcomes stay unknown
-        )
-        self._processes[client] = ClientProcess(f"client {client}", settings, self._sockets, route)
-
-    def _strike(self, client: int, verb: str, duration_us: int) -> None:
-        process, now_us = self._processes[client], self._world.now_us
-        until_us = max(now_us, min(now_us + duration_us, self._scenario.duration_us))
-        self._report_event(process.name, f"fault: {verb}")
-        if verb == "pause":
-            process.loop.pause(until_us)
-        elif verb == "kill":
-            process.die(hangs_up=True)
-            self._open = {call: each for call, each in self._open.items() if each is not process}
-            self._world.at(until_us, partial(self._start, client, process.route))
-        else:
-            for socket in process.open_sockets():
-                socket.stall(until_us + MS, only_replies=True)
-                self._world.at(until_us, socket.reset)
-
-    def _perform(self, process: ClientProcess, verb: str, path: str, *arguments: Any) -> None:
+    async def _perform(self, process: ClientProcess, step: ParsedStep) -> None:
+        verb, (path, *arguments) = step.verb, arguments_of(step)
         if verb == "withdraw":
-            own = [c for c in self._parked if self._open.get(c) is process and not c.is_abandoned]
-            for call in [each for each in own if each.path == path.encode()][:1]:
-                self._withdraw(call)
+            own = [task for task in self._waiting() if task.get_loop() is process.loop]
+            for task in [each for each in own if self._open[each].path == path.encode()][:1]:
+                self._cancel(task)
         elif verb in ("set", "forbid", "permit"):
-            self._write(process, verb, path, lambda _error: None)
+            with suppress(DidNotHappen, OutcomeUnknown):
+                await self._write(process, verb, path)
         elif verb in NEED_LEVEL_2 and not self._copies.reference.state.is_audited:
             return
         elif verb in ("shaky", "split") and self._may_split_a_creation(path, arguments):
             return  # ``first`` is for that
         elif len(self._open) < OPEN_CALLS_MAX or verb == "put":
-            self._send(process, verb, path, arguments)
+            await self._call(process, self._new_call(verb, path, arguments))
 
     def _may_split_a_creation(self, path: str, arguments: Sequence[Any]) -> bool:
         """A method that rests on one node is also put off there for other objects."""
@@ -164,119 +139,119 @@ class ObjectsWorkload(ServerWorkload):
         paths = {path, *(step.words[1] for step in steps if step.words[1].startswith("/"))}
         return any(each.encode() not in self._checker.plain for each in paths)
 
-    def _write(
-        self, process: ClientProcess, verb: str, path: str, then: Callable[[Any], None]
-    ) -> None:
+    async def _write(self, process: ClientProcess, verb: str, path: str) -> None:
         if verb == "set":
             self._counts["sets"] += 1
-            data = codec.encode(set_fields(self._counts["sets"]))
-            process.submit(requests.set_data(path.encode(), path, data, None), then)
-            return
-        acl = OPEN_ACL if verb == "permit" else FORBIDDING_ACL
-        self._checker.unusable.add(path.encode())
-        process.submit(requests.set_acl(path.encode(), path, acl, None), then)
+            await process.client.set(path, codec.encode(set_fields(self._counts["sets"])))
+        else:
+            self._checker.unusable.add(path.encode())
+            await process.client.set_acl(path, OPEN_ACL if verb == "permit" else FORBIDDING_ACL)
 
-    def _send(self, process: ClientProcess, verb: str, path: str, arguments: Sequence[Any]) -> None:
-        call = Call(len(self._checker.calls), path.encode(), verb, list(arguments))
-        self._checker.calls.append(call)
-        self._open[call] = process
+    def _new_call(self, verb: str, path: str, arguments: list[Any]) -> Call:
+        self._counts["calls"] += 1
+        call = Call(self._counts["calls"], path.encode(), verb, arguments, not self._checker.text)
         if verb in ("shaky", "first"):
-            call.verb, call.arguments[2:] = "shaky", [call.token]
+            call.verb, call.arguments = "shaky", [*arguments[:2], call.number]
             self._nodes.spoil(call, *arguments[2:])
         elif verb == "split":
-            call.verb, call.arguments = "shaky", ["x", 0, call.token]
+            call.verb, call.arguments = "shaky", ["x", 0, call.number]
             for node in self._cluster.hosts:
                 self._nodes.spoil(call, node, "value", "always")
-        self._suspect()
-        method = interface_of(Stock).methods[call.verb]
-        asked = method.encode(call.arguments, {})
-        if not method.is_query:
-            again = partial(self._send, process, verb, path, arguments)
-            request = calls.command(call.path, path, NAME, asked, call.token)
-            process.call(request, partial(self._on_answer, call, again))
-            return
-        least, synced = self._checker.seen_position(call.path), list[Exception | None]()
+        return call
 
-        def on_look(answer: bytes, error: Exception | None) -> None:
-            if _has_failed(answer, error):
-                self._checker.sound_objects_are_served(call, str(error or answer))
-            elif error is None and synced == [None] and answer[:1] != INACTIVE:
-                self._counts["queries"] += 1
-                self._checker.queries_are_current(call, call.read(answer), least)
-            del self._open[call]
+    async def _call(self, process: ClientProcess, call: Call) -> None:
+        """Call a method through a handle, and check what the caller is told."""
+        task, least = asyncio.current_task(), self._checker.seen[call.path]
+        self._copies.on_open(task, call)
+        timeout_ms, cancel_s = None, None
+        if process is self._processes.get(IMPATIENT) and call.verb in TIMED:
+            timeout_ms, cancel_s = ((PATIENCE_MS, None), (None, PATIENCE_MS / 1e3))[call.number % 2]
+            self._world.after((PATIENCE_MS - 1) * MS, partial(self._abandoned.add, call.number))
+        stock = process.client.object(call.path.decode(), Stock, timeout_ms=timeout_ms)
+        try:
+            async with asyncio.timeout(cancel_s):
+                told = await getattr(stock, call.verb)(*call.arguments)
+        except (SoldOut, KeyError) as error:
+            told = repr(error)
+        except (CallFailed, NoAuth) as error:
+            told = RUNS_AWAY if str(error).endswith(OUT_OF_STEPS[1:].decode()) else DENIED
+            if told == DENIED:
+                self._counts["failed"] += 1
+                self._checker.sound_objects_are_served(self._open[task], str(error))
+        except DidNotHappen:
+            told = DENIED
+        except OutcomeUnknown as error:
+            self._counts["unsure" if "under repair" in str(error) else "unknown"] += 1
+            told = await self._withdrawal(process, self._open[task])
+        except (asyncio.CancelledError, TimeoutError):
+            # Once a node has answered the withdrawal, a command that happened returns its result.
+            call = self._open[task]
+            is_decided = call.parked and call.parked.answer
+            told = DENIED if is_decided else await self._withdrawal(process, call)
+        self._check(self._open.pop(task), told, least)
+        self._report_event(process.name, f"{call}: {told}")
 
-        process.submit(requests.sync(call.path, path), synced.append)
-        process.call(calls.query(call.path, path, NAME, asked), on_look)
+    def _waiting(self) -> dict[Any, Call]:
+        return {t: c for t, c in self._open.items() if c.parked and c.number not in self._abandoned}
 
-    def _on_answer(
-        self, call: Call, again: Callable[[], None], answer: bytes, error: Exception | None
-    ) -> None:
-        process = self._open[call]
-        if _has_failed(answer, error):
-            self._counts["failed"] += 1
-            self._checker.sound_objects_are_served(call, str(error or answer))
-            self._finish(call, WITHDRAWN)
-        elif isinstance(error, DidNotHappen):
-            self._finish(call, WITHDRAWN)
-        elif error is not None or answer[:1] == UNSURE:
-            self._counts["unknown" if error else "unsure"] += 1
-            call.is_abandoned = True
-            process.after(0, partial(self._wait, call, b""))
-        elif answer[:1] == PARKED:
-            self._counts["parked"] += 1
-            process.after(0, partial(self._wait, call, answer))
-        elif answer[:1] == INACTIVE:
-            self._counts["put_off"] += answer != INACTIVE
-            self._finish(call, WITHDRAWN)
-            process.after(RETRY_US, lambda: None if self._is_over else again())
-        else:
-            self._finish(call, answer)
+    def _cancel(self, task: asyncio.Task[None]) -> None:
+        self._abandoned.add(self._open[task].number)
+        task.cancel()
 
-    def _wait(self, call: Call, answer: bytes) -> None:
-        parked = self._parked[call] = calls.ParkedCall(call.path.decode(), call.token, answer)
+    # ---- for the checker -----------------------------------------------------------------------
 
-        def observe() -> None:
-            if (parked.answer or parked.stage is CallStage.OUT) and call in self._parked:
-                del self._parked[call]
-                self._counts["woken"] += parked.answer not in (b"", WITHDRAWN, INACTIVE)
-                self._finish(call, parked.answer)
+    def _next_token(self) -> int:
+        """Number the command that a handle sends, so that the checker finds its call in the log."""
+        call = self._open[task := asyncio.current_task()]
+        if call.token >= 0:  # the handle sends the command again
+            self._counts["put_off"] += not call.is_early
+            self._check(call, DENIED)
+            call = Call(call.number, call.path, call.verb, call.arguments)
+            self._copies.on_open(task, call)
+        call.token = len(self._checker.calls)
+        self._checker.calls.append(call)
+        return call.token
 
-        parked.observers.append(observe)
-        self._open[call].enter(parked)
+    def _on_parked(self, parked: Any) -> None:
+        self._open[asyncio.current_task()].parked = parked
+        self._counts["parked"] += not parked.wants_out
 
-    def _withdraw(self, call: Call) -> None:
-        if call in self._parked and not call.is_abandoned:
-            call.is_abandoned = True
-            self._open[call].core.leave(self._parked[call], self._world.now_ms)
+    async def _withdrawal(self, process: ClientProcess, call: Call) -> Any:
+        """What the nodes answer when a handle withdraws a command in the background."""
+        self._abandoned.add(call.number)
+        if not (parked := call.parked):
+            return UNKNOWN
+        await process.engine.until(parked, lambda: bool(parked.answer or parked.error), None)
+        return call.read(parked.answer)
 
-    def _finish(self, call: Call, answer: bytes) -> None:
-        """The caller has its final answer; empty if the outcome is unknown."""
-        process, told = self._open.pop(call), "unknown"
-        if answer in (WITHDRAWN, INACTIVE):
+    def _check(self, call: Call, told: Any, least: int = 0) -> None:
+        if told == DENIED:
             self._counts["withdrawn"] += 1
-            call.is_denied, told = True, "did not happen"
+            call.is_denied = True
             self._checker.denied_calls_never_happen(call)
-        elif answer:
-            told = call.read(answer)
+        elif told != UNKNOWN and call.token < 0:
+            self._counts["queries"] += 1
+            self._checker.queries_are_current(call, told, least)
+        elif told != UNKNOWN:
+            self._counts["woken"] += call.parked is not None
             self._counts["acknowledged" if isinstance(call.outcome, int) else "refused"] += 1
             self._checker.callers_get_their_outcome(call, told)
-        self._report_event(process.name, f"{call}: {told}")
 
     # ---- the end -------------------------------------------------------------------------------
 
-    def _wind_up(self) -> None:
+    async def _wind_up(self) -> None:
         self._counts["upgraded_under_faults"] = self._checker.converted
         self._nodes.finish()
-        self._tidy()
-
-    def _tidy(self) -> None:
-        self._world.after(RETRY_US, self._tidy)
-        for call in self._parked:
-            if call in self._open and call.verb != "hold" and not self._checker.could_run(call):
-                self._open[call].after(0, partial(self._withdraw, call))
-        for path in [] if self._is_repairing else self._lost_objects()[:1]:
-            self._is_repairing = True
-            self._process(OPERATOR).after(0, partial(self._repair, path))
+        while True:
+            for task, call in self._waiting().items():
+                if call.verb != "hold" and not self._checker.could_run(call):
+                    self._cancel(task)
+            for path in self._lost_objects()[:1]:
+                with suppress(DidNotHappen, OutcomeUnknown):
+                    await self._write(self._processes[OPERATOR], "permit", path)
+                    await self._write(self._processes[OPERATOR], "set", path)
+                    self._counts["mended"] += 1
+            await sleep(RETRY_US)
 
     def _lost_objects(self) -> list[str]:
         """Those that cannot be converted, or stay frozen and have no majority."""
@@ -289,14 +264,6 @@ class ObjectsWorkload(ServerWorkload):
             frozen = members[0].core.health()["objects_frozen"]
             lost += [p for p in frozen if self._copies.is_hopeless(p.encode(), trees, voters)]
         return lost
-
-    def _repair(self, path: str) -> None:
-        def on_set(error: Exception | None) -> None:
-            self._is_repairing = False
-            self._counts["mended"] += error is None
-
-        self._write(self._processes[OPERATOR], "permit", path, lambda _error: None)
-        self._write(self._processes[OPERATOR], "set", path, on_set)
 
     def _is_upgrade_due(self) -> bool:
         """Whether nothing holds a switch back; a member that is gone for good does."""
@@ -326,9 +293,9 @@ class ObjectsWorkload(ServerWorkload):
 
     def is_settled(self) -> bool:
         """Whether all calls have ended, the class is upgraded and the replicas are equal."""
-        if not self._is_over or self._open or self._children() or self._is_upgrade_due():
+        if self._world.now_us <= self._scenario.duration_us or self._open or self._children():
             return False
-        return self._are_copies_equal()
+        return not self._is_upgrade_due() and self._are_copies_equal()
 
     def check(self) -> None:
         self.copies_become_equal_again()
@@ -353,16 +320,9 @@ class ObjectsWorkload(ServerWorkload):
                 f"{host.core.health()['objects']}, wrong {sorted(self._copies.odd.get(node, ()))}, "
                 f"doubted {list(tree.host.doubts)}, frozen {list(tree.state.frozen)}"
             )
-        waiting = [f"{each.name}: {call}: {call.outcome}" for call, each in self._open.items()]
+        waiting = [f"{call}: {call.outcome}" for call in self._open.values()]
         return "\n".join([*nodes, *waiting, *self._children()])
 
     def counters(self) -> dict[str, int]:
         observed = {"upgraded": self._checker.converted, "overruled": self._copies.overruled}
-        return {"calls": len(self._checker.calls), **self._counts, **observed}
-
-
-def _has_failed(answer: bytes, error: Exception | None) -> bool:
-    """Whether the service has refused to run a call."""
-    if error is not None:
-        return isinstance(error, NoAuth)
-    return answer[:1] == FAILED and answer != OUT_OF_STEPS
+        return {**self._counts, **observed}

@@ -25,13 +25,14 @@ from quorate.lab.simulation.workloads.syntax import ParsedStep, Syntax, at_least
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.service.server import ServerSettings
 
+PATH: Final = r"/(?!zookeeper$)[A-Za-z0-9_-]+  # directly below the root, such as /lock"
 PROCESS_STEPS: Final = Syntax(
     {
         "settings": "timeout= hangup= request= proxy unnumbered",
         **dict.fromkeys(FAULTS, "PATH? for="),
         "lag": "PATH? for= by=",
     },
-    PATH=r"/(?!zookeeper$)[A-Za-z0-9_-]+  # directly below the root, such as /lock",
+    PATH=PATH,
     timeout=at_least("1ms"),
     request=at_least("1ms"),
 )

@@ -2,7 +2,7 @@
 
 The table gives each verb a usage such as ``"ACCOUNT ACCOUNT... think= fail"``:
 
-    KIND        a word that matches the pattern of this kind
+    KIND        a word that the pattern or the parser of this kind accepts
     KIND?       the same, or nothing
     KIND...     any number of such words
     name=       an option with a value, which is a duration unless the name has its own parser
@@ -36,7 +36,7 @@ class Syntax:
 
     Args:
         usages: by verb.
-        parts: the pattern of each kind of word, and the parser of each option that has its own.
+        parts: the pattern or parser of each kind of word, and of each option that has its own.
             An error shows a pattern's comment, if it has one, in place of the pattern.
     """
 
@@ -68,8 +68,10 @@ class Syntax:
         if any(kind[-1] not in "?." for kind in kinds[len(names) :]):
             raise ValueError(advice)
         for name, kind in zip(names, (kind.rstrip("?.") for kind in kinds), strict=False):
-            pattern, _, meaning = str(self._parts[kind]).partition("  # ")
-            if not re.fullmatch(pattern, name):
+            pattern, _, meaning = str(part := self._parts[kind]).partition("  # ")
+            if callable(part):
+                part(name)
+            elif not re.fullmatch(pattern, name):
                 raise ValueError(f"{name!r} is no {kind} ({meaning or pattern}); {advice}")
         return ParsedStep(verb, tuple(names), options)
 
