@@ -80,7 +80,7 @@ def switches_during_a_sweep(*_: Any) -> bool:
     return False
 
 
-@SCRIPTED.mutant(Lineage, "runs", _DOCS)
+@SCRIPTED.mutant(Lineage, "runs_upgrade", _DOCS)
 def runs_an_upgrade_twice(*_: Any, **__: Any) -> bool:
     """An upgrade method that is left in the source never meets data that it has converted."""
     return True
