@@ -1,8 +1,9 @@
-"""Replicated objects on real nodes, through the shell, upgrades and changes of members."""
+"""Replicated objects on real nodes, through the blocking client and the shell."""
 
 from __future__ import annotations
 
 import json
+import signal
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -12,6 +13,8 @@ from pathlib import Path
 import pytest
 
 import quorate
+from quorate.objects import blocking
+from quorate.objects.shipped import Semaphore
 from support import plain_counter, shop
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, run_quorate, wait_until
 from support.shop import Awkward, Stock, StockV2
@@ -19,7 +22,14 @@ from support.shop import Awkward, Stock, StockV2
 pytestmark = pytest.mark.process
 
 V1, V2 = (["--objects", f"{shop.__file__}:{name}"] for name in ("Stock", "StockV2"))
-ALL = ["--objects", f"{shop.__file__}:Stock,Awkward,{plain_counter.__file__}:Tables"]
+ALL = [
+    "--objects",
+    (
+        f"{shop.__file__}:Stock,Awkward,{plain_counter.__file__}:Counter,TenCounter,Tables,"
+        "quorate.objects.blocking:Lock,RLock,BoundedSemaphore,Condition,Barrier,"
+        "quorate.objects.shipped:Semaphore"
+    ),
+]
 
 
 @pytest.fixture(scope="module")
@@ -34,8 +44,31 @@ def cluster(nodes: Cluster) -> Cluster:
     return nodes
 
 
+@pytest.fixture
+def client(cluster: Cluster) -> Iterator[quorate.SyncClient]:
+    with quorate.connect_sync(cluster.servers, session_timeout_ms=30_000) as client:
+        yield client
+
+
 def status(node: Node) -> dict:
     return wait_until(node.status, PATIENCE, "the node answers")
+
+
+def wait_parked(client: quorate.SyncClient, path: str, count: int) -> None:
+    wait_until(
+        lambda: len(client.children(path)) == count, PATIENCE, f"{count} calls wait at {path}"
+    )
+
+
+@contextmanager
+def frozen(*nodes: Node) -> Iterator[None]:
+    for node in nodes:
+        node.send(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for node in nodes:
+            node.send(signal.SIGCONT)
 
 
 @contextmanager
@@ -60,6 +93,83 @@ def counting(servers: str, path: str) -> Iterator[list[int]]:
             done.set()
         work.result()
         assert [*seen, stock.put("apple")] == list(range(1, len(seen) + 2))
+
+
+def test_or_3_blocked_callers_are_released_after_their_node_and_leader_died(
+    cluster: Cluster, client: quorate.SyncClient
+) -> None:
+    """Lock, RLock, Semaphore, BoundedSemaphore, Condition and Barrier."""
+    classes = [blocking.Lock, blocking.RLock, blocking.BoundedSemaphore, blocking.Condition]
+    classes += [blocking.Barrier, Semaphore]
+    handles = lambda client: [client.object(f"/{cls.__name__}", cls) for cls in classes]
+    lock, rlock, bounded, condition, barrier, semaphore = handles(client)
+    for each in (lock, rlock, rlock):
+        each.acquire("first")
+    bounded.acquire()
+    condition.acquire("second")
+    condition.sleep("second")
+    permit = semaphore.acquire(600_000)
+    arguments = [("acquire", "second"), ("acquire", "second"), ("acquire",), ("wait", "second")]
+    arguments += [("wait", barrier.arrive(2)), ("acquire", 600_000)]
+    leader = cluster.leader()
+    with (
+        ThreadPoolExecutor(6) as pool,
+        quorate.connect_sync(leader.server, session_timeout_ms=60_000) as waiter,
+    ):
+        pairs = zip(handles(waiter), arguments, strict=True)
+        waits = [pool.submit(getattr(each, name), *args) for each, (name, *args) in pairs]
+        for cls in classes:
+            wait_parked(client, f"/{cls.__name__}", 1)
+        leader.kill()
+        rlock.release("first")
+        lock.release("first")  # while its waiter is away
+        cluster.start(60)
+        waits[0].result(30)
+        assert not any(each.done() for each in waits[1:])
+        rlock.release("first")
+        bounded.release()
+        condition.acquire("first")
+        condition.notify("first")
+        condition.release("first")
+        barrier.arrive(2)
+        semaphore.release(permit)
+        for each in waits:
+            each.result(30)
+    for each in (lock, rlock, condition):
+        each.release("second")
+    bounded.release()
+    with pytest.raises(blocking.NotAcquired):
+        bounded.release()
+
+
+def test_or_8_any_replica_answers_local_queries_without_the_log(cluster: Cluster) -> None:
+    """Even while the other two are frozen."""
+    for node in cluster.nodes.values():
+        with quorate.connect_sync(node.server, session_timeout_ms=30_000) as client:
+            total = client.object("/local", Stock).put("apple")
+            with frozen(*(other for other in cluster.nodes.values() if other is not node)):
+                assert client.object("/local", Stock, reads="local").total() == total
+
+
+def test_or_10_or_2_crash_comeback_isolation_and_timeout(cluster: Cluster) -> None:
+    """A majority goes on, retries through other nodes happen once, and a minority times out."""
+    with counting(cluster.servers, "/faults") as seen:
+        for node in cluster.nodes.values():
+            node.kill()
+            goal = len(seen) + 5
+            wait_until(lambda goal=goal: len(seen) > goal, PATIENCE, "calls go on")
+            cluster.start(60)
+    alone, others = cluster.leader(), cluster.followers()
+    elsewhere = [node.server for node in others]
+    with quorate.connect_sync(alone.server, session_timeout_ms=30_000) as client:
+        impatient = client.object("/faults", Stock, timeout_ms=300)
+        with frozen(*others):
+            for call in (impatient.total, lambda: impatient.put("pear", 0)):
+                with pytest.raises(quorate.TimedOut):
+                    call()
+        with frozen(alone), quorate.connect_sync(elsewhere, request_timeout_ms=60_000) as majority:
+            total = majority.object("/faults", Stock).put("apple")
+        assert client.object("/faults", Stock).total() == total == len(seen) + 2
 
 
 def test_rf_8_text_commands_and_transactions_through_a_follower(cluster: Cluster) -> None:
