@@ -5,7 +5,13 @@ from __future__ import annotations
 from quorate.consensus.engine import DiskSpace, HardStatePersisted, Received
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.raft import engine
-from quorate.consensus.raft.messages import Append, AppendReply, VoteReply, VoteRequest
+from quorate.consensus.raft.messages import (
+    Append,
+    AppendRejected,
+    AppendReply,
+    VoteReply,
+    VoteRequest,
+)
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.lab.mutants.mutant import Patches
 from quorate.storage import space
@@ -112,6 +118,20 @@ def test_a_full_follower_is_not_sent_the_same_entries_all_the_time() -> None:
     cluster.drop_if = count
     cluster.run(10_000)
     assert sent < 500, "twenty entries, ten seconds"
+
+
+def test_a_full_follower_rarely_rejects_a_conflict_that_it_cannot_replace() -> None:
+    """Each rejection makes the leader probe and send its window again, without any pause."""
+    cluster = RaftCluster(3)
+    old = [Entry(index, 1, EntryKind.BATCH, b"old") for index in (1, 2)]
+    cluster.step(3, Received(1, Append(1, 0, 0, 0, old)))
+    cluster.step(3, DiskSpace(is_full=True))
+    cluster.network.clear()
+    for _ in range(10):
+        cluster.step(3, Received(2, Append(3, 2, 2, 0, [Entry(3, 3, EntryKind.BATCH, b"new")])))
+        cluster.step(3, Received(2, Append(3, 1, 1, 0, [Entry(2, 2, EntryKind.BATCH, b"new")])))
+    rejections = [each for each in cluster.network if isinstance(each.message, AppendRejected)]
+    assert len(rejections) == 2, "one to find where the logs agree, and one for the next while"
 
 
 # ---- votes that are written ahead of entries -----------------------------------------------------

@@ -66,7 +66,9 @@ def on_append(state: RaftState, sender: int, message: Append) -> None:
         # Compacted here, so committed, so equal in every leader's log: no conflict to look for.
         entries = entries[log.base_index - previous :]
     elif log.epoch_at(previous) != message.prev_term:
-        if previous <= log.last_index or space.may_ask_for_more(state):
+        # Once the leader knows where the logs agree, a rejection only makes it send again.
+        is_searching = previous <= log.last_index and not state.following.verified_index
+        if is_searching or space.may_ask_for_more(state):
             _reject(state, sender, previous)
         return
     if state.disk.is_full:
