@@ -161,7 +161,7 @@ class MemberRows:
 def removed_in_log(recovered: Recovered, era: int, applied: Callable[[int], int]) -> set[int]:
     """The members that the entries after the snapshot remove; their ids may not be closed yet.
 
-    Without those that a recovery left behind: they had no row of this era, and their ids are free.
+    The ids that a recovery left behind are free. Its entry precedes every row of its era.
 
     Args:
         recovered: what the disk held at the start.
@@ -176,7 +176,8 @@ def removed_in_log(recovered: Recovered, era: int, applied: Callable[[int], int]
             configuration = Configuration.decode(entry.payload)
             if gone := members - set(configuration.members):
                 row_of = known_incarnations(applied, entries[:position])
-                removed.update(node for node in sorted(gone) if not is_free(row_of(node), era))
+                if not era or not all(is_free(row_of(node), era) for node in sorted(members)):
+                    removed |= gone
             members = settled_members(configuration)
     return removed
 

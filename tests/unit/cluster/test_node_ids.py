@@ -104,6 +104,14 @@ def test_a_restarted_node_finds_removals_in_its_log(is_in_snapshot, row, left) -
     assert rows.missing(lambda _: row) == ({3: closing_incarnation(ERA)} if left else {})
 
 
+@pytest.mark.parametrize(("era", "rows"), [(0, {}), (ERA, {1: OWN})])
+def test_a_founder_that_is_removed_before_it_has_a_row_stays_removed(era, rows) -> None:
+    """A restarted leader must not give its id to a new directory."""
+    removal = Entry(3, 1, EntryKind.CONFIGURATION, Configuration.of((1, 2)).encode())
+    stored = Recovered(snapshot=SnapshotMeta(2, 1, THREE.encode()), entries=[removal])
+    assert removed_in_log(stored, era, lambda node: rows.get(node, 0)) == {3}
+
+
 def test_members_that_were_only_planned_may_ask_again() -> None:
     """A change that is given up closes no id; who had a place before it and leaves is closed."""
     rows = MemberRows(0, 2, THREE)
