@@ -61,6 +61,12 @@ def test_a_zookeeper_client_only_waits_for_a_lock():
     assert (counts["parked_writes"], counts["plain_answers"]) == (1, 9)
 
 
+def test_a_lock_on_a_spread_folder_is_refused():
+    """The refusal is the step's answer, and does not fail the run."""
+    _, text = story("1 1s spread d2; 1 1s lock d2 k1")
+    assert "/d2 is spread over the groups" in text
+
+
 def test_an_action_hits_its_own_group_or_all():
     """Without a group it hits that node of each."""
     _, text = story("at 1s group 2 crash 1; at 1.1s restart 1; at 2s kill 1")

@@ -1,5 +1,6 @@
 """The playground does what its commands say, repeats a run exactly, and judges the student."""
 
+import gc
 import json
 import random
 import subprocess
@@ -337,3 +338,14 @@ Playground(story="calm")
     )
     assert "leads epoch" in done.stdout
     assert "UsageError: the story calm needs the module msgspec" in done.stderr
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("step", [3, 13])
+def test_a_dropped_playground_ends_the_tasks_of_its_clients(step):
+    """In the middle of a commit, and after a violation whose traceback refers to the playground."""
+    playground, closed = Playground(story="two-phase-commit", step=step), []
+    playground.run.world.closers.append(lambda: closed.append(True))
+    del playground
+    gc.collect()
+    assert closed

@@ -20,7 +20,6 @@ Invariants:
 from __future__ import annotations
 
 import json
-import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
@@ -93,6 +92,10 @@ class Playground:
             self._start(engine, nodes, seed, without)
         self.run.update()
 
+    def __del__(self) -> None:
+        if hasattr(self, "run"):  # the constructor may have refused its arguments
+            self.run.world.close()
+
     def _start(self, engine: str, nodes: int, seed: int, without: str | None) -> None:
         if engine not in TITLES:
             raise UsageError(f"there is no engine {engine!r}; there are {', '.join(TITLES)}")
@@ -110,6 +113,7 @@ class Playground:
         self._open(story.run(story.scenario))
         moments, violation = tell_steps(self.run, islice(story.script(self.run), step))
         if left := step - len(moments):
+            self.run.world.close()
             self._open(story.run(story.scenario))
             with story.mutant.applied():
                 script = islice(story.mutant_script(self.run), left)
@@ -125,7 +129,6 @@ class Playground:
 
     def _open(self, run: ScriptedRun) -> None:
         self.run, self._moves = run, Moves(run)
-        weakref.finalize(self, run.world.close)  # ends the tasks of its clients
         self.engine = run.simulation.scenario.engine
 
     # ---- commands ------------------------------------------------------------------------------

@@ -367,7 +367,14 @@ class Program:
 
         self.space.checker.stats_count_the_children(parent, *seen[await self._transact(census)])
 
-    async def _lock(self, lock: str, path: str) -> None:
+    async def _lock(self, lock: str, path: str) -> str | None:
+        work = self._write_locked(lock, path)
+        # A folder may be spread, and then cannot serve as a lock.
+        return await (_refusal(work) if lock in self.space.folders else work)
+
+    async def _write_locked(self, lock: str, path: str) -> None:
+        """Read and write a cell while holding a lock."""
+
         async def write(txn: Transaction, call: Call) -> None:
             self.space.checker.on_guarded(call, lock, hold.fence)
             await self._write_cell(txn, call, path)
@@ -419,10 +426,10 @@ async def _children(
         raise AssertionError(f"{parent} is missing") from None
 
 
-async def _refusal(move: Awaitable[None]) -> str | None:
-    """Wait for a move; return the reason if the shard map does not allow it."""
+async def _refusal(call: Awaitable[None]) -> str | None:
+    """Wait for a call that the shard map may not allow; return the reason if it is refused."""
     try:
-        await move
+        await call
     except UsageError as error:
         return str(error)
     return None
