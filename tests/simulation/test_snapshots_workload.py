@@ -143,7 +143,7 @@ def test_the_stat_of_a_spread_path_leaves_out_what_a_move_has_staged():
 @pytest.mark.parametrize("workload", ["snapshots", "audits"])
 def test_a_random_run_passes(workload):
     """Snapshots are read, and every property holds."""
-    figures = run_seed(3, ScenarioOptions(workload=workload, duration_us=3_000_000)).figures
+    figures = run_seed(1, ScenarioOptions(workload=workload, duration_us=3_000_000)).figures
     assert figures["snapshots_read"] > 2
     assert not figures["undecided"]
 

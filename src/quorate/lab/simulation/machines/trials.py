@@ -115,7 +115,7 @@ def ask(fleet: Fleet, *wishes: Wish, pause_ms: int = 0) -> None:
     process = fleet.connect(f"operator {wishes}", is_machine=True)
 
     async def request(wish: Wish) -> None:  # as the CLI does; `Client` has no such method
-        await process.engine.call(requests.Errand("groups", partial(submit, wish=wish)))
+        await process.engine.call(requests.ProcedureRequest("groups", partial(submit, wish=wish)))
 
     async def program() -> None:
         await _shards(process)
