@@ -5,18 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.workloads.groups.moves import MovePlan, MovesWorkload
 from quorate.lab.simulation.workloads.groups.snapshot_plan import SnapshotPlan
 from quorate.lab.simulation.workloads.groups.snapshots import SnapshotsWorkload
-from quorate.lab.simulation.world import Rng
 
 _MOVE_US: Final = 200 * MS
-
-
-def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
-    """Draw the steps of all clients, by time."""
-    return _Plan(rng, scenario).draw() if scenario.clients else []
 
 
 class _Plan(SnapshotPlan, MovePlan):
@@ -30,4 +23,4 @@ class _Plan(SnapshotPlan, MovePlan):
 class AuditsWorkload(SnapshotsWorkload, MovesWorkload):
     """Programs that read all groups at one instant, while shards move and others write."""
 
-    plan = staticmethod(draw_steps)
+    plan = staticmethod(_Plan.draw_steps)

@@ -6,21 +6,15 @@ from typing import Any, Final
 
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.host import Host
-from quorate.lab.simulation.scenario import Scenario, Step
+from quorate.lab.simulation.scenario import Step
 from quorate.lab.simulation.workloads.groups.plan import _Plan
 from quorate.lab.simulation.workloads.groups.steps import FOLDERS, NODE_FAULTS
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.lab.simulation.workloads.workload import Stage
-from quorate.lab.simulation.world import Rng
 
 EVERY_US: Final = 500 * MS
 SLICE_BYTES: Final = 200
 """One or two znodes, so that a small shard takes many slices."""
-
-
-def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
-    """Draw the steps of all clients, by time."""
-    return MovePlan(rng, scenario).draw() if scenario.clients else []
 
 
 class MovePlan(_Plan):
@@ -70,7 +64,7 @@ class MovePlan(_Plan):
 class MovesWorkload(GroupsWorkload):
     """Programs that move subtrees and ranges, while others use them."""
 
-    plan = staticmethod(draw_steps)
+    plan = staticmethod(MovePlan.draw_steps)
 
     def enter(self, stage: Stage) -> None:
         super().enter(stage)

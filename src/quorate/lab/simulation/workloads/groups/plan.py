@@ -37,11 +37,6 @@ _MIXES: Final = (
 )
 
 
-def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
-    """Draw the steps of all clients, by time."""
-    return _LostOutcomePlan(rng, scenario).draw() if scenario.clients else []
-
-
 class _Plan(StepPlan):
     def __init__(self, rng: Rng, scenario: Scenario) -> None:
         super().__init__(rng, scenario)
@@ -55,6 +50,11 @@ class _Plan(StepPlan):
         self._faults = FAULTS if scenario.actions else CLIENT_FAULTS
         self._impatient_share = rng.pick((0.0, 0.0, 0.5))
         self._fault_share = rng.pick((0.0, 0.02, 0.06))
+
+    @classmethod
+    def draw_steps(cls, rng: Rng, scenario: Scenario) -> list[Step]:
+        """Draw the steps of all clients, by time."""
+        return cls(rng, scenario).draw() if scenario.clients else []
 
     def draw(self) -> list[Step]:
         rng, duration_us = self._rng, self._scenario.duration_us
@@ -228,7 +228,7 @@ class _Plan(StepPlan):
             at_us += 20 * MS
 
 
-class _LostOutcomePlan(_Plan):
+class LostOutcomePlan(_Plan):
     """In some runs, withholds the answer to a transfer's decide until the session has expired."""
 
     def draw(self) -> list[Step]:

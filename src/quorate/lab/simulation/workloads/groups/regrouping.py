@@ -20,7 +20,7 @@ from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.sockets import Route
-from quorate.lab.simulation.scenario import Scenario, Step
+from quorate.lab.simulation.scenario import Step
 from quorate.lab.simulation.workloads.groups.moves import MovePlan, MovesWorkload
 from quorate.lab.simulation.workloads.groups.namespace import SECRET, Namespace
 from quorate.lab.simulation.workloads.groups.processes import ClientMachine
@@ -35,18 +35,12 @@ from quorate.lab.simulation.workloads.groups.steps import (
 )
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
-from quorate.lab.simulation.world import Rng
 from quorate.protocol.groups import SUPERVISOR_SCHEME
 
 COMMANDS: Final = {"add": "groups_added", "remove": "groups_removed"}
 """With the counter of each."""
 
 _REFUSED: Final = "refused: "
-
-
-def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
-    """Draw the steps of all clients, by time."""
-    return RegroupingPlan(rng, scenario).draw() if scenario.clients else []
 
 
 class RegroupingPlan(MovePlan, SnapshotPlan):
@@ -156,7 +150,7 @@ class Operator(ClientMachine):
 class RegroupingWorkload(MovesWorkload, SnapshotsWorkload):
     """Programs that go on while operators change the groups."""
 
-    plan = staticmethod(draw_steps)
+    plan = staticmethod(RegroupingPlan.draw_steps)
 
     def enter(self, stage: Stage) -> None:
         super().enter(stage)

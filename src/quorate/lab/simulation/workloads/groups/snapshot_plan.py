@@ -12,11 +12,6 @@ from quorate.lab.simulation.world import Rng
 EVERY_US: Final = 300 * MS
 
 
-def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
-    """Draw the steps of all clients, by time."""
-    return SnapshotPlan(rng, scenario).draw() if scenario.clients else []
-
-
 class SnapshotPlan(_Plan):
     """Adds snapshots to the bursts, and plots around a cut."""
 

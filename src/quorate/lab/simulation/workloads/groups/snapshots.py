@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.workloads.groups.snapshot_plan import draw_steps
+from quorate.lab.simulation.workloads.groups.snapshot_plan import SnapshotPlan
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.protocol.cuts import WAIT_MS_MAX
@@ -14,7 +14,7 @@ from quorate.protocol.cuts import WAIT_MS_MAX
 class SnapshotsWorkload(GroupsWorkload):
     """Programs that read all groups at one instant, while others write."""
 
-    plan = staticmethod(draw_steps)
+    plan = staticmethod(SnapshotPlan.draw_steps)
 
     def enter(self, stage: Stage) -> None:
         super().enter(stage)

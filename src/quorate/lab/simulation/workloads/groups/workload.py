@@ -20,7 +20,7 @@ from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.links import LinkQuality
 from quorate.lab.simulation.scenario import Step
 from quorate.lab.simulation.workloads.groups.namespace import SECRET, Namespace, address_of
-from quorate.lab.simulation.workloads.groups.plan import draw_steps
+from quorate.lab.simulation.workloads.groups.plan import LostOutcomePlan
 from quorate.lab.simulation.workloads.groups.processes import (
     SAMPLE_US,
     ClientMachine,
@@ -47,7 +47,7 @@ class GroupsWorkload(ServerWorkload):
 
     has_groups = True
     usual_duration_us = 3 * SECOND
-    plan = staticmethod(draw_steps)
+    plan = staticmethod(LostOutcomePlan.draw_steps)
     parse_step = staticmethod(parse_step)
 
     def enter(self, stage: Stage) -> None:
