@@ -7,6 +7,7 @@ caller: connect, send bytes, crash a node, let time pass.
 from __future__ import annotations
 
 from collections.abc import Callable
+from types import SimpleNamespace
 
 from quorate.client.core import requests
 from quorate.client.core.effects import SessionSettings
@@ -118,6 +119,7 @@ class SimulatedClient(ClientProcess):
         route = Route("127.0.0.1", ensemble.world.rng(name), sees_power_loss=True)
         session = SessionSettings(endpoints, **{"timeout_ms": 10_000, **settings})
         super().__init__(name, session, ensemble.sockets, route)
+        self.enter = self.engine.detach
 
     def act(self, method, *arguments) -> None:
         """Call a method of the core, with the time as its last argument, and carry out effects."""
@@ -127,11 +129,14 @@ class SimulatedClient(ClientProcess):
     def send(self, request):
         """Send a request and return it."""
 
-        def finish(value, error):
+        def finish(value=None, error=None):
             assert request not in self.outcomes, "a request is finished once"
             self.outcomes[request] = value, error
 
-        self.call(request, finish)
+        request.future = SimpleNamespace(
+            done=lambda: False, set_result=finish, set_exception=lambda error: finish(error=error)
+        )
+        self.engine.submit(request)
         self.engine.turn()
         return request
 

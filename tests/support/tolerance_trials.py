@@ -149,7 +149,7 @@ class _Trial:
                 draw=host.rng.draw,
                 now_ms=host.clock.now_ms(),
             ),
-            machine=self.checkers.application.observe(host.node_id, _Counter()),
+            state_machine=self.checkers.application.observe(host.node_id, _Counter()),
             settings=ReplicaSettings(report_ms=REPORT_MS, election_timeout_ms=ELECTION_TIMEOUT_MS),
         )
         if recovered.snapshot is not None:

@@ -101,7 +101,7 @@ def test_what_is_wrong_is_named_by_file_and_line(text, line, message):
 def test_a_step_that_the_workload_does_not_know_is_refused():
     """What clients can do is checked before anything runs."""
     scenario = parse_scenario(HEAD + "client 1 at 1s sing a song\n", "bad.scenario")
-    with pytest.raises(BadInput, match="write KEY VALUE"):
+    with pytest.raises(BadInput, match="known: write, cas, read"):
         Run(scenario)
 
 

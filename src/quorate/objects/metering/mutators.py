@@ -199,7 +199,7 @@ def _in_place(name: str) -> Rule:
     def rule(meter: Meter, method: Any, other: Any, /) -> Any:
         it, base = receiver(meter, method)
         if base is set and not isinstance(other, (set, frozenset)):
-            return method(other)  # returns NotImplemented
+            return method(other)  # declines, so Python asks the other operand
         if base is bytearray and not isinstance(other, (bytes, bytearray)):
             return meter.mark_opaque(method)(other)
         METHODS[base][name](meter, getattr(base, name).__get__(it), other)

@@ -17,7 +17,6 @@ from quorate.client.client import Client
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Participant
-from quorate.client.core.requests import Request
 from quorate.client.core.routing.router import Router
 from quorate.client.core.session import SessionCore
 from quorate.client.dialling import CLOSED_BY_NODE
@@ -104,25 +103,6 @@ class ClientProcess:
             self.engine.turn()
 
         self.loop.call_later(delay_us / 1e6, run)
-
-    def enter(self, participant: Participant) -> None:
-        """Start a participant; its observers are called after each change."""
-        self.engine.detach(participant)
-
-    def submit(self, request: Request[Any], then: Callable[[Exception | None], None]) -> None:
-        """Send a request; ``then`` gets its error or None."""
-        self.call(request, lambda _value, error: then(error))
-
-    def call(self, request: Request[Any], then: Callable[[Any, Exception | None], None]) -> None:
-        """Send a request; ``then`` gets its value and its error."""
-
-        def finish(future: Any) -> None:
-            then(None if future.exception() else future.result(), future.exception())
-            self.engine.turn()
-
-        request.future = self.loop.create_future()
-        request.future.add_done_callback(finish)
-        self.engine.submit(request)
 
     # ---- faults --------------------------------------------------------------------------------
 
