@@ -1,10 +1,10 @@
-"""Finds the worker that holds a call's partition, sends the call, and sends it again.
+"""Sends each actor call to the worker that holds its partition, and retries it.
 
 Invariants:
-    * a call is sent again only after a reply, after its connection has closed, or to a later hold.
-      A worker drops the calls of a closed connection, so no old sending runs after a newer one
-    * a sending that follows one without a reply says that it is a repeat
-    * a joined command is never repeated alone; its transaction is
+    * a call is resent only after a reply, after its connection has closed, or to a later lock
+        holder. Workers drop a closed connection's calls, so no attempt runs after a newer one
+    * an attempt that follows an unanswered one is marked as a repeat
+    * a *joined* command (one that another command awaits) is retried only with its transaction
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from quorate.protocol.recipe_layout import EXCLUSIVE
 
 CALLS_MAX: Final = 100_000
 LOSSES_MAX: Final = 3
-"""So many workers may end during a query, or during the joined calls of one job."""
+"""A query, or a job's joined calls, fail once this many workers have died while running them."""
 PAUSE_MS_MAX: Final = 50
 SLOW_MS: Final = 500
 _ACTORS_MAX: Final = 4_096
@@ -36,13 +36,13 @@ Then: TypeAlias = Callable[[Reply | Exception], None]
 
 
 class Call:
-    """One call, through all its sendings.
+    """The state of one call of an actor, across all attempts to send it.
 
     Attributes:
-        link: carries the present sending.
-        written_to: the link that has written that sending, or the last one of a call that is over.
-        lost: by the fence of each hold that has taken it and not replied, the id of the link.
-        obstacle: why it has no answer yet.
+        link: the connection of the current attempt.
+        written_to: the connection to which the latest attempt was written, if it was.
+        lost: the link id of each unanswered attempt, by the fence of the worker's lock.
+        obstacle: why the call has no answer yet, for the timeout's message.
     """
 
     stop_timer: Stop | None = None
@@ -61,12 +61,12 @@ class Call:
 
     @property
     def joins(self) -> bool:
-        """Whether it is a command within another."""
+        """Whether this is a command that joins the transaction of the command that calls it."""
         return self.ask.joint is not None and not self.ask.is_query
 
 
 class Route:
-    """The first contender for a partition's lock, and the calls that depend on it."""
+    """The address and fence of the worker that holds a partition, and the calls for it."""
 
     def __init__(self) -> None:
         self.address, self.fence = "", 0
@@ -74,11 +74,11 @@ class Route:
 
 
 class Caller:
-    """Makes the calls of one client.
+    """Routes one client's actor calls to workers, with retries and timeouts.
 
     Attributes:
         own_workers: by address, how to connect to each worker that uses the same client.
-        failure: why it is closed, once it is.
+        failure: the error that new calls raise once the client is closed.
     """
 
     def __init__(self, host: Host) -> None:
@@ -86,7 +86,7 @@ class Caller:
         self.own_workers: dict[str, Callable[[], Channel]] = {}
         self.failure: Exception | None = None
         self._calls: dict[Call, None] = {}
-        self._unplaced: dict[str, dict[Call, None]] = {}  # by a class that is not known yet
+        self._unplaced: dict[str, dict[Call, None]] = {}  # calls whose class is being looked up
         self._routes: dict[tuple[str, int], Route] = {}
         self._links: dict[str, Link[Call]] = {}
         self._actors: dict[tuple[str, str, int | None], Actor] = {}  # saves hashing their keys
@@ -104,7 +104,7 @@ class Caller:
         joint: Joint | None = None,
         name: str = "",
     ) -> Call:
-        """Begin a call. ``then`` gets an error, or a reply: DONE, or for a joined call CONFLICT.
+        """Start an actor call; ``then`` gets an error, or a reply (DONE; CONFLICT only if joined).
 
         Raises:
             Overloaded: too many calls are under way.
@@ -156,7 +156,7 @@ class Caller:
         return True
 
     def fail(self, call: Call, error: Exception) -> None:
-        """End a call with this error, which says that nothing has happened, if that is so."""
+        """Fail a call with ``error``, or with ``OutcomeUnknown`` if it may have taken effect."""
         if self.cancel(call):
             call.then(OutcomeUnknown(f"{call}: {error}") if _may_be_saved(call) else copy(error))
 
@@ -169,7 +169,7 @@ class Caller:
             link.close("the client is closed")
 
     def flush(self) -> None:
-        """Write what the links have not written yet."""
+        """Write the buffered frames of all connections to workers."""
         for link in self._links.values():
             link.flush()
 
@@ -239,7 +239,7 @@ class Caller:
             link.carry(call)
 
     def _detach(self, call: Call) -> None:
-        """Give up the present sending, which has no reply."""
+        """Abandon a call's current attempt; if it was written, mark the next as a repeat."""
         link, call.link = call.link, None
         if link is not None:
             del link.calls[call.ask.xid]
@@ -256,7 +256,7 @@ class Caller:
             call.then(outcome)
 
     def on_reply(self, call: Call, reply: Reply) -> None:
-        """Handle the reply to a call's present sending."""
+        """Complete a call with a worker's reply, or schedule a retry if its status asks for one."""
         call.link, status = None, reply.status
         if status is Status.DONE or (status is Status.CONFLICT and call.joins):
             self._finish(call, reply)
@@ -277,7 +277,7 @@ class Caller:
             self._pause(call, f"its worker {link.address} cannot be reached: {reason}")
 
     def _time_slow_calls(self) -> None:
-        """Most calls are over before they would need a timer."""
+        """Start timeout timers for the pending calls; deferred, as most calls end before this."""
         self._is_looking, now_ms = False, self.host.now_ms()
         for call in self._calls:
             if call.stop_timer is None:

@@ -1,4 +1,4 @@
-"""Runs the core's generators. One yields a *wait*: a function that is given the way to resume it.
+"""Runs generators as *fibers*. Each yields a *wait*: a function that takes a resume callback.
 
 A stopped fiber is never resumed, so none may rely on ``finally``.
 """
@@ -15,7 +15,7 @@ Steps: TypeAlias = Generator[Wait, Any, T]
 
 
 class Fibers:
-    """Generators that stop together. ``on_error`` gets what one of them raises."""
+    """Runs generators as coroutines that stop together; ``on_error`` gets their exceptions."""
 
     def __init__(self, on_error: Callable[[Exception], None]) -> None:
         self.is_stopped = False
@@ -39,7 +39,7 @@ class Fibers:
 
 
 class _Resume:
-    """Ends one wait. Only the first call counts, so several events may share it."""
+    """The callback that resumes a waiting generator. Calls after the first are ignored."""
 
     __slots__ = ("_fibers", "_steps", "is_late", "value", "was_called")
 

@@ -1,4 +1,4 @@
-"""What callers and workers need of their process. ``client/actor_host.py`` provides it."""
+"""The I/O interfaces of actors' callers and workers; ``client/actor_host.py`` implements them."""
 
 from __future__ import annotations
 
@@ -18,29 +18,29 @@ class Pipe(Protocol):
     """An open connection between a caller and a worker."""
 
     def write(self, data: bytes) -> None:
-        """Send, or buffer."""
+        """Send bytes without blocking, buffering them if necessary."""
 
     def abort(self) -> None:
-        """Close."""
+        """Close the connection at once."""
 
 
 class End(Protocol):
-    """Is told what happens on such a connection."""
+    """Receives the events of a caller-worker connection, like an ``asyncio.Protocol``."""
 
     is_congested: bool
 
     def on_opened(self, pipe: Pipe) -> None:
-        """It is open."""
+        """Called when the connection is established; ``pipe`` writes to it."""
 
     def on_data(self, data: bytes) -> None:
-        """Bytes have arrived."""
+        """Called with the bytes that have arrived on the connection."""
 
     def close(self, reason: str) -> None:
-        """It has ended, or could not be opened."""
+        """Called when the connection has ended or could not be opened."""
 
 
 class Host(Protocol):
-    """A process with a client, whose chroot is ``root``."""
+    """The clocks, timers, sockets and client that actors' pure code uses; ``root``: the chroot."""
 
     root: str
 
@@ -53,31 +53,31 @@ class Host(Protocol):
         ...
 
     def unique(self, size: int, /) -> bytes:
-        """Bytes that nobody can guess."""
+        """Return ``size`` unpredictable random bytes, for ids and nonces."""
         ...
 
     def later(self, delay_ms: int, call: Callable[[], object]) -> Stop:
-        """Call this after a delay; with 0, after the current event."""
+        """Schedule ``call`` after a delay, never synchronously; return a function to cancel it."""
         ...
 
     def submit(self, request: Request[Any], then: Callable[[Any], None]) -> None:
         """Send a request; ``then`` gets its value or its error."""
 
     def enter(self, participant: Participant) -> None:
-        """Start a participant."""
+        """Start a recipe, such as an attempt to get a lock, in the client's session."""
 
     def leave(self, participant: Participant) -> None:
-        """Release a participant."""
+        """End a recipe: release its lock, or stop waiting for it."""
 
     def watch(self, inbox: WatchInbox, path: str, wake: Callable[[], None]) -> Request[None]:
-        """Register an inbox, and call ``wake`` when it changes; return the request to send."""
+        """Register a watch that calls ``wake`` on events; return the request to send for it."""
         ...
 
     def unwatch(self, inbox: WatchInbox) -> None:
-        """Unregister an inbox."""
+        """Remove the watch that delivers to this inbox."""
 
     def dial(self, address: str, end: End) -> Stop:
-        """Start to connect to a worker."""
+        """Start connecting to a worker, with events going to ``end``; return a cancel function."""
         ...
 
     def report(self, text: str, error: BaseException | None = None) -> None:

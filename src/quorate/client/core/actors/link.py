@@ -40,10 +40,10 @@ class Sender(Protocol[C]):
 
 
 class Link(wire.Channel, Generic[C]):
-    """Proves itself, carries calls, and counts the replies.
+    """A caller's connection to one worker: authenticates, sends calls, acknowledges replies.
 
     Attributes:
-        calls: those that wait for a reply, or for the handshake, by xid.
+        calls: the calls that wait for a reply or for the handshake, by xid.
     """
 
     def __init__(self, caller: Sender[C], store: Store, address: str) -> None:
@@ -126,7 +126,7 @@ class Link(wire.Channel, Generic[C]):
             self.put(wire.Heard(self._heard, is_probe=False))
 
     def _listen(self) -> None:
-        """A connection can die without a word, while its worker keeps its partitions."""
+        """Probe a connection with pending calls; close it if the worker stays silent too long."""
         self._silences += 1
         self._is_listening = bool(self.calls)
         if self.calls and self._silences > 2:

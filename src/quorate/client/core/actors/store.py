@@ -1,4 +1,4 @@
-"""The core's requests to the service, and the creation of a class's znodes.
+"""The znode operations that actors' callers and workers need, with retries.
 
 Every znode gets the ACL of ``/actors``, so it does not matter who creates it.
 """
@@ -34,12 +34,12 @@ _PASSING: Final = (*TRANSIENT, Conflict)
 
 
 class Store:
-    """Shared by the callers and workers of one client.
+    """Reads and creates the znodes below ``/actors``, for one client's callers and workers.
 
     Attributes:
-        acl: of new znodes, once ``prepare`` has returned.
-        partitions: by class, their number.
-        prepared: the same, for the classes whose inboxes it can write.
+        acl: the ACL for new znodes; valid once ``prepare`` has returned.
+        partitions: the number of partitions of each actor class.
+        prepared: like ``partitions``, for the classes for which ``prepare`` has completed.
     """
 
     def __init__(self, host: Host) -> None:
@@ -51,13 +51,13 @@ class Store:
         self.prepared: dict[str, int] = {}
 
     def at(self, path: str) -> tuple[bytes, str]:
-        """The first two arguments of a request."""
+        """Return ``(wire path with the chroot, path)``, as the request builders take them."""
         return (self.host.root + path).encode(), path
 
     def creation(
         self, path: str, data: bytes = b"", *, sequential: bool = False
     ) -> Request[tuple[str, Any]]:
-        """The request, or the part of a transaction, that creates a znode."""
+        """Build a request that creates a znode with the ACL of ``/actors``; usable in a multi."""
         wire_path = (self.host.root + path).encode()
         if self._wire_acl[0] is not self.acl:
             self._wire_acl = self.acl, requests.encode_acl(self.acl)
@@ -65,15 +65,15 @@ class Store:
         return requests.create(part, wire_path, path)
 
     def deletion(self, path: str, version: int | None = None) -> Request[None]:
-        """The same for deleting."""
+        """Build a request that deletes a znode; usable in a multi."""
         return requests.delete(*self.at(path), version)
 
     def sleep(self, delay_ms: int) -> Wait:
-        """Wait for a time."""
+        """Return a wait that, when a fiber yields it, resumes the fiber after ``delay_ms``."""
         return partial(self.host.later, delay_ms)
 
     def send(self, request: Request[Any]) -> Wait:
-        """Wait for a request's value or error."""
+        """Return a wait that sends a request, and resumes the fiber with its value or error."""
         return partial(self.host.submit, request)
 
     def _send_all(self, batch: Sequence[Request[Any]], resume: Callable[[Any], None]) -> None:
@@ -88,7 +88,7 @@ class Store:
             self.host.submit(request, partial(note, position))
 
     def insist(self, make: Callable[[], Sequence[Request[Any]]]) -> Steps[list[Any]]:
-        """Send requests that may be repeated, until no error among their answers can pass."""
+        """Send the idempotent batch that ``make`` builds, again while any error is transient."""
         while batch := make():
             answers: list[Any] = yield partial(self._send_all, batch)
             if not any(isinstance(each, _PASSING) for each in answers):
@@ -97,17 +97,17 @@ class Store:
         return []
 
     def read(self, read: Callable[[bytes, str], Request[T]], *paths: str) -> Steps[list[T | None]]:
-        """Read in one round trip; None stands for a missing znode."""
+        """Apply the request builder ``read`` to all paths at once; None for a missing znode."""
         answers = yield from self.insist(lambda: [read(*self.at(path)) for path in paths])
         return [None if isinstance(each, NoNode) else value_of(each) for each in answers]
 
     def read_latest(self, path: str) -> Steps[bytes | None]:
-        """The data of ``latest``."""
+        """Read a znode's data linearizably; None if the znode does not exist."""
         znode = yield from self.latest(path)
         return None if znode is None else znode.data
 
     def latest(self, path: str) -> Steps[Znode | None]:
-        """A znode after every write that anybody can know of."""
+        """Read a znode linearizably, with a ``sync`` first; None if it does not exist."""
         at = self.at(path)
         synced, found = yield from self.insist(lambda: [requests.sync(*at), requests.get(*at)])
         value_of(synced)
@@ -115,7 +115,7 @@ class Store:
         return znode
 
     def queue(self, path: str, label: str) -> Steps[list[Contender]]:
-        """The live participants of a recipe, oldest first."""
+        """List the contenders of the lock or other recipe at ``path``, oldest first."""
         (names,) = yield from self.read(requests.children, path)
         paths = [f"{path}/{place.name}" for place in recipe_layout.queue(names or (), label)]
         znodes = yield from self.read(requests.get, *paths)
@@ -131,7 +131,7 @@ class Store:
     # ---- a class -------------------------------------------------------------------------------
 
     def count(self, kind: str) -> Steps[int]:
-        """The number of a class's partitions; 0 if it has no znodes yet."""
+        """Return the number of partitions of an actor class; 0 if it has no znodes yet."""
         if kind not in self.partitions:
             (znode,) = yield from self.read(requests.get, f"{ROOT}/{kind}")
             if znode is None or not znode.data:  # a spread, or a lock below, has created it
@@ -169,7 +169,7 @@ class Store:
             value_of(answer)
 
     def repair(self, kind: str, partition: int) -> Steps[None]:
-        """Create again what somebody has deleted of a partition's folders, or above them."""
+        """Recreate a partition's znodes, and their ancestors, if somebody has deleted them."""
         self.prepared.pop(kind, None)
         yield from self.prepare(kind, self.partitions.pop(kind, PARTITIONS))
         yield from self.ensure(*_paths_of(kind, partition))
@@ -180,7 +180,7 @@ class Store:
         return self.host.now_ms() < self._acl_until_ms
 
     def prepare_root(self, acl: Sequence[AclEntry] | None = None) -> Steps[None]:
-        """Create ``/actors`` unless it exists, by default as it was; take over its ACL."""
+        """Create ``/actors`` if missing, with ``acl`` or the last known ACL; cache its ACL."""
         while (found := (yield from self.read(requests.get_acl, ROOT))[0]) is None:
             answers = yield from self.insist(partial(self._way_to_root, acl or self.acl))
             if not isinstance(answers[-1], NodeExists):
@@ -195,7 +195,7 @@ class Store:
 
 
 def copyable(acl: Sequence[AclEntry]) -> Sequence[AclEntry]:
-    """The ACL of ``/actors`` as it was read. Raises UsageError if the service has hidden a part."""
+    """Return ``acl`` unchanged; raise UsageError if the service has masked a digest in it."""
     if any(each.scheme == "digest" and each.id.endswith(":x") for each in acl):
         raise UsageError(
             f"workers and senders of messages copy the ACL of {ROOT}, and this client may not "
@@ -210,7 +210,7 @@ def _paths_of(kind: str, partition: int) -> list[str]:
 
 
 class Watch:
-    """The events of one path, for one fiber."""
+    """A persistent watch on one path, whose events one fiber can wait for."""
 
     def __init__(self, store: Store, path: str, *, recursive: bool = False) -> None:
         self._store, self._path = store, path
@@ -219,7 +219,7 @@ class Watch:
         self._resume: Callable[[], None] | None = None
 
     def open(self) -> Steps[None]:
-        """Return once the service has the watch."""
+        """Register the watch, and wait until the service has confirmed it."""
         watch = self._store.host.watch
         answers = yield from self._store.insist(
             lambda: [watch(self._inbox, self._path, self._wake)]

@@ -5,7 +5,7 @@
     caller: Proof         another such HMAC
     caller: Ask, Over, Behind, Heard; worker: Reply
 
-Until the other end has proved itself, a frame has at most ``STRANGER_BYTES_MAX``.
+Until the peer has authenticated, a frame has at most ``HANDSHAKE_BYTES_MAX``.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ PROTOCOL: Final = 1
 NONCE_BYTES: Final = 16
 STRANGER_BYTES_MAX: Final = 256
 RESULT_BYTES_MAX: Final = 4 << 20
-"""Of a query's result, and of all that a joined command has changed."""
+"""The size limit for a query's result, and for the changes that a joined command returns."""
 FRAME_BYTES_MAX: Final = 2 * RESULT_BYTES_MAX
 HANDSHAKE_MS: Final = 5_000
 BURST_MAX: Final = 16
-"""Frames in one write. With more, each end would be idle while the other works."""
+"""The most frames in one write. With more, each end would be idle while the other works."""
 
 
 Age: TypeAlias = tuple[int, str]
-"""The date and the id of a job. The greater is the younger."""
+"""The start date and id of a job, which order transactions; the greater is the younger."""
 
 
 class Status(IntEnum):
-    """What has become of a call."""
+    """The outcome of one attempt of an actor call, as the worker reports it."""
 
     DONE = 0
     MOVED = 1  # it has not run; this worker does not serve the partition under that fence
@@ -48,7 +48,7 @@ class Status(IntEnum):
 
 
 class Ending(IntEnum):
-    """What has become of a transaction."""
+    """The outcome of a transaction of several actors."""
 
     COMMITTED = 0
     ABORTED = 1
@@ -56,15 +56,15 @@ class Ending(IntEnum):
 
 
 class Joint(Struct, array_like=True):
-    """A transaction of several actors, as its calls carry it.
+    """The context of a transaction of several actors, sent with each call that joins it.
 
     Attributes:
-        id: differs in each run.
-        age: the date and id of the first actor's job; the same in each run.
-        hold: the path of the first actor's hold.
+        id: identifies one attempt of the transaction.
+        age: the date and id of the first actor's job; the same in each attempt.
+        hold: the znode of the partition lock under which the first actor runs.
         span_ms: how long that actor may take.
         chain: the actors that wait for this call.
-        held: those, and the others that have joined so far.
+        held: the actors in ``chain``, and the others that have joined so far.
     """
 
     id: bytes
@@ -79,12 +79,12 @@ class Change(Struct, array_like=True):
     """What a save writes for one actor. It has no paths, so it cannot write anywhere else.
 
     Attributes:
-        version: of the record that it replaces; -1 if there is none.
+        version: the znode version of the record that it replaces; -1 if there is none.
         alarms: the dates of the old and the new alarm; 0: none.
         posts: the receiver and the ``Letter`` of each message.
-        hold: of a joined actor, the name of its hold's znode.
-        joining: names one time that it has joined.
-        step: how many commands it has run since.
+        hold: for a joined actor, the name of the znode of its partition lock.
+        joining: identifies this participation of the actor in the transaction.
+        step: how many commands the actor has run since it joined.
     """
 
     actor: Actor
@@ -98,12 +98,12 @@ class Change(Struct, array_like=True):
 
     @property
     def size_bytes(self) -> int:
-        """Roughly."""
+        """An estimate of the bytes that this change writes: the record and the messages."""
         return len(self.record) + sum(len(letter) + 100 for _, letter in self.posts)
 
 
 class Hello(Struct, array_like=True, tag=0):
-    """Opens a connection."""
+    """The caller's first frame: its protocol version, its id, and a nonce for authentication."""
 
     protocol: int
     caller: str
@@ -111,22 +111,22 @@ class Hello(Struct, array_like=True, tag=0):
 
 
 class Proof(Struct, array_like=True, tag=1):
-    """Shows that its sender can read the secret."""
+    """A handshake frame with an HMAC, which proves that its sender knows the shared secret."""
 
     nonce: bytes
     digest: bytes
 
 
 class Ask(Struct, array_like=True, tag=2, gc=False):
-    """One sending of a call.
+    """The frame for one attempt to call an actor's method.
 
     Attributes:
-        xid: numbers the sendings of a caller.
+        xid: identifies the attempt among those of one caller; the reply repeats it.
         heard: how many replies the caller has received on this connection.
-        id: the same in every sending, as is ``date_ms``.
-        fence: of the hold that it is meant for.
+        id: identifies the call; the same in every attempt, as is ``date_ms``.
+        fence: the fence of the partition lock that the caller expects the worker to hold.
         left_ms: how long the caller still waits.
-        is_repeat: an earlier sending may have been saved.
+        is_repeat: an earlier attempt may have been saved.
     """
 
     id: str
@@ -143,7 +143,7 @@ class Ask(Struct, array_like=True, tag=2, gc=False):
 
 
 class Over(Struct, array_like=True, tag=3):
-    """Tells a joined actor the outcome."""
+    """Tells an actor that has joined a transaction how that transaction has ended."""
 
     actor: Actor
     joint: bytes
@@ -151,19 +151,19 @@ class Over(Struct, array_like=True, tag=3):
 
 
 class Heard(Struct, array_like=True, tag=4):
-    """Confirms replies. With ``is_probe`` it asks for a reply with the xid 0."""
+    """Acknowledges ``heard`` replies in total. ``is_probe`` asks for a reply with the xid 0."""
 
     heard: int
     is_probe: bool
 
 
 class Reply(Struct, array_like=True, tag=5, gc=False):
-    """Ends one sending.
+    """A worker's reply to one attempt of a call.
 
     Attributes:
         answer: as in ``objects/wire.py``.
-        changes: of a joined call, its own and those of its callees.
-        doom: the answer with which the transaction must fail.
+        changes: for a joined call, its uncommitted changes and those of its callees.
+        doom: if set, the answer with which the whole transaction must fail.
         lost: the connections on which a joined call got no reply.
     """
 
@@ -176,10 +176,10 @@ class Reply(Struct, array_like=True, tag=5, gc=False):
 
 
 class Behind(Struct, array_like=True, tag=6):
-    """Tells an actor, at which a joined call may be waiting, who waits for that call in turn.
+    """A deadlock probe: tells the target of a joined call which actors wait for that call.
 
     Attributes:
-        actors: those that cannot go on, each with the youngest transaction on the way from it.
+        actors: the blocked actors, each with the youngest transaction in its chain of waits.
     """
 
     actor: Actor
@@ -193,12 +193,12 @@ _decode: Final = msgpack.Decoder(Frame).decode
 
 
 def digest(secret: bytes, role: bytes, address: str, *nonces: bytes) -> bytes:
-    """A proof. It covers the address, so whoever has an old worker's port cannot pass it on."""
+    """Return a handshake's HMAC. It covers the worker's address, so it cannot be relayed."""
     return hmac.digest(secret, msgpack.encode([role, address, nonces]), "sha256")
 
 
 class Channel(ABC):
-    """One end of a connection. What is put during one event leaves in few writes."""
+    """One end of a caller-worker connection: parses frames, and batches outgoing ones."""
 
     def __init__(self, host: Host) -> None:
         self.is_trusted = self.is_closed = self.is_congested = False
@@ -220,13 +220,13 @@ class Channel(ABC):
             self.close(f"no handshake within {HANDSHAKE_MS} ms")
 
     def on_opened(self, pipe: Pipe) -> None:
-        """Begin to use a connection."""
+        """Attach the newly opened connection; abort it if this channel is already closed."""
         self._pipe = pipe
         if self.is_closed:
             pipe.abort()
 
     def on_data(self, data: bytes) -> None:
-        """Handle the frames that are complete."""
+        """Buffer received bytes and handle each complete frame; close on an invalid one."""
         unread, at = self._unread, 0
         unread += data
         self._is_flush_due = True
@@ -259,7 +259,7 @@ class Channel(ABC):
                 self._host.later(0, self.flush)
 
     def flush(self) -> None:
-        """Write what was put."""
+        """Write the buffered frames to the connection."""
         self._is_flush_due = False
         self._write_out()
 
@@ -279,13 +279,13 @@ class Channel(ABC):
 
 
 class Shortcut:
-    """The pipe to a channel of the same process."""
+    """An in-memory ``Pipe`` between a caller and a worker in the same process."""
 
     def __init__(self, host: Host, other: Channel) -> None:
         self._host, self._other = host, other
 
     def write(self, data: bytes) -> None:
-        """Deliver after the current event."""
+        """Deliver bytes to the other end, in a later iteration of the event loop."""
         self._host.later(0, lambda: self._other.on_data(data))
 
     def abort(self) -> None:

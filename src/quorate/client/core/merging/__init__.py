@@ -1,1 +1,1 @@
-"""The replicas of merging values in one client (docs/merging.md)."""
+"""A client's replicas of merging values, which are CRDTs (docs/merging.md)."""

@@ -1,4 +1,4 @@
-"""What one replica of a merging value knows: the committed rows, and the deltas beyond them.
+"""The data of one replica of a merging value (a CRDT): committed rows and uncommitted deltas.
 
 Invariants:
     * a delta never changes once it was sent to the log, and until then it only grows
@@ -22,7 +22,7 @@ DELTA_BYTES: Final = 32 << 10
 """A delta of this size takes no further key; a node applies it within some milliseconds."""
 
 TURN_ROWS: Final = 1_000
-"""Shown at a time: a large value must not keep the client from renewing its leases."""
+"""The most rows applied at once, so that a large value does not delay lease renewals."""
 
 
 @dataclass(slots=True, eq=False)
@@ -35,18 +35,18 @@ class Pending:
     relayed_revision: int = 0
     size_bytes: int = 0
     is_sent: bool = False
-    is_refused: bool = False  # every copy that was sent
+    is_refused: bool = False  # the service has refused every copy that was sent
 
 
 class Ledger:
-    """Keeps the ``State`` of a replica at all that is known.
+    """Merges committed rows with own and relayed deltas into the ``State`` that programs read.
 
     Attributes:
-        joined: a version that has this replica's row; 0 while it has none.
-        number: of its latest delta.
-        unsaved: its updates that will never be committed.
-        is_in_doubt: nobody can tell any more whether some others were.
-        unshown: the keys at which the state lags, and whether each may shrink.
+        joined: a version of the value that lists this replica; 0 until it has joined.
+        number: the sequence number of this replica's latest delta.
+        unsaved: local updates that will never be committed.
+        is_in_doubt: some updates were dropped without knowing whether they were committed.
+        stale_keys: the keys at which ``state`` is out of date, and whether each may shrink.
         delta_bytes: as ``DELTA_BYTES``; small until the node's limit for requests is known.
         revision: rises whenever the state may have changed.
     """
@@ -65,13 +65,13 @@ class Ledger:
 
     @property
     def replica(self) -> bytes:
-        """Its id."""
+        """The id under which this replica writes."""
         return self.state.store.writer
 
     def collect(self) -> None:
         """Move the program's updates into deltas."""
         for key, value in self.state.take().items():
-            # Even one that seems to change nothing: the value may have been replaced meanwhile.
+            # Send even a redundant update: the stored value may have been replaced meanwhile.
             delta = self._latest[key] = self._delta_for(key)
             delta.size_bytes += 0 if key in delta.rows else len(key) + len(value)
             delta.rows[key] = rows.join(key, delta.rows.get(key, b""), value)
@@ -94,12 +94,12 @@ class Ledger:
                 del self._latest[key]
 
     def encoded(self, delta: Pending) -> Delta:
-        """A delta as it is sent."""
+        """Convert a pending delta to its wire form."""
         lines = rows.encode(delta.rows)
         return Delta(self.replica, self.joined, delta.number, delta.revision, lines)
 
     def known(self, keys: Iterable[bytes]) -> Rows:
-        """The rows of these keys, with all deltas."""
+        """Return the committed rows of these keys, merged with all pending and relayed deltas."""
         found = {key: self.committed.get(key, b"") for key in keys}
         for more in [*(d.rows for d in self.pending), *(r for _, r in self.relayed.values())]:
             for key in min(more, found, key=len):
@@ -108,7 +108,7 @@ class Ledger:
         return found
 
     def learn(self, answer: Answer, *, is_current: bool = False) -> bool:
-        """Take in a reply; return whether it shows that the value was replaced.
+        """Merge a node's reply; return whether the value was reset by a delete, set or restore.
 
         Args:
             answer: raises ``RemoteProtocolError`` if its lines are malformed.
@@ -136,7 +136,7 @@ class Ledger:
         return is_replaced
 
     def show(self) -> None:
-        """Bring the state up to date, or a part of it."""
+        """Update the state that the program reads, for at most ``REFRESH_ROWS_MAX`` stale keys."""
         keys = {key: self.unshown.pop(key) for key in list(islice(self.unshown, TURN_ROWS))}
         for key, row in self.known(keys).items():
             self.state.show({key: row}, may_shrink=keys[key])
@@ -164,12 +164,15 @@ class Ledger:
                 changes |= delta
                 if rows.FULL in committed:
                     self.give_up({k: v for k, v in delta.items() if self._is_left_out(k, v)})
-        elif self.joined:  # what has left may be in these rows, or count in other replicas
+        elif self.joined:  # deltas already sent may be in these rows, or count in other replicas
             self.drop([each for each in self.pending if each.is_sent or each.relayed_revision])
         return changes, is_replaced
 
     def _has_gone_back(self, whole: Rows) -> bool:
-        """Whether a version lacks what was shown. A delta that it has may make up for a loss."""
+        """Whether the full state ``whole`` lacks updates known to be committed, as after a restore.
+
+        Counters must also cover the deltas that ``whole`` acknowledges, which could mask a loss.
+        """
         deltas = [(self.replica, each.number, each.rows) for each in self.pending]
         deltas += [(*name, more) for name, (_, more) in self.relayed.items()]
         least = dict(self.committed)
@@ -197,11 +200,11 @@ class Ledger:
 
     @property
     def is_forgotten(self) -> bool:
-        """Whether it had a row, which is gone."""
+        """Whether this replica had joined, but the committed value no longer lists it."""
         return bool(self.joined) and rows.REPLICA + self.replica not in self.committed
 
     def rename(self, replica: bytes) -> None:
-        """Go on as a new replica."""
+        """Continue under a new replica id, which has yet to join the value."""
         with self.state.store.lock:
             self.state.store.writer, self.joined = replica, 0
 
@@ -216,7 +219,7 @@ class Ledger:
                 self.give_up(delta.rows)
 
     def trim(self, delta: Pending, excess_bytes: int) -> None:
-        """Give up the largest rows of a delta; or all, if it may not change."""
+        """Drop the largest rows of an oversized delta; all of it if it has already been sent."""
         if delta.is_sent or not delta.rows:
             self.drop([delta])
             return
@@ -229,7 +232,7 @@ class Ledger:
                 self.give_up({key: delta.rows.pop(key)})
 
     def give_up(self, lost: Rows) -> None:
-        """Keep updates for the program, which takes them in a thread of its own."""
+        """Add updates that cannot be committed to ``unsaved``, for the program to retrieve."""
         for key, value in lost.items():
             final = self.committed.get(key, b"") if rows.SEALED in self.committed else b""
             if rows.join(key, final, value) != final:

@@ -45,12 +45,12 @@ _UNSUPPORTED: Final = "merging values need quorate at feature level 2; see `quor
 
 
 class ReplicaCore(Participant):
-    """Keeps a ``State`` and its znode in step. It is HOLDING once it has joined.
+    """Synchronizes the local replica of a merging value with its znode; HOLDING once joined.
 
     Attributes:
         refusal: why its latest request was refused; it tries again.
-        remarks: for the log.
-        has_waited: a caller has waited for its beginning, so no later one need.
+        remarks: warnings that the client has yet to log.
+        has_waited: a caller has already waited for the replica to join, so later ones do not.
     """
 
     outlives_sessions = True
@@ -75,12 +75,12 @@ class ReplicaCore(Participant):
         self._why_lost = ""
 
     def read(self, opcode: int, since: int, rest: bytes) -> Request[Answer]:
-        """A request for what has changed."""
+        """Build a request for the changes to the value after the version ``since``."""
         body = encode_buffer(self.wire_parent) + LONG.pack(since) + rest
         return Request("merging", self.parent, (int(opcode), body), wire.parse_answer)
 
     def exchange(self, step: int, delta: Delta) -> Request[bool]:
-        """A write that is safe to send again, as a read is; it tells if the value is sealed."""
+        """Build an idempotent write that joins, adds or leaves; its result is True if sealed."""
         body = encode_buffer(self.wire_parent) + INT.pack(step) + wire.encode_delta(delta)
         part = (int(OpCode.EXCHANGE), body)
         return Request("merging", self.parent, part, lambda frame, at: bool(frame[at]))
@@ -88,17 +88,17 @@ class ReplicaCore(Participant):
     # ---- for the program -----------------------------------------------------------------------
 
     def flush(self) -> int:
-        """Send all updates at the next wake; return the number for ``has_sent``."""
+        """Have all updates sent without delay; return the delta number to pass to ``has_sent``."""
         self.ledger.collect()
         self._flush_number, self._retry_ms, self.refusal = self.ledger.number, 0, None
         return self._flush_number
 
     def has_sent(self, number: int) -> bool:
-        """Whether the deltas up to this one are committed, or part of ``loss``."""
+        """Whether all deltas up to ``number`` are committed or given up (see ``loss``)."""
         return not self.ledger.pending or self.ledger.pending[0].number > number
 
     def loss(self) -> QuorateError | None:
-        """The error for updates that it has given up."""
+        """Return an error that describes the updates that were or may be lost; None if none."""
         ledger, path = self.ledger, self.parent
         if not ledger.is_in_doubt and not ledger.unsaved:
             return None
@@ -126,22 +126,22 @@ class ReplicaCore(Participant):
 
     @property
     def is_at_work(self) -> bool:
-        """Whether a closing client waits for it."""
+        """Whether closing the client must wait for this replica to send updates or to leave."""
         has_updates = bool(self.ledger.pending or self.ledger.state.store.updated)
         is_reachable = has_updates or self.core.state is Connection.CONNECTED
         return is_reachable and not self.is_over
 
     @property
     def is_over(self) -> bool:
-        """Whether it will send and learn nothing more."""
+        """Whether the replica has stopped sending and receiving updates for good."""
         return self.stage in (Stage.LEAVING, Stage.OUT)
 
     def wind_down(self, error: QuorateError) -> None:  # noqa: ARG002
-        """As ``leave``."""
+        """Send the remaining updates and leave, because the client is closing."""
         self.leave()
 
     def end(self, error: QuorateError) -> None:
-        """Give up its updates, because the client is closed."""
+        """Stop at once and drop uncommitted updates, because the client is closed."""
         self._finish(error)
         super().end(error)
 
@@ -156,7 +156,7 @@ class ReplicaCore(Participant):
     # ---- its steps -----------------------------------------------------------------------------
 
     def on_interval(self) -> bool:
-        """Collect the updates, and allow a request; return whether it must be woken."""
+        """Collect local updates and allow one request; return whether the replica has work."""
         self.ledger.collect()
         self.ledger.show()
         self._is_due = True
@@ -165,7 +165,7 @@ class ReplicaCore(Participant):
         return has_news or bool(self.ledger.pending) or self._has_alarm
 
     def learn(self, answer: Answer, *, is_current: bool = False) -> None:
-        """Take in a reply."""
+        """Merge a node's reply, react to a reset or seal of the value, and notify the program."""
         ledger = self.ledger
         if ledger.learn(answer, is_current=is_current):
             self.remarks.append(f"{self.parent} was deleted, set or restored; it has gone back")
@@ -183,7 +183,7 @@ class ReplicaCore(Participant):
         self._remarked = troubles
 
     def run(self) -> Steps[None]:
-        """Go on through every error that an operator can mend."""
+        """Synchronize until the replica ends, retrying after errors that an operator can fix."""
         while not self.is_over:
             try:
                 yield from self._take_part()
@@ -208,7 +208,7 @@ class ReplicaCore(Participant):
             self._tell()
 
     def _take_part(self) -> Steps[None]:
-        """Take one step."""
+        """Perform the replica's next action: refresh, join, send a delta, read, leave or wait."""
         ledger, may_write = self.ledger, self.core.now_ms >= self._retry_ms
         is_stopped = ledger.state.store.refusal is not None
         if ledger.unshown and not self.wants_out:
@@ -242,7 +242,7 @@ class ReplicaCore(Participant):
 
     @property
     def _has_alarm(self) -> bool:
-        """Whether the value may have changed, or its own znode may be gone."""
+        """Whether a watch has fired: the value may have changed, or the replica's znode be gone."""
         return PARENT not in self._watches or not (self._has_left or self._name in self._watches)
 
     def _catch_up(self) -> Steps[None]:
@@ -276,7 +276,10 @@ class ReplicaCore(Participant):
         self._prefix = self._name = ""
 
     def _join(self) -> Steps[None]:
-        """Begin in a new session. A row that it had must not be made again: its number is lost."""
+        """Create the replica's ephemeral znode, register with the value, and read its state.
+
+        A replica that joined before sends no JOIN: recreating its row would reset its delta number.
+        """
         ledger, self._is_in_step = self.ledger, False
         if not (self._has_znode and ledger.replica.decode() in self._name):
             yield from self._drop_znode()
@@ -293,7 +296,7 @@ class ReplicaCore(Participant):
             self._set_stage(Stage.HOLDING)
 
     def _ask(self, *writes: Request[bool]) -> Steps[None]:
-        """Learn what has changed, after this write if there is one."""
+        """Send ``writes``, if any; then read and merge the value's changes, and watch again."""
         ledger, is_first = self.ledger, not (self._is_in_step or self._has_left)
         read = self.read(OpCode.CHANGES, 0 if is_first else ledger.version, b"\0")
         self._is_due = False
@@ -303,7 +306,7 @@ class ReplicaCore(Participant):
             self.wants_out |= self._has_left
             self._on_deleted()
         changes: Answer = value_of(answer)
-        if not (self._has_znode or self._has_left):  # a later session may be in another history
+        if not (self._has_znode or self._has_left):  # a new session may see a restored value
             return
         self.learn(changes, is_current=is_first)
         for outcome in outcomes:
@@ -317,7 +320,7 @@ class ReplicaCore(Participant):
                 self._on_deleted()
 
     def _on_deleted(self) -> None:
-        """Wait before the next znode, so that a recursive delete comes to its end."""
+        """Delay recreating the replica's znode, so that a recursive delete can finish."""
         if self._has_znode:
             self._retry_ms = self.core.now_ms + 5 * RETRY_MS
         super()._on_deleted()

@@ -1,4 +1,4 @@
-"""All replicas of one client: keeps their intervals, and relays deltas while a session is cut off.
+"""Times a client's replicas of merging values, and relays their deltas during an outage.
 
 A relay is a second session, which only nodes in read-only mode accept. So the first goes on
 looking for a quorum, and the client's other calls never meet a node that has none.
@@ -24,10 +24,10 @@ if TYPE_CHECKING:
     from quorate.client.core.routing.router import Router
 
 REPEAT_MS: Final = 1_000
-"""How often a delta is relayed again: a node may have lost it, or a peer."""
+"""The interval at which a delta is relayed again, since a node or a peer may have lost it."""
 
 PATIENCE_MS: Final = 500
-"""A session that only changes its node needs no relay."""
+"""How long a session is disconnected before relaying starts; a failover takes less."""
 
 RELAY_TIMEOUT_MS: Final = 4_000
 
@@ -41,7 +41,10 @@ class _Pace:
 
 
 class Replicas:
-    """The engine calls ``tick`` at ``deadline_ms``, and performs the effects of ``take``."""
+    """Runs the send intervals of a client's replicas, and relays deltas without a quorum.
+
+    The engine calls ``tick`` at ``deadline_ms``, and performs the effects of ``take``.
+    """
 
     def __init__(self) -> None:
         self._paces: dict[ReplicaCore, _Pace] = {}
@@ -52,18 +55,18 @@ class Replicas:
         return iter(list(self._paces))  # a copy, for any thread
 
     def add(self, replica: ReplicaCore, front: SessionCore | Router, now_ms: int) -> None:
-        """Start a replica, unless that was done."""
+        """Start a replica in the session or router ``front``, unless it was already started."""
         if replica not in self._paces and not replica.is_over:
             self._paces[replica], self._due_ms = _Pace(now_ms + replica.every_ms, now_ms), now_ms
             front.enter(replica, now_ms)
 
     def deadline_ms(self, other_ms: int | None) -> int | None:
-        """When ``tick`` is due, or this time if it is earlier; never for a closed client."""
+        """Return the earlier of ``other_ms`` and the next ``tick``; None if ``other_ms`` is."""
         times = [other_ms, self._due_ms, *(each.deadline_ms for each in self._relays.values())]
         return None if other_ms is None else min(each for each in times if each is not None)
 
     def tick(self, front: SessionCore | Router, now_ms: int) -> None:
-        """Begin the intervals that are due."""
+        """Wake the replicas whose interval has elapsed; relay the deltas of disconnected ones."""
         for replica, pace in list(self._paces.items()):
             if replica.is_over:
                 del self._paces[replica]
@@ -80,7 +83,7 @@ class Replicas:
             relay.tick(now_ms)
 
     def take(self) -> list[tuple[SessionCore, Effects]]:
-        """The effects of the relays. Their states are not the client's."""
+        """Return the I/O effects of the relay sessions, and end those no longer needed."""
         taken = []
         for core, relay in list(self._relays.items()):
             if core.state in (State.CONNECTED, State.CLOSED) or not self._paces:
@@ -101,7 +104,7 @@ class Replicas:
         is_known = ledger.joined and not ledger.is_forgotten
         room_bytes = core.traffic.request_bytes_max // 4
         known = [delta for delta, _ in ledger.relayed.values()]
-        # Those with the most news first, since not all may fit.
+        # The deltas with the most unrelayed updates go first, since not all may fit.
         for each in sorted(ledger.pending, key=lambda d: d.relayed_revision - d.revision):
             known.append(Delta(ledger.replica, 0, each.number, each.revision))
             is_due = repeats or each.relayed_revision < each.revision

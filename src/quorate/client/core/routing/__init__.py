@@ -1,1 +1,1 @@
-"""One namespace over several groups: pure, like the sessions that it drives."""
+"""Routes a client's requests over several consensus groups. Pure: no I/O and no clock."""

@@ -1,7 +1,7 @@
-"""Lets participants and ephemeral znodes follow their shard to another group.
+"""Lets a client's recipes (locks etc.) and ephemeral znodes follow their shard to another group.
 
-The target keeps them for one timeout (``tree/group/adoption.py``). Within that time the client
-shows it the passwords of its sessions, and so claims them for its session there.
+The target group keeps moved ephemerals for one session timeout (``tree/group/adoption.py``). Within
+that time the client sends a *claim*: its sessions' passwords, to take them over there.
 
 Invariants:
     * each participant is in the session of the group that owns its path, by the router's map
@@ -27,11 +27,11 @@ from quorate.protocol.shards import ShardMap, changes_between
 
 
 class Claims:
-    """The claims of one client.
+    """Takes over a client's locks and ephemeral znodes in the group that their shard moved to.
 
     Args:
-        on_moved: called with the old and the new session of a hold, or of callers' ephemerals.
-        on_lapse: called with the session whose claim has come too late for callers' ephemerals.
+        on_moved: called with the old and the new session when a lock or ephemeral znodes move.
+        on_lapse: called with the new session if ephemeral znodes expired before it claimed them.
     """
 
     def __init__(
@@ -43,11 +43,11 @@ class Claims:
     ) -> None:
         self._sessions, self._running, self._on_moved = sessions, running, on_moved
         self._on_lapse = on_lapse
-        self._lapses: dict[int, bytes] = {}  # by group, the last that it has told of
+        self._lapses: dict[int, bytes] = {}  # by group, the last expiry that it has reported
         self._wanted = sessions.claims
 
     def follow(self, old: ShardMap) -> None:
-        """Act on the change from this map to the newest."""
+        """Move recipes and claim ephemeral znodes after the shard map has changed from ``old``."""
         sessions = self._sessions
         mains, new = dict(sessions.mains), sessions.followed
         for core in mains.values():
@@ -64,14 +64,14 @@ class Claims:
                 if core.session.id and (core.participants or core.traffic.has_ephemerals):
                     self._want(group)
             for group in new.groups if self._has_ephemerals and old.groups else ():
-                self._want(group)  # they may have expired in a group on their way
+                self._want(group)  # ephemerals may have expired in an intermediate group
 
     @property
     def _has_ephemerals(self) -> bool:
         return any(core.traffic.has_ephemerals for core in self._sessions.mains.values())
 
     def look_at(self, core: SessionCore) -> None:
-        """Serve the participants of this session that have met a move before the router did."""
+        """Handle the recipes of a session that noticed a shard move before the router did."""
         participants = core.participants
         if participants.wants_claim:
             participants.wants_claim = False
@@ -82,7 +82,7 @@ class Claims:
                 self._place(participant)
 
     def _place(self, participant: Participant) -> None:
-        """Move a participant to the group that owns its path, if it is in another."""
+        """Transfer a recipe to the client's session in the group that now owns its path."""
         sessions, old = self._sessions, session_of(participant)
         group = sessions.followed.owner_of(participant.wire_parent) or sessions.entry_group
         if group == old.group or sessions.is_over or participant not in old.participants:
@@ -101,7 +101,7 @@ class Claims:
             self._want(group)
 
     def _want(self, group: int) -> None:
-        """Have a claim sent to this group, later than now."""
+        """Schedule a claim of moved ephemerals in ``group``; one already sent does not suffice."""
         self._wanted[group] = self._wanted.get(group, 0) + 1
         if self._wanted[group] == 1:
             self._running.start(self._claim(group))
@@ -109,12 +109,13 @@ class Claims:
     def _claim(self, group: int) -> Procedure[None]:
         sessions = self._sessions
         core = sessions.main(group)
-        yield []  # until all participants are placed
+        yield []  # let the caller finish transferring participants first
         while core.state is not State.CLOSED and not sessions.is_over:
             if sessions.shards.has_removed(group):
                 break
             wanted, passwords = self._wanted[group], []
-            # After a silence, a write may come just before the session's expiry.
+            # With a stale lease, the claim could move znodes into a session that is about to
+            # expire.
             if core.lease.is_fresh(sessions.now_ms):
                 passwords = sessions.passwords
                 for participant in core.participants:

@@ -2,7 +2,7 @@
 
     prepare at the other groups  ->  decide at the home  ->  finish at the others;  later: forget
 
-The home's log alone says whether a transaction has committed. Each attempt has a new id.
+The *home* is the group whose log alone decides the outcome. Each attempt has a new id.
 
 Invariants:
     * decide is sent only when every other group has prepared
@@ -41,10 +41,10 @@ from quorate.protocol.zookeeper import ErrorCode, OpCode
 
 FORGET_AFTER_MS: Final = 200
 RIDERS_MAX: Final = 32
-"""Forgotten commits on one decide."""
+"""The most ``forget`` notices for earlier commits that one ``decide`` request carries."""
 
 FINISH_WAIT_MS: Final = 2 * TRANSACTION_AGE_MS_MAX
-"""After this long, a supervisor is likely to have finished first."""
+"""How long a client waits for ``finish``; by then a supervisor has probably sent its own."""
 
 _FINISH_WAIT_MS_MIN: Final = 100
 _BACKOFF_MS_MAX: Final = 1_000
@@ -52,11 +52,11 @@ _NO_SUCH_ZXID: Final = 2**63 - 1
 
 
 class Part(NamedTuple):
-    """A part of a transaction, and the group that applies it.
+    """One operation of a transaction, and the group that applies it.
 
     Attributes:
-        position: in the caller's multi; one of its parts may become several.
-        is_guard: it fails once the caller's hold is lost.
+        position: its index in the caller's multi; one operation may be split into several parts.
+        is_guard: it is the check that the caller still holds its lock.
     """
 
     group: int
@@ -70,12 +70,12 @@ Results = list[tuple[Part, str | Stat | None, int]]
 
 
 def rank(part: Part) -> tuple[bool, bool, int]:
-    """The lowest is reported, since a lost hold or a stale read may be the cause of the others."""
+    """Sort key for which failure to report: a lost lock, then a stale read, then the earliest."""
     return not part.is_guard, part.request.opcode != OpCode.UNCHANGED, part.position
 
 
 def are_all_finished(answers: Sequence[object]) -> bool:
-    """Whether no group can still need the home's record, given their answers to ``finish``."""
+    """Whether all groups have acknowledged ``finish``, so the commit record may be dropped."""
     return not any(isinstance(answer, QuorateError) for answer in answers)
 
 
@@ -85,20 +85,23 @@ def is_in_doubt(answer: object) -> bool:
 
 
 def may_bypass_the_log(answer: object) -> bool:
-    """Whether a node may refuse so by its own limits, which says nothing of an earlier sending."""
+    """Whether a node may have made this refusal by its own limits, without asking the log.
+
+    Such a refusal of a resent request does not prove that the first attempt had no effect.
+    """
     if isinstance(answer, Rejected):
         return answer.code in (ErrorCode.QUOTA_EXCEEDED, ErrorCode.BAD_ARGUMENTS)
     return isinstance(answer, (Refused, UsageError))
 
 
 def end_ms_of(request: Request[Any]) -> int:
-    """When a caller's request may no longer be tried again."""
+    """Return the time at which retries of a request must stop: the earlier of its deadlines."""
     due_ms = request.due_ms
     return request.deadline_ms if due_ms is None else min(due_ms, request.deadline_ms)
 
 
 class Committer:
-    """Commits the transactions of one client, any number at a time."""
+    """Runs two-phase commit for the cross-group transactions of one client, concurrently."""
 
     def __init__(self, context: Context, first_number: int = 1) -> None:
         self._context = context
@@ -111,8 +114,8 @@ class Committer:
         """Commit the parts that ``split`` returns, which is called anew for each attempt.
 
         Args:
-            caller: its timeouts, cancellation and ``is_bound`` apply.
-            split: gives the parts, by the current map.
+            caller: the user's request, whose timeouts, cancellation and ``is_bound`` apply.
+            split: assigns the operations to groups by the current shard map.
             home: the group that decides; 0: that of the guard, else any.
         """
         context = self._context
@@ -149,7 +152,7 @@ class Committer:
     def _attempt(
         self, caller: Request[Any], parts: list[Part], home: int, expiries: int
     ) -> Procedure[Results]:
-        """Try once. ``Conflict`` and ``Moved`` ask for another attempt."""
+        """Run two-phase commit once; raises ``Conflict`` or ``Moved`` if it should be retried."""
         shares = _Shares(parts, home)
         others, due_ms = shares.others, caller.due_ms
         if len(others) > 1:  # so that a group that is down keeps nothing locked in the rest
@@ -183,9 +186,12 @@ class Committer:
             raise ExpiredBefore(f"{caller.name}: the session has expired")
 
     def _decide(self, txn: TransactionId, shares: _Shares, due_ms: int | None) -> Procedure[None]:
-        """Commit if all have prepared; else find out whether the home has a better error."""
+        """If all other groups have prepared, commit the transaction in its home group.
+
+        Otherwise dry-run the home's operations if an error of theirs would be the one to report.
+        """
         parts, riders, role = shares.of(txn.home), [], Role.COMMIT
-        is_acl = parts[0].opcode == OpCode.SET_ACL  # no multi has that, but there may be one group
+        is_acl = parts[0].opcode == OpCode.SET_ACL  # a multi cannot contain setACL
         if not (shares.others or is_acl):  # a multi may wait, so it needs the main session
             request, role = messages.multi(parts, due_ms), Role.MAIN
         elif shares.are_all_prepared():
@@ -242,7 +248,10 @@ class Committer:
             self._context.spawn(self._forget(*key))
 
     def _forget(self, home: int, session: int) -> Procedure[None]:
-        """Send what no decide has carried. If that fails, the home's supervisor forgets it."""
+        """After a pause, drop the commit records that no later ``decide`` has dropped.
+
+        If this request fails, the supervisor of the group ``home`` drops them.
+        """
         yield Pause(FORGET_AFTER_MS)
         if numbers := self._forgettable.pop((home, session)):
             until_ms = self._context.now_ms + FINISH_WAIT_MS
@@ -250,7 +259,7 @@ class Committer:
 
 
 class _Shares:
-    """The parts of one attempt by group, and what each group has answered."""
+    """One attempt to commit: its operations by group, and each group's answer."""
 
     def __init__(self, parts: list[Part], home: int) -> None:
         self.answers: dict[int, Applied | Rejected | QuorateError] = {}
@@ -261,31 +270,31 @@ class _Shares:
         self.others = sorted(group for group in self._shares if group != home)
 
     def of(self, group: int) -> list[Request[Any]]:
-        """A group's parts, in the caller's order."""
+        """Return the operations for one group, in the caller's order."""
         return [part.request for part in self._shares[group]]
 
     @property
     def mark(self) -> int:
-        """The highest that a group has answered; after the decide, that is the home's."""
+        """The highest snapshot (cut) number that any group has reported in this attempt."""
         marks = [each.mark for each in self.answers.values() if isinstance(each, Applied)]
         return max(marks, default=0)
 
     def are_all_prepared(self) -> bool:
-        """Whether the home may decide."""
+        """Whether every group but the deciding one has prepared successfully."""
         return all(isinstance(self.answers[group], Applied) for group in self.others)
 
     def maybe_prepared(self) -> list[int]:
-        """The groups that may hold locks."""
+        """Return the groups whose prepare succeeded or may have, and which need an abort."""
         holding = (Applied, OutcomeUnknown)
         return [group for group in self.others if isinstance(self.answers[group], holding)]
 
     def needs_trial(self) -> bool:
-        """Whether a part was refused, and one of the home's would be reported before it."""
+        """Whether a prepare was refused, but an error in the home group would take precedence."""
         refusal = self._refusal()
         return refusal is not None and self._outranks(self._home, refusal[0])
 
     def raise_error(self, caller: Request[Any], age_ms: int) -> None:
-        """Raise why the attempt has failed, if it has."""
+        """Raise the most relevant error of this attempt; do nothing if it has succeeded."""
         refusal = self._refusal()
         failures = [
             self._as_not_happened(group, answer, age_ms)
@@ -293,7 +302,7 @@ class _Shares:
             if isinstance(answer, QuorateError)
             and (refusal is None or self._outranks(group, refusal[0]))
         ]
-        if failures:  # one that another attempt would meet again comes first
+        if failures:  # prefer an error that a retry would not cure
             raise min(failures, key=lambda error: isinstance(error, (Conflict, Moved)))
         if refusal is not None:
             part, code = refusal
@@ -302,7 +311,7 @@ class _Shares:
             raise error_of(code, caller.name, caller.path)
 
     def finished(self, group: int, answer: object) -> None:
-        """Replace the results of a group's trial with the real ones, if they have come."""
+        """Replace a group's tentative results from ``prepare`` with those of ``finish``, if any."""
         trial = self.answers[group]
         assert isinstance(trial, Applied)
         if not isinstance(answer, Applied):
@@ -319,7 +328,7 @@ class _Shares:
         return [(part, value, zxid) for part, (value, zxid) in merged]
 
     def _refusal(self) -> tuple[Part, int] | None:
-        """The refused part of the lowest rank, and its error code."""
+        """Return the refused operation that should be reported, with its error code; or None."""
         refusals = [
             (self._shares[group][answer.position], answer.code)
             for group, answer in self.answers.items()
@@ -331,7 +340,7 @@ class _Shares:
         return any(rank(part) < rank(refused) for part in self._shares[group])
 
     def _as_not_happened(self, group: int, error: QuorateError, age_ms: int) -> QuorateError:
-        """The error of a prepare or a trial, or of a decide that is known not to be applied."""
+        """Translate a group's error to one that says the transaction has not happened."""
         if isinstance(error, SessionExpired):
             return Conflict(f"transaction: its session in group {group} has expired")
         if isinstance(error, OutcomeUnknown):
@@ -345,13 +354,13 @@ class _Shares:
 
 
 def _harmless(error: OutcomeUnknown, where: str) -> QuorateError:
-    """The error of an unanswered request that changes nothing for the caller."""
+    """Turn an unknown outcome into "nothing happened", for a request without visible effect."""
     kind = TimedOutBefore if isinstance(error, TimedOut) else Unreachable
     return kind(f"{where}: there was no answer in time; nothing happened")
 
 
 def _undated(part: Request[Any], value: str | Stat | None) -> str | Stat | None:
-    """A trial's result, without the zxid and the date that the trial made up."""
+    """Zero the zxids and times in a result of ``prepare``, since they are only tentative."""
     if not isinstance(value, Stat) or part.opcode != OpCode.SET_DATA:
         return value
     if value.czxid == value.mzxid:

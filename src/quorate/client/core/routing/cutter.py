@@ -1,7 +1,7 @@
-"""Cuts of all groups, for the snapshots of one client (docs/groups-protocol.md).
+"""Takes *cuts*, consistent instants of all groups, for snapshots (docs/groups-protocol.md).
 
-One procedure works for all callers. It asks the root for a turn, and either cuts, or is told of
-another client's cut. Turns only keep clients out of each other's way; no rule depends on them.
+One procedure serves all callers of a client. It asks the root group for a turn, and either takes a
+cut or is given another client's. Turns only avoid collisions; safety does not depend on them.
 
 Invariants:
     * a cut counts only if every group of its own map has accepted it within the window
@@ -44,23 +44,23 @@ T = TypeVar("T")
 
 FIRST_WAIT_MS: Final = 10
 
-_STEP_MS: Final = 1_000  # then the groups and the callers are looked at again
+_STEP_MS: Final = 1_000  # the timeout of one request; then the attempt starts again
 _RETRY_MS: Final = 50
 _TICK_POLL_MS: Final = 5
 
 
 def is_in_window(took_ms: int, wait_ms: int) -> bool:
-    """Whether all groups had cut before the wait of any was over, even by a clock 10 % faster."""
+    """Whether all groups took a cut before any ended its commit wait, allowing 10 % drift."""
     return (took_ms + 1) * 11 <= wait_ms * 10  # whole milliseconds hide up to one
 
 
 def next_wait_ms(took_ms: int, wait_ms: int) -> int:
-    """Twice the measured time; but one slow or quick cut moves the wait only so far."""
+    """Return the next cut's commit wait: twice ``took_ms``, limited to a range near ``wait_ms``."""
     return min(max(2 * (took_ms + 1), wait_ms * 3 // 4), 4 * wait_ms, WAIT_MS_MAX)
 
 
 class _Waiter:
-    """A caller.
+    """A caller that waits for a cut (a consistent instant of all groups) to take a snapshot.
 
     Attributes:
         oldest_ms: it accepts a cut that was made after this time; None: it has no ``max_age_ms``.
@@ -87,22 +87,22 @@ class _Waiter:
 
 
 class Cutter:
-    """Gets cuts for the callers of one client."""
+    """Obtains cuts (consistent instants of all groups) for the snapshots of one client."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._waiters: list[_Waiter] = []
         self._is_working = False
-        self._latest: tuple[Cut, int] | None = None  # and a time before it was made
+        self._latest: tuple[Cut, int] | None = None  # with a lower bound on the time it was taken
         self._offered = (0, 0, 0)  # the last cut that the root has shared, its age, and when asked
         self._lost = 0  # the newest cut whose view was missing
-        self._mark = 0  # the highest in any refusal
+        self._mark = 0  # the highest cut number that a group has reported
         self._awaited: list[Send] | SessionIn = []
         self._awaited_ms = 0
         self._trouble = ""  # why the last attempt has failed
 
     def cut(self, caller: Request[Any], max_age_ms: int) -> Procedure[Cut]:
-        """A cut that has all writes which were answered before this call, less ``max_age_ms``."""
+        """Return a cut that includes every write acknowledged ``max_age_ms`` before this call."""
         context = self._context
         waiter = _Waiter(caller, context.now_ms, max_age_ms)
         if self._latest is not None and waiter.accepts(self._latest[0].number, self._latest[1]):
@@ -123,7 +123,7 @@ class Cutter:
         raise Unreachable(f"{NAME}: no cut within request_timeout_ms; {self._reason()}")
 
     def forget(self, number: int) -> None:
-        """Give no further caller this cut, whose view is gone."""
+        """Stop handing out this cut, because a node has discarded the data to read at it."""
         self._lost = max(self._lost, number)
         if self._latest is not None and self._latest[0].number == number:
             self._latest = None
@@ -179,7 +179,7 @@ class Cutter:
         waiters, now_ms = list(self._waiters), self._context.now_ms
         floors = [each.floor for each in waiters if each.floor is not None]
         ages_ms = [now_ms - each.oldest_ms for each in waiters if each.oldest_ms is not None]
-        if self._lost:  # the root does not know that
+        if self._lost:  # the root does not know that this cut is unreadable
             floors, ages_ms = [max(floor, self._lost) for floor in floors], []
         request = cuts.turn(min(floors, default=NO_FLOOR), max(ages_ms, default=0))
         turn = yield from self._ask_root(Role.COMMIT, request)
@@ -191,7 +191,11 @@ class Cutter:
         return turn
 
     def _take_shared(self, turn: Turn, asked_ms: int) -> Procedure[None]:
-        """An age counts once it has grown, since the leader has then ticked after our request."""
+        """Give another client's cut to the callers for whom it is recent enough, or pause.
+
+        The reported age is trusted only once it has grown: that proves that the leader's log time
+        has advanced since the previous request.
+        """
         number, age_ms, before_ms = self._offered
         self._offered = (turn.shared, turn.age_ms, asked_ms)
         has_ticked = number == turn.shared and age_ms < turn.age_ms
@@ -234,7 +238,7 @@ class Cutter:
     def _cut_all(
         self, groups: list[int], number: int, wait_ms: int
     ) -> Procedure[tuple[list[CutAnswer], dict[int, int]]]:
-        """The answer of each group, and how long it took."""
+        """Send a cut to all groups at once; return their answers, and each one's latency."""
         context, took_ms = self._context, dict[int, int]()
         begun_ms = context.now_ms
 

@@ -47,7 +47,7 @@ _SPECIAL: Final = _PATHLESS | _OF_SNAPSHOTS | {_SYNC, _ADD_WATCH, _EPHEMERALS}
 _FREQUENT: Final = frozenset(
     map(int, (OpCode.GET_DATA, OpCode.SET_DATA, OpCode.EXISTS, OpCode.CALL, OpCode.ASK))
 )
-"""These go to their path's owner, unless the path is spread."""
+"""Opcodes with a fast path: they go to the group that owns the path, unless it is spread."""
 
 _unpack_size: Final = INT.unpack_from
 _WRITE: Final = Kind.WRITE
@@ -55,12 +55,12 @@ _READ: Final = Kind.READ
 
 
 class _Call:
-    """Where a request stands.
+    """The routing state of one unanswered request.
 
     Attributes:
-        anchors: the sessions whose holds or ephemeral znodes a write may rely on.
-        core: the session that has it; None if it waits here, or a procedure has it.
-        version: of the map by which it was sent.
+        relies_on: the sessions whose locks or ephemeral znodes a write may rely on.
+        core: the session it was submitted to; None if it is deferred or a procedure handles it.
+        version: the version of the shard map by which it was routed.
         backoff_ms, retry_ms: after ``Moved`` without a newer map: how long it waits, until when.
     """
 
@@ -73,12 +73,12 @@ class _Call:
 
 
 class Dispatch:
-    """The unanswered requests of one client's callers.
+    """Routes a client's requests to groups, and reroutes them in order when shards move.
 
     Attributes:
-        anchors: the main sessions that have holds or ephemeral znodes.
-        held: the requests that wait here, for their turn or for a newer map.
-        is_disturbed: ``release`` is due.
+        sessions_with_ephemerals: the main sessions that have locks or other ephemeral znodes.
+        deferred: the requests that wait here, for earlier requests or for a newer shard map.
+        needs_release: a deferred request may be ready, so the router must call ``release``.
     """
 
     def __init__(
@@ -113,20 +113,20 @@ class Dispatch:
             self._send(request, call)
 
     def adopt(self, request: Request[Any], core: SessionCore) -> None:
-        """Take over a request that a session has sent already."""
+        """Start tracking a request that a session sent before the router existed."""
         if request.opcode not in _SPECIAL:
             call = self._calls[request] = _Call(())
             call.core, call.version = core, -1
 
     def forget(self, request: Request[Any]) -> None:
-        """Drop a request that is settled."""
+        """Stop tracking a request that was answered or cancelled."""
         self._calls.pop(request, None)
         if self._blocked or self.held:
             self.held.pop(request, None)
             self.is_disturbed = True
 
     def time_out(self, request: Request[Any]) -> None:
-        """Fail a request at its caller's timeout. A procedure does that itself, knowing more."""
+        """Fail a request whose timeout has passed, unless a procedure handles it."""
         if not self._running.serves(request):
             call = self._calls.get(request)
             core = call.core if call and call.core is not None else self._sessions.entry
@@ -173,7 +173,7 @@ class Dispatch:
             self._sync(wire_path, request)
 
     def _connected_group(self, preferred: int = OWN_GROUP) -> int:
-        """That one, unless only others are connected."""
+        """Return ``preferred``, or another group if only that one's session is connected."""
         mains = self._sessions.mains.items()
         connected = [group for group, core in mains if core.state is State.CONNECTED]
         return preferred if preferred in connected or not connected else connected[0]
@@ -190,7 +190,7 @@ class Dispatch:
         core.submit(request, sessions.now_ms)
 
     def _ephemerals(self, wire_path: bytes, request: Request[Any]) -> Procedure[list[str]]:
-        """Between a move and its claim, a znode is in none of the client's sessions."""
+        """List the client's ephemeral znodes in all groups, once none is in transit by a move."""
         sessions = self._sessions
         while True:
             if not sessions.claims:
@@ -218,7 +218,7 @@ class Dispatch:
     # ---- answers -------------------------------------------------------------------------------
 
     def sift(self, finished: Finished) -> Finished:
-        """The results that callers are to see; the other requests are sent again."""
+        """Return the results to deliver to callers; keep the requests that must be rerouted."""
         results, version = [], self._sessions.shards.version
         for result in finished:
             request, _, error = result
@@ -257,15 +257,15 @@ class Dispatch:
         self.is_disturbed = True
 
     def must_wait(self, group: int) -> bool:
-        """Whether a request for this group could overtake one that another group will refuse."""
+        """Whether a request for ``group`` could overtake one that may yet be rerouted there."""
         return group in self._blocked
 
     def await_answer(self, _request: Request[Any], _call: _Call, group: int) -> None:
-        """Leave a request with its path's former group, which alone knows if it has happened."""
+        """Block ``group`` until the path's former group has answered an earlier request."""
         self._blocked.add(group)
 
     def release(self, *, is_new_map: bool) -> None:
-        """Send the requests that need wait no longer, in their order."""
+        """Send, in order of submission, the deferred requests that are no longer blocked."""
         self.is_disturbed = False
         self._blocked.clear()
         for request, call in list(self._calls.items()):
@@ -285,13 +285,13 @@ class Dispatch:
                     self._send(request, call)
 
     def share_anchor(self, old: SessionCore, new: SessionCore) -> None:
-        """What the unanswered writes relied on in one session has moved to another."""
+        """Make pending writes that rely on ephemerals in ``old`` also rely on session ``new``."""
         for call in self._calls.values():
             if old in call.anchors and new not in call.anchors:
                 call.anchors = (*call.anchors, new)
 
     def fail_bound(self, lost: SessionCore) -> None:
-        """Fail the writes for other groups that relied on this session, and are not on the wire."""
+        """Fail the writes to other groups that relied on a lost session, unless in flight."""
         for request, call in list(self._calls.items()):
             core = call.core
             if lost not in call.anchors or core is lost or self._running.serves(request):
@@ -307,14 +307,14 @@ class Dispatch:
             self._sessions.main(self._sessions.entry_group).traffic.finish(request, None, error)
 
     def fail_held(self, kind: type[QuorateError], reason: str) -> None:
-        """Fail the requests that no session has."""
+        """Fail all requests that are waiting here to be routed."""
         for request in self.held:
             self._fail(request, kind, reason)
 
     # ---- time ----------------------------------------------------------------------------------
 
     def deadlines_ms(self) -> list[int]:
-        """When ``tick`` is due."""
+        """Return the retry times and deadlines of deferred requests, at which ``tick`` is due."""
         retries_ms = [call.retry_ms for call in self.held.values() if call.retry_ms]
         return retries_ms + [request.deadline_ms for request in self.held]
 

@@ -1,4 +1,4 @@
-"""In groups, each hold has a lease of its own (docs/groups-protocol.md).
+"""With several groups, each held lock has a lease of its own (docs/groups-protocol.md).
 
 A hold's znode may have moved to another group without the client's knowledge, and expire there
 while the session here lives on. So only a write that has found the znode in this session renews
@@ -24,7 +24,7 @@ _HEADS_BYTES: Final = 256
 
 
 class HoldLeases(LeaseKeeper):
-    """Takes the place of a session's keeper. One probe asks for all holds that fit a request."""
+    """A ``LeaseKeeper`` with one lease per held lock; one probe renews many of them at once."""
 
     def __init__(self, core: SessionCore) -> None:
         super().__init__(core, core.traffic)
@@ -34,7 +34,7 @@ class HoldLeases(LeaseKeeper):
         self._newest: ContenderCore | None = None
 
     def _first_end_ms(self) -> int:
-        """No hold's own lease ends earlier. It is kept, since every turn asks."""
+        """Return a cached lower bound on the time at which the first per-lock lease ends."""
         newest = next(reversed(self.holders))
         if newest is not self._newest or self._earliest_ms <= self._core.now_ms:
             self._newest = newest
@@ -42,7 +42,7 @@ class HoldLeases(LeaseKeeper):
         return self._earliest_ms
 
     def shorten(self, now_ms: int) -> None:
-        """Let no lease outlast this session's timeout, which another group or node may have cut."""
+        """Cap each lock's lease at this session's timeout, which may have become shorter."""
         core, self._newest = self._core, None
         for each in self._participants:
             if not each.is_unclaimed:
@@ -51,7 +51,8 @@ class HoldLeases(LeaseKeeper):
     def due_ms(self, *, is_connected: bool) -> int:
         """When ``check_lease`` or ``renew`` is due, if there are holders."""
         until_ms = min(self._first_end_ms(), self._core.lease.until_ms)
-        if until_ms <= self._core.now_ms:  # those that wait for a claim need no session
+        # A moved lock that is not claimed yet outlives this session.
+        if until_ms <= self._core.now_ms:
             until_ms = min(holder.until_ms for holder in self.holders)
         return min(until_ms, self._renewal_due_ms) if is_connected else until_ms
 
@@ -85,7 +86,7 @@ class HoldLeases(LeaseKeeper):
     def _on_found(self, asked: list[ContenderCore], found: bytes | QuorateError) -> None:
         core, sent_ms = self._core, self._probe_ms
         assert sent_ms is not None
-        if isinstance(found, QuorateError):  # as if it were unanswered: another node may take it
+        if isinstance(found, QuorateError):  # treat it as unanswered: another node may accept it
             return
         self._probe_ms = self._newest = None
         core.lease.prove(sent_ms, core.now_ms)

@@ -34,13 +34,13 @@ def covers_each_range_once(ranges: Iterable[bytes]) -> bool:
 
 
 def sharers(context: Context, wire_path: bytes) -> list[int]:
-    """The groups with a copy of a spread path, its owner first; also those without a range now."""
+    """Return all groups, each of which has a copy of a spread path; its owner comes first."""
     owner = context.shards.owner_of(wire_path)
     return [owner, *sorted(set(context.shards.groups) - {owner})]
 
 
 def children(context: Context, caller: Request[Any]) -> Procedure[list[str] | Listing]:
-    """``children`` or ``listing`` of a spread path."""
+    """List a path whose children are spread over groups, retrying while shard maps differ."""
     wire_path = messages.path_of(caller)
     while True:
         groups = sharers(context, wire_path)
@@ -63,7 +63,7 @@ def children(context: Context, caller: Request[Any]) -> Procedure[list[str] | Li
 def _list(
     caller: Request[Any], wire_path: bytes, groups: list[int]
 ) -> Procedure[tuple[list[str], dict[int, int]] | None]:
-    """The names, and each group's pzxid at its first page; None if the groups' maps disagree."""
+    """Page through all groups; return the names and pzxids, or None if shard maps differ."""
     cursors = dict.fromkeys(groups, b"")
     names: set[bytes] = set()
     ranges: dict[int, bytes] = {}
@@ -86,7 +86,7 @@ def _list(
 
 
 def with_stat(context: Context, caller: Request[Any]) -> Procedure[Any]:
-    """``get``, ``exists`` or ``get_acl`` of a spread path."""
+    """Serve ``get``, ``exists`` or ``get_acl`` of a spread path, merging all groups' Stats."""
     wire_path = messages.path_of(caller)
     while True:
         groups = sharers(context, wire_path)
@@ -102,7 +102,7 @@ def with_stat(context: Context, caller: Request[Any]) -> Procedure[Any]:
 
 
 def summed(stat: Stat, copies: list[Stat]) -> Stat:
-    """The Stat of a spread path, from its owner's and the counters of all copies."""
+    """Return the owner's Stat of a spread path, with child counters summed over all groups."""
     cversion = sum(copy.cversion for copy in copies)
     return stat._replace(
         num_children=sum(copy.num_children for copy in copies),
@@ -114,7 +114,9 @@ def summed(stat: Stat, copies: list[Stat]) -> Stat:
 def pzxids_of(
     context: Context, caller: Request[Any], wire_path: bytes, total: int
 ) -> Procedure[dict[int, int]]:
-    """A pzxid for each copy of a spread path, such that all are current only if their sum is.
+    """Split ``total``, a spread path's summed pzxid, into the pzxid to check in each group.
+
+    The owner gets the remainder, so all checks pass only if the sum is unchanged.
 
     Raises:
         Moved: a group does not have its copy yet.
@@ -129,7 +131,7 @@ def pzxids_of(
 
 
 def count(context: Context, caller: Request[Any]) -> Procedure[int]:
-    """``count`` of a path with shards below it."""
+    """Count a path's descendants over several groups, retrying until their shard maps agree."""
     wire_path = messages.path_of(caller)
     while True:
         shards = context.shards
@@ -143,7 +145,7 @@ def count(context: Context, caller: Request[Any]) -> Procedure[int]:
 def await_map(
     context: Context, caller: Request[Any], pause_ms: int = RETRY_MS, reason: str = _DISAGREE
 ) -> Procedure[None]:
-    """Pause while the groups' maps disagree; raise if the caller cannot wait any longer."""
+    """Pause once before a retry; raise with ``reason`` if the caller's deadline has passed."""
     where = where_of(caller.name, caller.path)
     if context.is_closing or caller.is_settled:
         raise ClientClosed(f"{where}: the client was closed")
@@ -155,7 +157,7 @@ def await_map(
 
 
 def _read(asked: Collection[tuple[int, Request[Any]]]) -> Procedure[list[Any] | None]:
-    """The answers of these groups; None if one has another map. The first error is raised."""
+    """Send reads to groups at once; return the answers, or None on ``Moved``. Raises errors."""
     if not asked:
         return []
     answers = yield [Send(group, Role.MAIN, request) for group, request in asked]

@@ -43,7 +43,7 @@ def path_of(request: Request[Any]) -> bytes:
 
 
 def is_sequential(request: Request[Any]) -> bool:
-    """Whether it creates a znode whose name ends in a number that the service chooses."""
+    """Whether the request creates a sequential znode."""
     if request.opcode == OpCode.CREATE_TTL:
         return INT.unpack(request.body[-12:-8])[0] in _SEQUENTIAL_MODES
     is_create = request.opcode in (OpCode.CREATE, OpCode.CREATE2)
@@ -51,13 +51,13 @@ def is_sequential(request: Request[Any]) -> bool:
 
 
 def routed_path(request: Request[Any]) -> bytes:
-    """The path that says which group a request is for; a sequential name is not known yet."""
+    """Return the path that selects a request's group; for a sequential create, the parent."""
     path = path_of(request)
     return parent_of(path) if is_sequential(request) else path
 
 
 def owner_of(shards: ShardMap, request: Request[Any]) -> int:
-    """The group for a request with a path, or for the first part of a multi; or ``OWN_GROUP``."""
+    """Return the group that owns a request's (first) path; ``OWN_GROUP`` if each has a copy."""
     if isinstance(request, Multi):
         request = request.parts[0]
     if isinstance(request, Pinned):
@@ -66,7 +66,7 @@ def owner_of(shards: ShardMap, request: Request[Any]) -> int:
 
 
 def copy_of(request: Request[T], due_ms: int | None) -> Request[T]:
-    """The same request, not yet sent."""
+    """Return an unsent copy of a request, with the deadline ``due_ms``."""
     part = (request.opcode, request.body)
     copy = Request(request.name, request.path, part, request.decode, request.kind)
     copy.due_ms = due_ms
@@ -77,7 +77,7 @@ def copy_of(request: Request[T], due_ms: int | None) -> Request[T]:
 
 
 class Applied(NamedTuple):
-    """All parts were applied, or passed their trial: a path, a Stat or None for each."""
+    """A group has applied or prepared all operations; has a path, a Stat or None for each."""
 
     values: list[str | Stat | None]
     zxid: int
@@ -85,18 +85,18 @@ class Applied(NamedTuple):
 
 
 class Rejected(NamedTuple):
-    """The part at this position was refused with this error code."""
+    """A group has refused the operation at ``position`` with the error ``code``."""
 
     position: int
     code: int
 
 
 Answer = Applied | Rejected | None
-"""To a request with parts; None: it had nothing to apply."""
+"""A group's answer to a step of a commit; None for a ``finish`` that returns no results."""
 
 
 def prepare(txn: TransactionId, parts: Parts, due_ms: int | None) -> Request[Answer]:
-    """Try the parts, and lock what they touch."""
+    """Build phase one of a commit: the group validates the operations and locks their paths."""
     return _about(parts, OpCode.PREPARE, encode_id(txn) + _encode(parts), due_ms)
 
 
@@ -108,7 +108,10 @@ def decide(
     due_ms: int | None,
     mark: int = 0,
 ) -> Request[Answer]:
-    """Apply the home's parts and record the commit; forget earlier ones of this session."""
+    """Build the request that commits: the deciding group applies ``parts``, and records that.
+
+    ``forget`` lists earlier transactions of this session whose records may be dropped.
+    """
     head = encode_id(txn) + encode_buffer(bytes(others)) + encode_longs(forget)
     request = _about(parts, OpCode.DECIDE, head + _encode(parts) + encode_mark(mark), due_ms)
     request.is_bound = True  # the id names this session
@@ -118,26 +121,29 @@ def decide(
 def finish(
     txn: TransactionId, parts: Parts, due_ms: int, *, commit: bool, mark: int = 0
 ) -> Request[Answer]:
-    """Apply or drop the prepared parts; a supervisor, which does not know them, names none."""
+    """Build the request that commits or aborts a prepared transaction, and releases its locks.
+
+    ``parts`` is not sent. It is needed only to decode the results, and may be empty.
+    """
     return _about(
         parts, OpCode.FINISH, encode_id(txn) + bytes([commit]) + encode_mark(mark), due_ms
     )
 
 
 def multi(parts: Parts, due_ms: int | None) -> Request[Answer]:
-    """An ordinary multi, with the answer of a ``decide``."""
+    """Build an ordinary single-group multi whose answer is decoded like that of ``decide``."""
     request = _about(parts, OpCode.MULTI, _encode(parts), due_ms)
     request.is_bound = True
     return request
 
 
 def outcome(txn: TransactionId, due_ms: int) -> Request[tuple[bool, int]]:
-    """Ask the home whether it has committed, and at which mark; if not, it never will."""
+    """Build the request that asks whether ``txn`` has committed, and aborts it if it has not."""
     return _request("outcome", "", (OpCode.OUTCOME, encode_id(txn)), _outcome, Kind.WRITE, due_ms)
 
 
 def forget(session: int, numbers: list[int], due_ms: int) -> Request[None]:
-    """Drop the records of commits that all groups have finished."""
+    """Build the request that drops the records of commits that all groups have finished."""
     part = (OpCode.FORGET, LONG.pack(session) + encode_longs(numbers))
     return _request("forget", "", part, _nothing, Kind.WRITE, due_ms)
 
@@ -175,31 +181,31 @@ def _answer(count: int, is_finish: bool, frame: bytes, at: int) -> Answer:
 def reshard(
     wire_path: bytes, path: str, group: int, ranges: bytes = b"", *, force: bool = False
 ) -> Request[None]:
-    """Ask the owner to move a subtree, or ranges of its children, to a group; or to ``SPREAD``."""
+    """Build the request to move a subtree or hash ranges to ``group``, or to ``SPREAD`` it."""
     part = (OpCode.RESHARD, encode_reshard(wire_path, Reshard(group, ranges, force)))
     name = "spread" if group == SPREAD else "move" if ranges else "place"
     return Request(name, path, part, _nothing, Kind.WRITE)
 
 
 def moves(due_ms: int | None = None) -> Request[list[Progress]]:
-    """The requests that a group is working on, and the last ones that it has withdrawn."""
+    """Build the request that lists a group's running and recently abandoned shard moves."""
     return _request("moves", "", (OpCode.MOVES, b""), _progress, Kind.READ, due_ms)
 
 
 def page(caller: Request[Any], wire_path: bytes, cursor: bytes) -> Request[tuple[Page, Stat]]:
-    """A page of the children that one group lists, and the path's Stat there."""
+    """Build the request for one page of a path's children in one group, and its Stat there."""
     part = (OpCode.LIST, encode_buffer(wire_path) + encode_buffer(cursor))
     return _request(caller.name, caller.path, part, _page, Kind.READ, caller.due_ms)
 
 
 def count(caller: Request[Any], wire_path: bytes) -> Request[tuple[int, int]]:
-    """The version of a group's map, and how many znodes it owns below a path."""
+    """Build the request for a group's shard map version and its count of a path's descendants."""
     part = (OpCode.COUNT, encode_buffer(wire_path))
     return _request(caller.name, caller.path, part, _counted, Kind.READ, caller.due_ms)
 
 
 def pending() -> Request[Pending]:
-    """The work that a group has for supervisors."""
+    """Build the request for a group's unfinished work: transactions, moves and clean-up."""
     return Request("pending", "", (OpCode.PENDING, b""), _pending)
 
 

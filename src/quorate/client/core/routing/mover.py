@@ -2,8 +2,8 @@
 
     begin  ->  copy, then catch up  ->  seal, copy the tail, prepare, decide, finish
 
-It keeps nothing that matters. After any error but a conflict it ends, and the next one starts again
-with a higher number; supervisors settle an open hand-over, and the target sweeps what was staged.
+The mover has no durable state. After any error but a conflict it stops, and the move restarts with
+a higher number; supervisors resolve an open hand-over, and the target deletes the partial copy.
 
 Invariants:
     * slices reach the target in the order of their export, and none is left out
@@ -41,11 +41,11 @@ from quorate.protocol.zookeeper import OpCode
 T = TypeVar("T")
 
 SLICE_BYTES: Final = 64 << 10
-"""About 300 small znodes: a few milliseconds of a node's time."""
+"""The amount copied at a time: about 300 small znodes, or a few milliseconds for a node."""
 
 STEP_TIMEOUT_MS: Final = 5_000
 SEALED_STEP_TIMEOUT_MS: Final = 2_000
-"""Also how long a seal waits for prepared transactions; that of a dead client takes over 1 s."""
+"""The timeout while the shard is locked; resolving a dead client's transaction takes over 1 s."""
 
 NOTE_EVERY_MS: Final = 250
 BUSY_MS: Final = 100
@@ -56,11 +56,11 @@ _REQUEST_SPARE_BYTES: Final = 700  # headers, and a move with the longest path a
 
 
 class _Immovable(Exception):
-    """The request must be withdrawn, for this reason."""
+    """The shard cannot be moved, so the request is withdrawn; the message says why."""
 
 
 class Mover:
-    """Moves shards from one group, one at a time, and sweeps that group.
+    """Moves shards out of one group, one at a time, and deletes the znodes left behind.
 
     Attributes:
         txn: the hand-over that it is running, which its own supervisor must not abort.
@@ -74,7 +74,7 @@ class Mover:
         self._position = self._noted_ms = self._znodes = self._size_bytes = 0
 
     def move(self, path: bytes) -> Procedure[str]:
-        """Take the request for this path one hand-over further; returns what became of it."""
+        """Run the next requested move of ``path``; return its outcome for the log, or ""."""
         try:
             move = yield from self._ask(self._group, OpCode.BEGIN_MOVE, encode_buffer(path), _move)
             if move is None:
@@ -112,7 +112,7 @@ class Mover:
     # ---- copying -------------------------------------------------------------------------------
 
     def _catch_up(self) -> Procedure[Slice]:
-        """Copy what has changed, in rounds, as long as each leaves clearly less than the last."""
+        """Recopy changed znodes in rounds, until a round shrinks the backlog by under a quarter."""
         last = yield from self._copy(moves.CATCHING_UP)
         while last.changed:
             left = before = last.changed
@@ -173,7 +173,7 @@ class Mover:
     # ---- the hand-over -------------------------------------------------------------------------
 
     def _check_groups(self) -> Procedure[None]:
-        """A group that is down must cost neither a copy nor a pause."""
+        """Raise unless every group can commit a write, so a doomed move blocks no client."""
         for group in self._context.shards.groups:
             yield from self._session_in(group)
         yield from self._to_each(
@@ -218,7 +218,7 @@ class Mover:
         return self._to_each(groups, lambda: messages.prepare(self.txn, parts, self._due_ms))
 
     def _copy_tail(self) -> Procedure[Slice]:
-        """What changed before the seal, and by the transactions that were prepared then."""
+        """Copy the last changes of the locked shard, waiting for its prepared transactions."""
         due_ms, pause_ms = self._due_ms, 1
         while not (last := (yield from self._import((yield from self._export())))).is_final:
             if last.znodes:
@@ -237,7 +237,7 @@ class Mover:
     # ---- sweeping ------------------------------------------------------------------------------
 
     def sweep(self) -> Procedure[str]:
-        """Remove one lot of the znodes that moves have left in this group."""
+        """Delete one set of the znodes that this group stores but, after a move, does not own."""
         group, position, is_last = self._group, 0, False
         with suppress(BadVersion):  # the walk was on another node
             while not is_last:

@@ -27,7 +27,7 @@ class Role(IntEnum):
 
 
 class Send(NamedTuple):
-    """A request for one session, which is opened if need be. ``Moved`` is a result, not a retry.
+    """A step that sends a request in one session, opening it if needed; ``Moved`` is not retried.
 
     A read in the main session sees all that the client has seen, in any group. The request fails at
     its ``due_ms``, and after the client's ``request_timeout_ms``.
@@ -39,48 +39,48 @@ class Send(NamedTuple):
 
 
 class SessionIn(NamedTuple):
-    """Wait until the commit session in a group is connected; the result is its id, or an error."""
+    """A step that waits for the commit session in a group; its result is the id, or an error."""
 
     group: int
     due_ms: int | None
 
 
 class Pause(NamedTuple):
-    """Wait; the result is None. Closing the client ends the wait early."""
+    """A step that sleeps; its result is None. Closing the client ends it early."""
 
     duration_ms: int
 
 
 class Signal:
-    """Something that happens once, and that procedures can wait for."""
+    """A one-shot event that procedures can wait for, like ``asyncio.Event``."""
 
     def __init__(self) -> None:
         self.is_set = False
         self.waiters: list[Callable[[], None]] = []
 
     def set(self) -> None:
-        """Let them go on."""
+        """Set the event, and resume every procedure that waits for it."""
         self.is_set = True
         while self.waiters:
             self.waiters.pop(0)()
 
 
 class Await(NamedTuple):
-    """Wait for a signal, at most until ``due_ms`` if there is one; otherwise like a ``Pause``."""
+    """A step that waits until ``signal`` is set, ``due_ms`` has passed, or the client closes."""
 
     signal: Signal
     due_ms: int | None
 
 
 Step: TypeAlias = list[Send] | SessionIn | Pause | Await
-"""Requests in a list are sent together. Its result has the value or the error of each."""
+"""What a procedure yields. A list is sent at once, and gives each request's value or error."""
 
 Procedure: TypeAlias = Generator[Step, Any, T]
-"""Returns its value, or raises a ``QuorateError``."""
+"""A generator that yields steps, and returns its result or raises a ``QuorateError``."""
 
 
 class Context(Protocol):
-    """What a procedure sees of its router."""
+    """The part of the router's interface that multi-group procedures may use."""
 
     @property
     def now_ms(self) -> int:
@@ -89,17 +89,17 @@ class Context(Protocol):
 
     @property
     def rng(self) -> Rng:
-        """For backoff."""
+        """The random number generator, for jitter in backoff."""
         ...
 
     @property
     def shards(self) -> ShardMap:
-        """The newest map that any node has sent."""
+        """The newest shard map that any node has sent."""
         ...
 
     @property
     def directory(self) -> Directory:
-        """The newest addresses that any node has sent."""
+        """The addresses of each group's nodes, in the newest version that any node has sent."""
         ...
 
     @property
@@ -114,7 +114,7 @@ class Context(Protocol):
 
     @property
     def expiries(self) -> int:
-        """How often a main session has expired, or a lease has run out under a hold."""
+        """A count of session expiries and lost lock leases; compare it to detect a new one."""
         ...
 
     @property
@@ -135,6 +135,6 @@ def ask(group: int, role: Role, request: Request[T]) -> Procedure[T]:
 
 
 def raise_if_failed(group: int, answer: object) -> None:
-    """Raise an answer that is an error, and say from which group it is."""
+    """If ``answer`` is an error, raise it with the group's number added to its message."""
     if isinstance(answer, QuorateError):
         raise type(answer)(f"group {group}: {answer}")

@@ -1,4 +1,4 @@
-"""Which requests take more than one group, how they are split, and which the map refuses."""
+"""Selects the procedure for a request that spans groups, and splits transactions by group."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ _REFUSABLE: Final = frozenset(
 _RESHARD: Final = int(OpCode.RESHARD)
 _COUNT: Final = int(OpCode.GET_ALL_CHILDREN_NUMBER)
 _HEADS_BYTES: Final = 128 + 8 * RIDERS_MAX
-"""What a decide has besides its parts."""
+"""The space to reserve in a ``decide`` request for everything but its operations."""
 
 
 def refusal(shards: ShardMap, request: Request[Any]) -> str:
-    """Why the map does not allow a plain request or a part; "" if it does."""
+    """Return why the shard map forbids this create or delete; "" if the request is allowed."""
     if request.opcode not in _REFUSABLE:
         return ""
     path, reason = messages.path_of(request), ""
@@ -60,7 +60,7 @@ class Procedures:
         self._turns = Turns(context)
 
     def of(self, request: Request[Any]) -> Procedure[Any] | None:
-        """None if the request is for the group that ``messages.owner_of`` names."""
+        """Return a procedure that serves or refuses a request; None if one group can answer it."""
         context, opcode = self._context, request.opcode
         shards = context.shards
         if isinstance(request, Multi):
@@ -94,7 +94,7 @@ class Procedures:
         return messages.owner_of(self._context.shards, part) or self._context.entry_group
 
     def _checks_all_copies(self, part: Request[Any]) -> bool:
-        """Whether it compares the pzxid of a spread path, which is a sum over groups."""
+        """Whether ``part`` checks the pzxid of a spread path, which is a sum over all groups."""
         if part.opcode != OpCode.UNCHANGED or isinstance(part, Pinned):
             return False
         wire_path, _, pzxid = _read_unchanged(part)
@@ -117,7 +117,7 @@ class Procedures:
         return [value for value, _ in merged]
 
     def _split(self, multi: Multi) -> Procedure[list[Part]]:
-        """Give each part its group; a check of a spread path's children goes to all."""
+        """Assign each operation to a group; a check of a spread path's children goes to all."""
         parts = []
         for position, request in enumerate(multi.parts):
             if not self._checks_all_copies(request):
@@ -153,7 +153,7 @@ class Procedures:
                 )
 
     def _set_acl(self, request: Request[Any]) -> Procedure[Stat]:
-        """Change all copies of a spread path at once; the owner alone compares the version."""
+        """Set a spread path's ACL in all groups atomically; only its owner checks the version."""
         blind = messages.copy_of(request, None)
         blind.body = request.body[:-4] + INT.pack(ANY_VERSION)
 

@@ -38,7 +38,7 @@ from quorate.protocol.shards import (
 )
 
 Report = Callable[[int, Progress], None]
-"""Takes a move's source and its progress, whenever that has changed."""
+"""A callback that gets a move's source group and progress, whenever the progress changes."""
 
 PATIENCE_MS: Final = 30_000
 """A move that shows progress gets this much more time, unless its caller has a timeout."""
@@ -53,7 +53,7 @@ _NOT_DONE: Final = (
 def errand(
     caller: Request[Any], report: Report | None = None, *, even: bool = False
 ) -> Request[None]:
-    """A request that carries out a ``messages.reshard`` with these options."""
+    """Wrap a ``messages.reshard`` request so that the router runs it with these options."""
 
     def work(context: Context) -> Procedure[None]:
         request.body = caller.body
@@ -65,7 +65,7 @@ def errand(
 
 
 def ranges_in(numbers: Iterable[int]) -> bytes:
-    """A caller's ranges, as a request has them."""
+    """Validate a user's hash range numbers, and encode them as sorted bytes."""
     listed = list(numbers)
     if {*map(type, listed)} != {int} or not {*listed} <= {*range(RANGES)}:
         raise UsageError(f"ranges must be some of the numbers 0 to {RANGES - 1}, such as range(64)")
@@ -87,7 +87,7 @@ def reshard(
     if is_kept and _next_step(context.shards, wire_path, asked):
         is_kept = not (yield from _is_spreading(context, caller, wire_path))
     step = None if is_kept else _next_step(context.shards, wire_path, asked)
-    # This checks the rights, and cancels another move; a program's ``place`` must spare a spread.
+    # Send it anyway, to check permissions and cancel another move; ``place`` cancels no spread.
     if step is None and asked.group != SPREAD and not (is_spread and caller.name == "place"):
         step = (asked.group, asked)
     may_happen = is_recorded = False
@@ -119,7 +119,7 @@ def reshard(
 
 
 def _is_spreading(context: Context, caller: Request[Any], wire_path: bytes) -> Procedure[bool]:
-    """Whether a spread runs, or was withdrawn and no ranges have moved since."""
+    """Whether spreading this path over the groups is in progress or was left unfinished."""
     for group in sorted(set(context.shards.spread[wire_path])):
         asked = (barrier(end_ms_of(caller)), messages.moves(caller.due_ms))
         answers = yield [Send(group, Role.MAIN, request) for request in asked]
@@ -132,7 +132,7 @@ def _is_spreading(context: Context, caller: Request[Any], wire_path: bytes) -> P
 
 
 def _next_step(shards: ShardMap, wire_path: bytes, asked: Reshard) -> tuple[int, Reshard] | None:
-    """A group that still has to give something up, and the request for it."""
+    """Return the next source group of a resharding and the request for it; None when done."""
     owners = shards.owners_of_ranges(wire_path)
     if asked.ranges:
         left = [number for number in asked.ranges if owners[number] != asked.group]
@@ -152,7 +152,7 @@ def _follow(
     seen: Progress | None,
     report: Report | None,
 ) -> Procedure[Progress | None]:
-    """The source's progress; None if it has to be asked again. Raises why it has given up."""
+    """Poll and report a move's progress; None if unknown. Raises ``Refused`` if it failed."""
     (listed,) = yield [Send(source, Role.MAIN, messages.moves(caller.due_ms))]
     for each in () if isinstance(listed, QuorateError) else listed:
         if each.path == messages.path_of(caller):
@@ -167,7 +167,7 @@ def _follow(
 
 
 def next_to_vacate(shards: ShardMap, group: int) -> tuple[bytes, int, bytes] | None:
-    """The path, target and ranges of a move that takes something from this group, if it has any."""
+    """Return ``(path, target, ranges)`` of the next move to drain ``group``; None if empty."""
     rest = [each for each in shards.groups if each != group]
     for path, owners in sorted(shards.spread.items()):
         if group in owners:
@@ -182,7 +182,7 @@ def next_to_vacate(shards: ShardMap, group: int) -> tuple[bytes, int, bytes] | N
 
 
 def barrier(due_ms: int) -> Request[None]:
-    """Makes the next read in its session see all that its group has done."""
+    """Build a ``sync``, so that the session's next read sees all of its group's commits."""
     request = sync(SYNC_PATH, "")
     request.due_ms = due_ms
     return request
@@ -203,19 +203,19 @@ def _await_all(context: Context, caller: Request[Any]) -> Procedure[None]:
 
 
 def require_possible(context: Context, caller: Request[Any]) -> None:
-    """Raise a ``UsageError`` if the map rules this request out."""
+    """Raise ``UsageError`` if the target group or the path of a resharding is invalid."""
     if reason := _why_not(context.shards, caller):
         raise UsageError(f"{where_of(caller.name, caller.path)}: {reason}")
 
 
 def no_such_group(shards: ShardMap, group: int) -> str:
-    """What to say of a number that is no group's."""
+    """Return the error message for a group number that is not in the shard map."""
     gone = " any more" if shards.has_removed(group) else ""
     return f"there is no group {group}{gone}; the groups are {', '.join(map(str, shards.groups))}"
 
 
 def _why_not(shards: ShardMap, caller: Request[Any]) -> str:
-    """What the map has against the request; "" if nothing."""
+    """Return why a resharding request is invalid under this shard map; "" if it is valid."""
     wire_path, asked = read_reshard(Reader(caller.body))
     if asked.group != SPREAD and asked.group not in shards.groups:
         return no_such_group(shards, asked.group)
@@ -230,7 +230,7 @@ def _why_not(shards: ShardMap, caller: Request[Any]) -> str:
 
 
 def _explained(context: Context, caller: Request[Any], error: QuorateError) -> QuorateError:
-    """The owner's error, with what to do about it."""
+    """Add advice to the error with which a group refused a resharding request."""
     where = where_of(caller.name, caller.path)
     if isinstance(error, QuotaExceeded):
         reason = f"at most {SHARDS_MAX:,} paths can be spread or placed; spread a common parent"

@@ -37,7 +37,7 @@ _POLL_MS: Final = 100
 def publish(
     context: Context, servers: Mapping[int, str], wait_ms: int = STEP_MS
 ) -> Procedure[list[int]]:
-    """Give these groups these addresses; return the groups that could not be told."""
+    """Announce new addresses of some groups to all groups; return those that were not reached."""
     for group, hosts in servers.items():
         _require_fit(group, hosts)
     while True:
@@ -68,7 +68,7 @@ def _require_fit(group: int, hosts: str) -> None:
 def add_group(
     context: Context, number: int, hosts: str, *, is_reserved: bool = False
 ) -> Procedure[None]:
-    """Take in an empty group that waits to be added. It owns nothing afterwards.
+    """Add a new, empty group to the shard map. No shards are moved to it.
 
     ``is_reserved`` says that no other cluster can have this number, whatever its addresses were.
     """
@@ -100,7 +100,7 @@ def add_group(
 
 
 def _claim(context: Context, number: int, hosts: str) -> Procedure[None]:
-    """Have the root group bind the number to this cluster, before any other group hears of it."""
+    """Reserve a group number for these addresses in the root group; refuse if it is taken."""
     while (known := context.directory.get(number, NOWHERE)).hosts != hosts or not known.version:
         if known.version and not _overlap(known.hosts, hosts):
             raise Refused(
@@ -141,7 +141,7 @@ def remove_group(
 
 
 def _regroup(context: Context, number: int, *, joins: bool) -> Procedure[None]:
-    """Commit the change, unless the map no longer asks for it or no longer allows it."""
+    """Add or remove a group in one transaction, unless that is done or it owns shards again."""
     caller = _request("add" if joins else "remove", 0, b"", Kind.WRITE, context.now_ms + STEP_MS)
     caller.deadline_ms = context.now_ms + STEP_MS
     # Its ids must differ from those of the other committers that use these sessions.
@@ -159,7 +159,7 @@ def _regroup(context: Context, number: int, *, joins: bool) -> Procedure[None]:
 
 
 class _Overtaken(Exception):
-    """The map has changed since it was decided to change the groups."""
+    """The shard map has changed, so adding or removing the group is unnecessary or premature."""
 
 
 def _parts(context: Context, number: int, joins: bool) -> Procedure[list[Part]]:
@@ -174,7 +174,7 @@ def _parts(context: Context, number: int, joins: bool) -> Procedure[list[Part]]:
 
 
 def _await_finish(context: Context, number: int) -> Procedure[None]:
-    """Wait until the root group has forgotten the change, so that every group has applied it."""
+    """Wait until all groups have applied the transaction that added or removed a group."""
     due_ms, awaited = context.now_ms + STEP_MS, None
     while True:
         request = messages.pending()
@@ -200,7 +200,7 @@ def _roster_of(context: Context, group: int) -> Procedure[tuple[ShardMap, bytes]
 
 
 def own_map(context: Context) -> Procedure[ShardMap]:
-    """The map of the group that the client has connected to."""
+    """Read the current shard map from the group that the client first connected to."""
     return (yield from _roster_of(context, context.entry_group))[0]
 
 

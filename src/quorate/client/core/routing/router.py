@@ -40,7 +40,7 @@ _NO_EFFECTS: Final = Effects(False, None, b"", [], [], [], [], False)
 
 
 class Router:
-    """All sessions of one client. It is the ``Context`` of its procedures.
+    """Presents the sessions in several groups as one client; the ``Context`` of procedures.
 
     Args:
         entry: the first session. It has a layout, and ``take`` has not been called since.
@@ -69,7 +69,7 @@ class Router:
         self._take_over()
 
     def _take_over(self) -> None:
-        """Route what callers have asked of the entry."""
+        """Take over the watches, recipes and requests that the first session already has."""
         entry = self.entry
         self._sessions.follow_map()
         self._note_anchor(entry)
@@ -94,7 +94,7 @@ class Router:
 
     @property
     def now_ms(self) -> int:
-        """The latest time that it was told."""
+        """The latest monotonic time that was passed to the router."""
         return self._sessions.now_ms
 
     @now_ms.setter
@@ -103,46 +103,46 @@ class Router:
 
     @property
     def entry(self) -> SessionCore:
-        """The first session; the root group's once the first one's group has been removed."""
+        """The client's first session; the root group's if the first group has been removed."""
         return self._sessions.entry
 
     @property
     def entry_group(self) -> int:
-        """Its group."""
+        """The number of the group that the ``entry`` session is connected to."""
         return self._sessions.entry_group
 
     @property
     def directory(self) -> Directory:
-        """The newest addresses that any node has sent."""
+        """The addresses of each group's nodes, in the newest version that any node has sent."""
         return self._sessions.directory
 
     @property
     def shards(self) -> ShardMap:
-        """The newest map that any node has sent."""
+        """The newest shard map that any node has sent."""
         return self._sessions.shards
 
     @property
     def expiries(self) -> int:
-        """How often a main session has expired, or its lease has run out under a hold."""
+        """A count of session expiries and lost lock leases; compare it to detect a new one."""
         return self._sessions.expiries
 
     @property
     def milestones(self) -> int:
-        """A copy of a znode must be read again when this has changed; events may lag."""
+        """A counter that rises when local copies must be reread, as watch events may lag."""
         return self._sessions.milestones
 
     @property
     def request_bytes_max(self) -> int:
-        """The limit of the entry's node."""
+        """The largest request that the node of the first session accepts."""
         return self.entry.traffic.request_bytes_max
 
     @property
     def state(self) -> State:
-        """CONNECTED if every main session is that has ever been."""
+        """The client's connection state: the worst among the main sessions that ever connected."""
         return self._sessions.state
 
     def state_at(self, now_ms: int) -> State:
-        """The state, even if the process was paused and ``tick`` is overdue."""
+        """Return the connection state at ``now_ms``, even if a pause has delayed ``tick``."""
         return _CLOSED if self.is_closing else self._sessions.state_at(now_ms)
 
     @property
@@ -153,7 +153,7 @@ class Router:
 
     @property
     def has_holders(self) -> bool:
-        """Whether it holds a lock in any group, as of the last ``take``."""
+        """Whether the client holds a lock in any group, as of the last ``take``."""
         return any(core.lease_keeper.holders for core in self._dispatch.anchors)
 
     @property
@@ -166,7 +166,7 @@ class Router:
         return self._sessions.shards.owner_of(wire_path) or self.entry_group
 
     def core_of(self, wire_path: bytes) -> SessionCore:
-        """The main session in that group; the entry while there is none."""
+        """Return the main session in the path's group; the first session if none is open there."""
         return self._sessions.mains.get(self.group_of(wire_path), self.entry)
 
     # ---- for callers; ``SessionCore`` describes most of these ----------------------------------
@@ -182,7 +182,7 @@ class Router:
         self._dispatch.submit(request)
 
     def run(self, procedure: Procedure[Any], request: Request[Any], now_ms: int) -> None:
-        """Run a procedure, whose result finishes the request."""
+        """Start a procedure, and complete ``request`` with its result or error."""
         self._sessions.now_ms = now_ms
         request.deadline_ms = now_ms + self.entry.settings.request_timeout_ms
         if self.is_closing:
@@ -204,11 +204,11 @@ class Router:
         self._dispatch.forget(request)
 
     def time_out(self, request: Request[Any]) -> None:
-        """Fail a request because its ``due_ms`` has passed; a procedure ends by then itself."""
+        """Fail a request whose ``due_ms`` has passed, unless a procedure handles it."""
         self._dispatch.time_out(request)
 
     def enter(self, participant: Participant, now_ms: int) -> None:
-        """Start a participant in the group that owns its path."""
+        """Start a recipe, such as a lock attempt, in the group that owns its path."""
         self._sessions.now_ms = now_ms
         if self._sessions.followed is not self._sessions.shards:
             self._follow_map()
@@ -220,7 +220,7 @@ class Router:
         self._core_of(participant, now_ms).leave(participant, now_ms)
 
     def wake(self, participant: Participant, now_ms: int) -> None:
-        """Let a participant see what its caller has changed."""
+        """Schedule a recipe to run again, because the application has changed its state."""
         self._core_of(participant, now_ms).wake(participant, now_ms)
 
     def _core_of(self, participant: Participant, now_ms: int) -> SessionCore:
@@ -230,18 +230,18 @@ class Router:
         return core
 
     def watch(self, inbox: WatchInbox, path: str) -> Request[None]:
-        """Register an inbox; return the request that the caller must submit for it."""
+        """Register a watch's event queue; return the ``add_watch`` request to submit for it."""
         self._watches.add(inbox)
         return add_watch(inbox.wire_path, path, recursive=inbox.recursive)
 
     def unwatch(self, inbox: WatchInbox) -> None:
-        """Unregister an inbox in all groups."""
+        """Remove a watch from all groups in which it is registered."""
         self._watches.remove(inbox)
 
     # ---- for the engine ------------------------------------------------------------------------
 
     def touch(self, core: SessionCore) -> None:
-        """Say that a session was changed by other means than its methods for connections."""
+        """Mark a session as changed, so that the next ``take`` collects its effects."""
         self._sessions.touched[core] = None
 
     def tick(self, now_ms: int) -> None:
@@ -337,7 +337,7 @@ class Router:
         self._dispatch.release(is_new_map=True)
 
     def _on_lapse(self, core: SessionCore) -> None:
-        """Ephemeral znodes have expired on their way to this session: like a session's end."""
+        """Report the state LOST: moved ephemeral znodes expired before ``core`` claimed them."""
         self._sessions.by_core[core].report_loss()
         self._states += (State.LOST, self._sessions.state)
 
@@ -350,7 +350,10 @@ class Router:
             self._dispatch.anchors = tuple([each for each in anchors if each is not core])
 
     def _fail_what_has_lost_its_hold(self) -> None:
-        """Look at the leases before any session sends: after a pause, ``tick`` may come later."""
+        """Check leases, and fail unsent writes that relied on a lost lock or session.
+
+        This runs before any session sends, because ``tick`` may be overdue after a process pause.
+        """
         sessions = self._sessions
         for core in self._dispatch.anchors:
             core.now_ms = sessions.now_ms
@@ -361,7 +364,7 @@ class Router:
     # ---- closing -------------------------------------------------------------------------------
 
     def close(self, now_ms: int) -> None:
-        """Refuse further calls; end the sessions after all work and, briefly, all requests."""
+        """Refuse new calls; close the sessions once recipes and requests end or time out."""
         self._sessions.now_ms = now_ms
         if self.is_closing:
             return
@@ -377,7 +380,10 @@ class Router:
             self.touch(core)
 
     def _may_close(self) -> bool:
-        """Work under a hold in one group may rely on the client's znodes in another."""
+        """Whether the recipes and requests in all groups have ended, or their grace period has.
+
+        Sessions close together: work under a lock in one group may rely on ephemerals in another.
+        """
         if any(core.participants.are_at_work for core in self._sessions.mains.values()):
             return self.now_ms >= self._work_due_ms
         return self.now_ms >= self._calls_due_ms or not (self._dispatch or self._running)
@@ -390,7 +396,7 @@ class Router:
             self.touch(core)
 
     def end(self) -> None:
-        """Close the client permanently, without a word to the nodes."""
+        """Close the client at once and permanently, without notifying the nodes."""
         self.is_closing = self._sessions.is_over = True
         self._running.close()
         self._dispatch.fail_held(ClientClosed, "the client was closed")

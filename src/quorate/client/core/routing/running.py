@@ -19,7 +19,7 @@ from quorate.errors import InvariantBroken, QuorateError
 
 
 class _Run:
-    """Where one procedure stands."""
+    """One running procedure: its generator, its caller's request, and its step's result."""
 
     def __init__(self, procedure: Procedure[Any], request: Request[Any] | None) -> None:
         self.procedure, self.request = procedure, request
@@ -28,11 +28,11 @@ class _Run:
 
 
 class Running:
-    """All procedures of one client.
+    """The scheduler for one client's procedures: generators that send requests to groups.
 
     Attributes:
-        ready: those that can take a step.
-        timers: when each step ends at the latest, and how.
+        ready: the procedures whose current step has completed.
+        timers: the deadline of each pending step or request, and the function to call then.
         is_closing: pauses end at once.
     """
 
@@ -49,17 +49,17 @@ class Running:
         return len(self._runs)
 
     def serves(self, request: Request[Any]) -> bool:
-        """Whether a procedure works for this request."""
+        """Whether a running procedure is responsible for completing this request."""
         return request in self._runs
 
     def start(self, procedure: Procedure[Any], request: Request[Any] | None = None) -> None:
-        """Take a procedure's first step. Its result finishes the request."""
+        """Run a procedure up to its first wait; its final result will complete ``request``."""
         run = _Run(procedure, request)
         self._runs[request or run] = None
         self._step(run)
 
     def advance(self) -> None:
-        """Let every procedure take the steps that it can."""
+        """Resume ready procedures until all of them are waiting or have ended."""
         while self.ready:
             ready, self.ready = self.ready, []
             for run in ready:
@@ -70,7 +70,7 @@ class Running:
             step = run.procedure.send(run.result)
         except StopIteration as stop:
             self._finish(run, stop.value, None)
-        except InvariantBroken:  # no caller may wait for this procedure, and it must not be lost
+        except InvariantBroken:  # a bug must surface even if no caller awaits the result
             raise
         except QuorateError as error:
             self._finish(run, None, error.with_traceback(None))
@@ -171,13 +171,13 @@ class Running:
     # ---- time ----------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """End the steps whose time is over."""
+        """Fire the timers that are due: end pauses, and time out requests and connects."""
         for due_ms, end in list(self.timers.values()):
             if due_ms <= self._sessions.now_ms:
                 end()
 
     def close(self) -> None:
-        """End all pauses, now and later."""
+        """Wake all sleeping procedures and skip future pauses, because the client is closing."""
         self.is_closing = True
         for run in list(self._paused):
             self._resume(run, None)

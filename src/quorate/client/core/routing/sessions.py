@@ -1,4 +1,4 @@
-"""The sessions of one client: opens each on first use, and makes one state of theirs."""
+"""Opens a client's sessions in each group on demand, and combines their connection states."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from quorate.protocol.shards import GROUPS_MAX, OWN_GROUP, ROOT_GROUP, Layout
 
 
 class Sessions(Siblings):
-    """A main and a commit session per group.
+    """A client's sessions: per group, a *main* one for callers, and one for two-phase commit.
 
     Attributes:
         entry: the main session that the client began with; the root's once that group is removed.
         mains: the main sessions, by group.
         claims: by group, how often a claim was wanted since the unfinished one began.
-        state: what callers see.
-        is_over: no further session connects.
+        state: the combined connection state that the application sees.
+        is_over: the client is closed, so no further session connects.
     """
 
     def __init__(self, entry: SessionCore, layout: Layout, now_ms: int) -> None:
@@ -44,13 +44,13 @@ class Sessions(Siblings):
         self.touched[entry] = None
 
     def main(self, group: int) -> SessionCore:
-        """The main session in a group, which the caller is about to use."""
+        """Return the main session in a group, opening it if needed; mark it as having effects."""
         core = self.mains.get(group) or self._open(group, Role.MAIN, self.mains)
         self.touched[core] = None
         return core
 
     def session_for(self, group: int, role: Role) -> SessionCore:
-        """The same for either role. The commit session never waits behind a parked write."""
+        """Return a group's main or commit session, opened if needed and marked as changed."""
         if role is Role.MAIN:
             return self.main(group)
         core = self._commits.get(group) or self._open(group, role, self._commits)
@@ -75,12 +75,12 @@ class Sessions(Siblings):
 
     @property
     def passwords(self) -> list[bytes]:
-        """Of the sessions whose ephemeral znodes may have moved."""
+        """The passwords of the main sessions, which prove ownership of moved ephemeral znodes."""
         living = [each.password for each in self.mains.values() if each.session.id]
         return (living + self._retired_passwords)[:GROUPS_MAX]
 
     def share_credentials(self, body: bytes) -> None:
-        """Give all sessions an identity that one has been granted."""
+        """Add credentials that one session has authenticated with to all sessions."""
         for core in self.cores:
             core.add_credentials(body)
             self.touched[core] = None
@@ -88,7 +88,7 @@ class Sessions(Siblings):
     # ---- groups that leave, or change their addresses ------------------------------------------
 
     def follow_map(self) -> list[State]:
-        """Stop relying on removed groups; return what callers are to see of that."""
+        """Stop relying on removed groups; return the resulting changes of the client's state."""
         if self.shards.has_removed(self.entry_group) and not self.is_over:
             self.entry, self.entry_group = self.main(ROOT_GROUP), ROOT_GROUP
         for core in [core for core in self._states if self.shards.has_removed(core.group)]:
@@ -99,7 +99,7 @@ class Sessions(Siblings):
         return [self.state]
 
     def tick(self) -> None:
-        """Close the sessions in removed groups, and look for news if no session can hear any."""
+        """Close sessions in removed groups; if cut off for long, connect to another group."""
         for by_group in (self.mains, self._commits):
             for group in [group for group in by_group if self.shards.has_removed(group)]:
                 core = by_group[group]
@@ -123,7 +123,7 @@ class Sessions(Siblings):
     # ---- the state -----------------------------------------------------------------------------
 
     def report(self, core: SessionCore, states: list[State]) -> list[State]:
-        """What callers are to see of these changes of one session. CLOSED is the router's."""
+        """Map one session's state changes to those of the whole client; never yields CLOSED."""
         reported = []
         counts = self.mains.get(core.group) is core and not self.shards.has_removed(core.group)
         for state in states if counts else ():
@@ -144,7 +144,7 @@ class Sessions(Siblings):
         return reported
 
     def report_unreached(self) -> list[State]:
-        """Warn of a group that has never been reached, before moved ephemerals expire there."""
+        """Report SUSPENDED if ephemerals have moved to a group that the client cannot reach."""
         reported = []
         for core in self.mains.values():
             if core.traffic.has_ephemerals and core not in self._states and not core.is_closing:
@@ -160,7 +160,7 @@ class Sessions(Siblings):
         return next((s for s in (State.LOST, State.SUSPENDED) if s in states), State.CONNECTED)
 
     def state_at(self, now_ms: int) -> State:
-        """The state, even if the process was paused and ``tick`` is overdue."""
+        """Return the connection state at ``now_ms``, even if a pause has delayed ``tick``."""
         cores = list(self._states)  # a blocking client asks from other threads
         is_stale = any(core.state_at(now_ms) is State.SUSPENDED for core in cores)
         return State.SUSPENDED if is_stale and self.state is State.CONNECTED else self.state

@@ -1,4 +1,4 @@
-"""What the sessions of one client know of each other: the groups, and who has heard news.
+"""The state that a client's sessions share: shard map, addresses, and causality counters.
 
 A session reports here while it processes bytes. The router acts on that in its next ``take``.
 
@@ -28,10 +28,10 @@ from quorate.protocol.shards import Layout
 from quorate.protocol.zookeeper import OpCode, Xid
 
 SYNC_PATH: Final = b"/zookeeper"
-"""Every group has it."""
+"""The path used for ``sync`` requests, because it exists in every group."""
 
 HELD_UP_MS: Final = 2 * TRANSACTION_AGE_MS_MAX
-"""A request that waits longer for a lock waits for a group that is down."""
+"""A request blocked for longer by a transaction's lock is waiting for a group that is down."""
 
 _LOOK_MS: Final = 250
 _PING_XID: Final = INT.pack(Xid.PING)
@@ -41,7 +41,7 @@ _READ: Final = Kind.READ
 
 
 class Siblings:
-    """What all sessions of a client share.
+    """The state that the sessions of one client share across groups.
 
     Attributes:
         shards: the newest of the maps that the sessions have last been told.
@@ -51,9 +51,9 @@ class Siblings:
         cores: all sessions, in the order in which they were opened.
         by_core: the ``Sibling`` of each of those sessions.
         followed: the map that requests, watches and participants have followed.
-        news: how often any session has heard something.
-        milestones: rises with the news by which programs order their steps: of a commit across
-            groups, of a recipe, or of a ``sync``.
+        receipts: how often any session has received a reply or an event; see ``needs_sync``.
+        milestones: counts the events by which programs order their work: a reply to a cross-group
+            commit, a change of a recipe's state, or a ``sync``.
         touched: the sessions that may have effects.
         lost: main sessions that have just expired, or whose lease has run out under a hold.
         expiries: how often that has happened.
@@ -83,11 +83,11 @@ class Siblings:
         return self.directory.get(group, NOWHERE).hosts
 
     def nodes_of(self, group: int) -> tuple[Endpoint, ...]:
-        """Where to connect to a group."""
+        """Return the endpoints at which to connect to a group."""
         return tuple(dict.fromkeys(nodes_in(self.hosts_of(group)) + self.given.get(group, ())))
 
     def merge_directories(self) -> None:
-        """Let all sessions use the newest addresses. Of settings, a group's own count first."""
+        """Give all sessions the newest addresses; if none are published, trust each group's own."""
         layouts, directory = self.told.values(), Directory()
         for layout in layouts:
             directory = merged(directory, layout.directory)
@@ -100,13 +100,13 @@ class Siblings:
 
 
 class Sibling:
-    """One session among the others."""
+    """Ties one session to the client's others: shares shard maps, and keeps reads causal."""
 
     def __init__(self, siblings: Siblings, core: SessionCore, group: int, role: Role) -> None:
         self.group, self.role, self.opened_ms = group, role, siblings.now_ms
         self._siblings, self._core = siblings, core
         self._own_news = self._connected_ms = 0
-        self._synced_news = 0  # of the others, when it sent its last sync
+        self._synced_news = 0  # the other sessions' count at the last sync
         self._hosts: str | None = None
         self._declared = self._declaring = 0  # session ids
         self.leases = HoldLeases(core)
@@ -125,7 +125,7 @@ class Sibling:
             self.touch()
 
     def before_ephemeral(self) -> None:
-        """Ahead of a session's first ephemeral znode, tell the group that it may move those."""
+        """Tell the group, once per session, that this client can follow moved ephemerals."""
         session_id = self._core.session.id
         if session_id not in (self._declared, self._declaring):
             self._declaring = session_id
@@ -138,7 +138,7 @@ class Sibling:
     # ---- requests that wait at a locked path ---------------------------------------------------
 
     def look_ms(self, due_ms: int) -> int:
-        """When ``free`` or the session's own ``tick``, which is due then, must be called."""
+        """Return ``due_ms``, or an earlier time at which ``unblock`` must check the session."""
         oldest = self._core.traffic.oldest_sent
         if oldest is None or not oldest.sent_ms:
             return due_ms
@@ -146,7 +146,7 @@ class Sibling:
         return min(due_ms, max(held_up_ms, self._siblings.now_ms + _LOOK_MS))
 
     def free(self) -> None:
-        """Keep a request that its caller has given up from holding up all later ones."""
+        """Reconnect if an abandoned request, stuck at a locked path, blocks the later ones."""
         oldest, since_ms = self._core.traffic.oldest_sent, self._siblings.now_ms - HELD_UP_MS
         is_abandoned = oldest is not None and oldest.is_settled and 0 < oldest.sent_ms <= since_ms
         if oldest is not None and is_abandoned and self._connected_ms <= since_ms:
@@ -170,7 +170,7 @@ class Sibling:
         return ""
 
     def on_layout(self, layout: Layout) -> None:
-        """Keep the newer map and addresses."""
+        """Record the shard map and addresses that a node sent; share them if they are newest."""
         siblings, core = self._siblings, self._core
         self._connected_ms = core.now_ms
         self.leases.shorten(core.now_ms)
@@ -197,7 +197,7 @@ class Sibling:
     # ---- reads that see what the client has seen -----------------------------------------------
 
     def receive(self, frames: Frames, chunk: bytes) -> list[bytes]:
-        """Return the frames that a chunk completes; all but the replies to pings are news."""
+        """Split bytes into frames. Any but a ping makes other sessions sync before they read."""
         self.touch()
         received = frames.receive(chunk)
         for frame in received:
@@ -209,7 +209,7 @@ class Sibling:
         return received
 
     def needs_sync(self) -> bool:
-        """Whether another session has heard news since the last sync here."""
+        """Whether another session has received a reply or event since this one's last sync."""
         return self._siblings.news - self._own_news != self._synced_news
 
     def before_read(self, request: Request[Any]) -> None:
@@ -220,7 +220,7 @@ class Sibling:
                 self._core.traffic.send(internal(sync(SYNC_PATH, ""), _insist))
 
     def on_disconnect(self) -> None:
-        """The connection is gone, perhaps before the node has seen the last sync."""
+        """Force a sync before the next read, since the last one may not have reached the node."""
         self._synced_news, self._declaring = -1, 0
 
 
@@ -230,7 +230,7 @@ def _insist(error: QuorateError | None) -> None:
 
 
 def nodes_in(servers: str) -> tuple[Endpoint, ...]:
-    """The valid addresses in ``host:port,host:port``, or none."""
+    """Parse ``host:port,host:port``; return an empty tuple if the list is invalid."""
     try:
         return parse_hosts(servers)[0]
     except UsageError:

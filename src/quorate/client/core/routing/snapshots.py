@@ -1,4 +1,4 @@
-"""Snapshots in a router: their cuts, and their reads, which go by the map of the cut."""
+"""Snapshots over several groups: takes their cuts, and routes reads by the cut's shard map."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from quorate.protocol.shards import OWN_GROUP
 
 
 class _Then:
-    """A router's context, but with the map of a cut."""
+    """A proxy for the router whose shard map is the one at a snapshot's instant."""
 
     def __init__(self, context: Context, cut: Cut) -> None:
         self._context, self.shards = context, cut.shards
@@ -35,13 +35,13 @@ class Snapshots:
         self._context, self._cutter = context, Cutter(context)
 
     def of(self, request: Request[Any]) -> Procedure[Any]:
-        """For ``cuts.in_view`` or ``cuts.of_all_groups``."""
+        """Return the procedure that reads in a snapshot, or that takes a new snapshot's cut."""
         if isinstance(request.decode, InView):
             return self._read(request, request.decode.cut, request.decode.read)
         return self._cutter.cut(request, ASK.unpack(request.body)[1])
 
     def _read(self, caller: Request[Any], cut: Cut, read: Request[Any]) -> Procedure[Any]:
-        """Do what the read would have done then, with each of its requests in the view."""
+        """Route a read by the snapshot's shard map, and run each of its requests as of ``cut``."""
         read.deadline_ms = caller.deadline_ms
         then = cast("Context", _Then(self._context, cut))
         procedure = Procedures(then).of(read) or _at_owner(then, read)

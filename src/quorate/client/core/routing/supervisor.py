@@ -1,7 +1,7 @@
-"""The supervisor of one group: it settles what dead clients have left, and runs the mover.
+"""The supervisor of one group: resolves dead clients' transactions, and runs shard moves.
 
-It keeps nothing that matters: all its requests are idempotent, and the groups check them against
-their logs. So it may be killed at any time, and a deposed leader's may run beside the new one's.
+It has no durable state: all its requests are idempotent, and the groups check them against their
+logs. So it may be killed at any time, and a deposed leader's may run beside the new leader's.
 
 Invariants:
     * a prepared transaction is finished only with the outcome that its home has recorded
@@ -34,21 +34,22 @@ from quorate.protocol.groups import (
 )
 
 LANE_TASKS_MAX: Final = 256
-"""Transactions that are settled at a time with the same groups. A group that is down fills only
-its own lanes."""
+"""The most transactions resolved at once per *lane*: the set of groups that they need. So a group
+that is down does not stall the transactions of others.
+"""
 
 STEP_TIMEOUT_MS: Final = 5_000
 RETRY_MS: Final = 200
 
 Report = Callable[[str, str, QuorateError | None], None]
-"""Takes the subject of some work, and what became of it or the error that stopped it."""
+"""A callback that gets a task's description, its outcome, and its error if it failed."""
 
 _RESHARDS: Final = b""
 _SWEEPS: Final = b"\0"
 
 
 class Supervisor:
-    """Does the overdue work of a group.
+    """Resolves a group's abandoned transactions, moves its shards, and cleans up after moves.
 
     Args:
         context: a router whose sessions have the identity ``supervisor``.
@@ -76,7 +77,7 @@ class Supervisor:
         return not self._begun
 
     def attend(self, pending: Pending) -> None:
-        """Begin the work that is overdue and not yet begun, as far as the bounds allow."""
+        """Start tasks for overdue transactions, moves and clean-up, within concurrency limits."""
         for txn, age_ms, others, _, mark in pending.transactions:
             if txn == self._mover.txn:  # it has timeouts of its own, and its tail may be long
                 continue
@@ -115,18 +116,18 @@ class Supervisor:
         return self._context.now_ms + STEP_TIMEOUT_MS
 
     def _resolve(self, txn: TransactionId) -> Procedure[str]:
-        """Finish a transaction that is prepared here."""
+        """Commit or abort a transaction prepared in this group, as its deciding group says."""
         is_committed, mark = yield from self._outcome(txn)
         request = messages.finish(txn, (), self._due_ms, commit=is_committed, mark=mark)
         yield from ask(self._group, Role.COMMIT, request)
         return "committed" if is_committed else "aborted"
 
     def _outcome(self, txn: TransactionId) -> Procedure[tuple[bool, int]]:
-        """Only the home knows, however long it takes to answer."""
+        """Ask the deciding group whether ``txn`` has committed; no other group may decide."""
         return ask(txn.home, Role.COMMIT, messages.outcome(txn, self._due_ms))
 
     def _complete(self, txn: TransactionId, others: bytes, mark: int) -> Procedure[str]:
-        """Finish a transaction that was committed here in all other groups, then forget it."""
+        """Tell the other groups of a commit that this group decided, then drop its record."""
         answers = yield [
             Send(group, Role.COMMIT, messages.finish(txn, (), self._due_ms, commit=True, mark=mark))
             for group in others

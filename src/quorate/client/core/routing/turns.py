@@ -1,4 +1,4 @@
-"""Lets one client's commits that need the same lock go one after the other.
+"""Queues those cross-group commits of one client that would lock the same path.
 
 Locks never wait, so such commits would abort each other, and the more there were, the fewer would
 succeed. This is only for speed: the locks decide.
@@ -21,11 +21,11 @@ from quorate.protocol.zookeeper import OpCode
 T = TypeVar("T")
 
 TURN_MS: Final = 200
-"""A commit that takes longer may be waiting for another lock, which the next does not need."""
+"""The least time that a running commit holds up the next; a slow one may be stuck elsewhere."""
 
 
 class Line(NamedTuple):
-    """A lock, for the commits over these groups; those must not wait for another that is down."""
+    """Identifies the queue for a locked path; per set of groups, so an outage stalls no others."""
 
     groups: frozenset[int]
     group: int
@@ -33,7 +33,10 @@ class Line(NamedTuple):
 
 
 def lines_of(shards: ShardMap, parts: Sequence[Request[Any]]) -> list[Line]:
-    """The locks of what these parts change unread. A commit that has read it would wait in vain."""
+    """Return a queue key for each path that the operations lock without having read it.
+
+    Queueing for a path that was read is useless: the earlier commit makes that read stale.
+    """
     read = {messages.path_of(part) for part in parts if part.opcode == OpCode.UNCHANGED}
     owners = [messages.owner_of(shards, part) for part in parts]
     groups, lines = frozenset(owners), []
@@ -46,15 +49,15 @@ def lines_of(shards: ShardMap, parts: Sequence[Request[Any]]) -> list[Line]:
 
 
 class Turns:
-    """For each line, the end of the latest turn in it."""
+    """Runs a client's commits that lock the same path in order, so they do not conflict."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._latest: dict[Line, Signal] = {}
-        self._usual_ms = 0  # what a commit takes
+        self._usual_ms = 0  # a moving average of the duration of commits
 
     def in_turn(self, multi: Multi, commit: Procedure[T]) -> Procedure[T]:
-        """Run a commit once the earlier ones with any of its locks have had their turns."""
+        """Run ``commit`` after this client's earlier commits that lock any of the same paths."""
         context, latest, turn, done = self._context, self._latest, Signal(), Signal()
         lines = lines_of(context.shards, multi.parts)
         if not lines:
@@ -72,7 +75,10 @@ class Turns:
             done.set()
 
     def _wait(self, multi: Multi, earlier: dict[Signal, bytes]) -> Procedure[None]:
-        """A commit that its timeout cuts short has an unknown outcome, and leaves locks behind."""
+        """Wait for earlier commits; raise ``Conflict`` if too little time would remain to commit.
+
+        A commit that its timeout interrupts has an unknown outcome, and leaves locks behind.
+        """
         context = self._context
         expiries, left_ms = context.expiries, end_ms_of(multi) - context.now_ms
         last_ms = end_ms_of(multi) - min(max(4 * self._usual_ms, TURN_MS // 2), left_ms // 2)
@@ -91,7 +97,7 @@ class Turns:
     def _pass_on(
         self, lines: list[Line], earlier: list[Signal], done: Signal, turn: Signal
     ) -> Procedure[None]:
-        """End a turn with its commit, but not before the earlier turns, and not too late."""
+        """Set ``turn`` once the earlier turns have ended and this commit is done or too slow."""
         for signal in earlier:
             yield Await(signal, None)
         yield Await(done, self._context.now_ms + max(TURN_MS, 4 * self._usual_ms))

@@ -28,7 +28,7 @@ from quorate.protocol.shards import OWN_GROUP, ShardMap, changes_between, is_wit
 
 
 class Part(WatchInbox):
-    """Passes the events of one group on to a caller's inbox."""
+    """The part of a watch in one group; forwards that group's events to the caller's inbox."""
 
     __slots__ = ("_sessions", "core", "whole")
 
@@ -42,7 +42,10 @@ class Part(WatchInbox):
             self.whole.deliver(kind, wire_path, zxid)
 
     def reports(self, kind: EventKind, wire_path: bytes) -> bool:
-        """Go by the node's own map, which changes in order with its events."""
+        """Whether this group is responsible for reporting the event, so it is delivered once.
+
+        This consults the node's own shard map, which changes in order with the node's events.
+        """
         layout = self.core.layout
         if layout is None:  # the node may yet be refused, and a probe follows
             return False
@@ -55,7 +58,7 @@ class Part(WatchInbox):
 
 
 class Watches:
-    """The watches of one client's callers."""
+    """Keeps each watch of a client registered in all groups that can have events for it."""
 
     def __init__(self, sessions: Sessions, running: Running) -> None:
         self._sessions, self._running = sessions, running
@@ -66,7 +69,7 @@ class Watches:
         self._by_path.setdefault(inbox.wire_path, {})[inbox] = {}
 
     def register(self, wire_path: bytes, request: Request[Any]) -> Procedure[None]:
-        """Serve a caller's ``add_watch``."""
+        """Register the watches on a path in every group they need; serves ``add_watch``."""
         parts = []
         for inbox in self._by_path.get(wire_path, ()):
             self._extend(inbox)
@@ -78,7 +81,7 @@ class Watches:
             part.is_armed = True
 
     def remove(self, inbox: WatchInbox) -> None:
-        """Unregister an inbox everywhere."""
+        """End a watch, and unregister it in all groups."""
         inboxes = self._by_path.get(inbox.wire_path, {})
         if inbox in inboxes:
             inbox.is_over = True
@@ -87,7 +90,7 @@ class Watches:
                 del self._by_path[inbox.wire_path]
 
     def remap(self, old: ShardMap) -> None:
-        """Follow the map that has replaced this one."""
+        """Move watches to the right groups after the shard map has changed from ``old``."""
         new = self._sessions.shards
         is_next = new.version == old.version + 1  # else a shard may have left and come back
         tops = {top for top, _, _ in changes_between(old, new)} if self._by_path else set()
@@ -111,7 +114,7 @@ class Watches:
             self._sessions.main(part.core.group).watching.miss(part)
 
     def wake(self, woken: list[Inbox[Any]]) -> list[Inbox[Any]]:
-        """The callers' inboxes behind these. One ends when any of its sessions does."""
+        """Map per-group inboxes to the callers' inboxes; end a watch whose session is closing."""
         wholes = []
         for inbox in woken:
             if isinstance(inbox, Part):
@@ -133,7 +136,7 @@ class Watches:
         return sorted({group or self._sessions.entry_group for group in groups})
 
     def _extend(self, inbox: WatchInbox) -> list[Part]:
-        """Make the parts that are missing."""
+        """Create and return a per-group inbox for each group in which the watch lacks one."""
         parts, made = self._parts_of(inbox), []
         for group in self._groups_for(inbox):
             if group not in parts:
