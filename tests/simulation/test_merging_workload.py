@@ -25,7 +25,7 @@ def test_bl_2_each_side_of_a_partition_converges_in_bounded_memory():
     """The nodes of the minority pass on deltas, which merge while they wait."""
     updates = [f"{n % 3 + 1} {3_100 + 100 * n}ms update 1" for n in range(42)]
     script = "; ".join(["1 0s reach 1; 2 0s reach 2; 3 0s reach 3; 1 3s split 2", *updates])
-    found = at_the_end(script, lambda use: (use.state.total.so_far(), len(use.core.ledger.pending)))
+    found = at_the_end(script, lambda use: (use.state.total.so_far(), len(use.core.data.pending)))
     assert found == [(28, 2), (28, 2), (14, 0)]
 
 

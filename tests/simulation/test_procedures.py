@@ -280,7 +280,7 @@ def test_an_old_leaders_supervisor_does_no_harm(groups):
     groups.until(lambda: process.router is not None)
     reports = []
     old = Supervisor(process.router, 1, lambda *report: reports.append(report))
-    process.after(0, lambda: old.attend(stale))
+    process.after(0, lambda: old.start_due_work(stale))
     groups.until(lambda: reports and old.is_idle)
     assert [error for _, _, error in reports] == [None] * len(stale.transactions)
     assert groups.versions("/g1", "/g2") == [1, 1]

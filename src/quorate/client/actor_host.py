@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar, cast
 from quorate.client.address import parse_hosts
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
-from quorate.client.core.actors.host import End, Stop
+from quorate.client.core.actors.host import Receiver, Stop
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Callback, Request
 from quorate.client.core.watching import WatchInbox
@@ -89,7 +89,7 @@ class DriverHost:
         """End the watch that fills ``inbox``."""
         self._driver.forget(inbox)
 
-    def dial(self, address: str, end: End) -> Stop:
+    def dial(self, address: str, end: Receiver) -> Stop:
         """Connect to a worker, with the client's TLS context if the worker speaks TLS."""
         owner = _Dialling(self._driver, end, has_tls=address.startswith(TLS))
         if address.startswith(TLS) and owner.tls is None:
@@ -152,7 +152,7 @@ class _Dialling:
 
     open_socket: Callable[[], socket.socket] | None = None
 
-    def __init__(self, driver: Driver, end: End, *, has_tls: bool) -> None:
+    def __init__(self, driver: Driver, end: Receiver, *, has_tls: bool) -> None:
         self.tls, self._end = driver.tls if has_tls else None, end
 
     def on_opened(self, link: Link) -> None:

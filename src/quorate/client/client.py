@@ -651,7 +651,7 @@ class Client:
         if name != "move":
             await self.ensure(path, timeout_ms=self._left(due_ms))
         if router is not None:
-            await self._call(reshard.errand(request, **options), self._left(due_ms))
+            await self._call(reshard.with_options(request, **options), self._left(due_ms))
 
     # ---- recipes (docs/locks.md) ---------------------------------------------------------------
 

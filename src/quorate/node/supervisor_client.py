@@ -120,7 +120,7 @@ class _Shift:
             work, post.work = post.work, None
             if work is not None:
                 router.now_ms = now_ms()
-                supervisor.attend(work)
+                supervisor.start_due_work(work)
                 self._engine.flush()
             if work is not None or not supervisor.is_idle:
                 busy_ms = now_ms()

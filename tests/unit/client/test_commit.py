@@ -7,8 +7,8 @@ import pytest
 from quorate.client.core import requests
 from quorate.client.core.requests import Kind, Multi
 from quorate.client.core.routing import commit, messages
+from quorate.client.core.routing.commit_queue import TURN_MS
 from quorate.client.core.routing.procedure import Role
-from quorate.client.core.routing.turns import TURN_MS
 from quorate.client.errors import (
     BadVersion,
     ClientClosed,
@@ -137,7 +137,7 @@ def test_many_commits_at_once_are_each_forgotten_once():
         script.settle(outcomes[-1])
     script.settle()
     decides = script.of(DECIDE)
-    assert len(decides.pop(100).numbers) == commit.RIDERS_MAX
+    assert len(decides.pop(100).numbers) == commit.FORGETS_MAX
     forgotten = [number for each in decides + script.of(FORGET) for number in each.numbers]
     assert sorted(forgotten) == sorted(each.txn.number for each in decides)
 

@@ -9,7 +9,7 @@ from quorate.client.core.contender import ContenderCore
 from quorate.client.core.job import JobCore
 from quorate.client.core.participant import Stage
 from quorate.client.core.routing.procedure import Pause, Role, Send, SessionIn
-from quorate.client.core.routing.siblings import HELD_UP_MS
+from quorate.client.core.routing.siblings import BLOCKED_MS
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import (
     AuthFailed,
@@ -565,7 +565,7 @@ def test_an_abandoned_call_at_a_locked_path_does_not_hold_up_later_ones(make):
     stuck, later = story.submit(make("/two/locked")), story.submit(write("/two/free"))
     while story[2].opcodes[0] == "SYNC":
         story[2].send(encode_reply(story[2].asked.pop(0).xid, 0))
-    story.pass_time(HELD_UP_MS + 500)
+    story.pass_time(BLOCKED_MS + 500)
     assert len(story[2].dialled) == 1
     story.client.time_out(stuck)
     story.pass_time(500)
@@ -630,4 +630,4 @@ def test_a_stream_of_abandoned_calls_costs_few_reconnects():
         if len(story[2].dialled) > accepted:
             accepted += 1
             story[2].accept()
-    assert 2 < accepted <= 10_000 // HELD_UP_MS
+    assert 2 < accepted <= 10_000 // BLOCKED_MS

@@ -26,7 +26,7 @@ def supervised(script, *transactions, reshards=None):
     """Do this work once; return what was reported."""
     reports = []
     supervisor = Supervisor(script, 1, lambda *report: reports.append(report))
-    supervisor.attend(Pending(list(transactions), reshards or {}))
+    supervisor.start_due_work(Pending(list(transactions), reshards or {}))
     script.settle()
     assert supervisor.is_idle
     return [(subject, result or str(error)) for subject, result, error in reports]
@@ -85,8 +85,8 @@ def test_a_silent_group_fills_only_its_own_lane():
     supervisor = Supervisor(script, 1)
     work = [overdue(2 if number < 500 else 3, number=number) for number in range(2500)]
     for _ in range(2000 // LANE_TASKS_MAX + 1):
-        supervisor.attend(Pending(work, {}))
-        supervisor.attend(Pending(work, {}))
+        supervisor.start_due_work(Pending(work, {}))
+        supervisor.start_due_work(Pending(work, {}))
         script.settle()
         finished = {each.txn for each in script.of(OpCode.FINISH)}
         work = [each for each in work if each.txn not in finished]
@@ -102,6 +102,6 @@ def test_hand_overs_take_turns():
     supervisor = Supervisor(script, 1)
     for _ in range(2):
         for _ in range(2):
-            supervisor.attend(Pending([], {b"/p": 2, b"/q": 2}))
+            supervisor.start_due_work(Pending([], {b"/p": 2, b"/q": 2}))
         script.settle()
     assert sorted(each.request.body[4:] for each in script.sent) == [b"/p", b"/q"]

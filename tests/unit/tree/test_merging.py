@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from quorate.client.core.merging.ledger import Ledger
+from quorate.client.core.merging.replica_data import ReplicaData
 from quorate.errors import RemoteProtocolError
 from quorate.merging import Count
 from quorate.merging.state import State
@@ -72,10 +72,10 @@ def test_dead_replicas_are_forgotten_and_their_deltas_void(caller, monkeypatch):
 
 
 def ledger_of(caller):
-    ledger = Ledger(State(make_dataclass("One", [("n", Count)]), "/v"))
-    ledger.rename(b"%016x" % 0)
-    ledger.learn(changes(caller))
-    return ledger
+    data = ReplicaData(State(make_dataclass("One", [("n", Count)]), "/v"))
+    data.rename(b"%016x" % 0)
+    data.learn(changes(caller))
+    return data
 
 
 @pytest.mark.parametrize("lost", [0, 1, 5, 9])
@@ -86,30 +86,30 @@ def test_a_later_delta_hides_no_restore(caller, replica, lost):
     backup, five = changes(caller).lines, b'sum ["n"]\t5\n'
     for number in range(lost):
         caller.do(exchange(ADD, 1, 1 + number, ONE))
-    ledger = ledger_of(caller)
+    data = ledger_of(caller)
     if replica:
-        ledger.learn(changes(caller)._replace(deltas=[Delta(b"%016x" % 1, 1, 20, 1, five)]))
+        data.learn(changes(caller)._replace(deltas=[Delta(b"%016x" % 1, 1, 20, 1, five)]))
     else:
-        ledger.number = 19
-        ledger.state.value.n.add(5)
-        ledger.collect()
-    assert ledger.state.value.n.so_far() == 6 + lost
+        data.number = 19
+        data.state.value.n.add(5)
+        data.collect()
+    assert data.state.value.n.so_far() == 6 + lost
     caller.do(wire.set_data(b"/v", backup), exchange(ADD, replica, 20, five))
-    assert ledger.learn(changes(caller)) == bool(lost)
-    assert ledger.state.value.n.so_far() == 6
+    assert data.learn(changes(caller)) == bool(lost)
+    assert data.state.value.n.so_far() == 6
 
 
 def test_a_forgotten_replica_shows_no_delta_twice(caller):
     """Its delta was applied, and its row has gone before it could learn that."""
-    ledger = ledger_of(caller)
-    ledger.state.value.n.add()
-    ledger.collect()
-    ledger.pending[0].is_sent = True
+    data = ledger_of(caller)
+    data.state.value.n.add()
+    data.collect()
+    data.pending[0].is_sent = True
     caller.do(exchange(ADD, 0, 1, ONE))
     caller.tree.begin_batch(8 * 86_400_000, 2)
     caller.do(exchange(JOIN, 1))
-    ledger.learn(changes(caller))
-    assert (ledger.state.value.n.so_far(), ledger.is_in_doubt) == (1, True)
+    data.learn(changes(caller))
+    assert (data.state.value.n.so_far(), data.is_in_doubt) == (1, True)
 
 
 def test_siblings_count_towards_the_cap_on_data(caller):

@@ -64,7 +64,7 @@ class Access:
             # Whoever can read the secret can call commands, so only writers may read it.
             acl = [each for each in store.acl if each.permissions & Permission.WRITE]
             part = requests.create_part(store.at(SECRET)[0], store.host.unique(SECRET_BYTES), acl)
-            (answer,) = yield from store.insist(
+            (answer,) = yield from store.send_retrying(
                 lambda: [requests.create(part, *store.at(SECRET))]  # noqa: B023 - used at once
             )
             if not isinstance(answer, NodeExists):

@@ -11,8 +11,8 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, cast
 
 from quorate.client import replica_host
-from quorate.client.core.merging.ledger import TURN_ROWS
 from quorate.client.core.merging.replica import ReplicaCore
+from quorate.client.core.merging.replica_data import REFRESH_ROWS_MAX
 from quorate.client.core.participant import Stage
 from quorate.client.engine import Engine
 from quorate.client.errors import (
@@ -82,13 +82,13 @@ class Replica(Generic[T]):
         if self._state is not None:
             return self._state
         if (core := self._existing_core()) is not None and core.has_waited and not core.wants_out:
-            return cast("T", core.ledger.state.value)
+            return cast("T", core.data.state.value)
         advice = f"the replica of {self.path} has not begun; open it, or get its state from ready()"
         return self._engine.if_blocking(self.ready, advice)
 
     async def ready(self) -> T:
         """Return ``state``; for an unopened handle, first start the shared replica if necessary."""
-        return cast("T", (await self._core()).ledger.state.value)
+        return cast("T", (await self._core()).data.state.value)
 
     @property
     def _name(self) -> Name:
@@ -115,7 +115,7 @@ class Replica(Generic[T]):
             self._forget(name, core)
 
     def _forget(self, name: Name, core: ReplicaCore) -> None:
-        with core.ledger.state.store.lock:  # another thread may replace it
+        with core.data.state.store.lock:  # another thread may replace it
             if self._shared.get(name) is core:
                 del self._shared[name]
 
@@ -124,7 +124,7 @@ class Replica(Generic[T]):
         self._engine.share(core)
         limit_ms = self._engine.now_ms() + ANSWER_MS
         await self._engine.until(core, partial(_has_begun, core), min(limit_ms, due_ms or limit_ms))
-        if core.ledger.joined:  # a large value takes longer
+        if core.data.joined:  # a large value takes longer
             await self._engine.until(core, partial(_has_caught_up, core), due_ms)
         if (error := core.error or core.refusal) is not None and not core.was_granted:
             raise copy(error)
@@ -154,7 +154,7 @@ class Replica(Generic[T]):
                 self._engine.abandon(core)
             raise
         replica_host.IN_PROCESS.add(self)
-        self._opened, self._state = core, core.ledger.state.value
+        self._opened, self._state = core, core.data.state.value
         return self
 
     async def close(self, *, timeout_ms: float | None = None) -> None:
@@ -186,11 +186,11 @@ class Replica(Generic[T]):
         due_ms = self._engine.due(timeout_ms)
         core = await self._core(due_ms)
         while True:
-            revision, is_over = core.ledger.revision, core.is_over
-            if threshold(core.ledger.state.value):
+            revision, is_over = core.data.revision, core.is_over
+            if threshold(core.data.state.value):
                 return
             if is_over:
-                raise copy(core.ledger.state.store.refusal) or ClientClosed("the replica is closed")
+                raise copy(core.data.state.store.refusal) or ClientClosed("the replica is closed")
             if due_ms is not None and self._engine.now_ms() >= due_ms:
                 raise TimedOutBefore(f"{self.path}: the threshold was not reached in timeout_ms")
             await self._engine.until(core, partial(_has_changed, core, revision), due_ms)
@@ -219,9 +219,9 @@ class Replica(Generic[T]):
 
     def take_unsaved(self) -> T:
         """Remove and return the updates that could not be saved, so ``flush`` stops raising."""
-        ledger = (self._existing_core() or self._new_core()).ledger
-        with ledger.state.store.lock:
-            unsaved, ledger.unsaved, ledger.is_in_doubt = ledger.unsaved, {}, False
+        data = (self._existing_core() or self._new_core()).data
+        with data.state.store.lock:
+            unsaved, data.unsaved, data.is_in_doubt = data.unsaved, {}, False
         name = self._engine.random.randbytes(8).hex()  # so it merges as another value
         return copy_of(self._cls, name, unsaved)
 
@@ -265,7 +265,7 @@ class Replica(Generic[T]):
     async def _copy_of(self, stored: rows.Rows) -> T:
         state, rest = State(self._cls, self.path), iter(stored.items())
         state.require_fields(stored)
-        while part := dict(islice(rest, TURN_ROWS)):
+        while part := dict(islice(rest, REFRESH_ROWS_MAX)):
             state.show(part)
             await self._engine.sleep(0)
         return state.detached(is_sealed=rows.SEALED in stored)
@@ -283,8 +283,8 @@ def _has_begun(core: ReplicaCore) -> bool:
 
 
 def _has_caught_up(core: ReplicaCore) -> bool:
-    return core.is_over or not core.ledger.unshown
+    return core.is_over or not core.data.stale_keys
 
 
 def _has_changed(core: ReplicaCore, revision: int) -> bool:
-    return core.ledger.revision != revision or core.is_over
+    return core.data.revision != revision or core.is_over

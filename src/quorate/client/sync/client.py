@@ -631,7 +631,7 @@ class Client:
         if name != "move":
             self.ensure(path, timeout_ms=self._left(due_ms))
         if router is not None:
-            self._call(reshard.errand(request, **options), self._left(due_ms))
+            self._call(reshard.with_options(request, **options), self._left(due_ms))
 
     # ---- recipes (docs/locks.md) ---------------------------------------------------------------
 

@@ -88,7 +88,7 @@ class ThreadDriver(Driver):
 
         A path means that the caller is nested in that update, usually as a signal handler.
         """
-        stores = (replica.ledger.state.store for replica in self._replicas or ())
+        stores = (replica.data.state.store for replica in self._replicas or ())
         return next((store.path for store in stores if store.is_mid_update), "")
 
     @property

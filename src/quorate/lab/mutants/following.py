@@ -35,6 +35,6 @@ def probe_ignores_seal(original: Any, state: Any, group: Any, session: Any, path
     return Presence.OWN if is_own else int(original(state, group, session, path))
 
 
-@GROUP.mutant(Claims, "_want", _SOURCE)
+@GROUP.mutant(Claims, "_schedule", _SOURCE)
 def ephemerals_not_claimed(_self: Claims, _group: int) -> None:
     """A client claims its znodes in the group that they have moved to."""

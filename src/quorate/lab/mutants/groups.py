@@ -48,7 +48,7 @@ def unanswered_write_rerouted(
     queue = call.core.traffic._queue
     if request in queue:
         queue.remove(request)
-        self._hold(request, call)
+        self._defer(request, call)
 
 
 @GROUP.mutant(Sessions, "session_for", _SOURCE, faults=("none",))

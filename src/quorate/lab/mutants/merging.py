@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.client.core.merging.ledger import Ledger
 from quorate.client.core.merging.replica import ReplicaCore
+from quorate.client.core.merging.replica_data import ReplicaData
 from quorate.client.core.merging.replicas import Replicas
 from quorate.lab.mutants.mutant import Group, replacing
 from quorate.merging.lattices import Max
@@ -24,14 +24,14 @@ def applies_a_delta_again(record: bytes, delta: Any) -> bool:
     return bool(record and delta.lines)
 
 
-@GROUP.mutant(Ledger, "_delta_for", _SOURCE)
-def adds_to_a_delta_that_was_sent(original: Any, self: Ledger, key: bytes) -> Any:
+@GROUP.mutant(ReplicaData, "_delta_for", _SOURCE)
+def adds_to_a_delta_that_was_sent(original: Any, self: ReplicaData, key: bytes) -> Any:
     """A delta never changes once it was sent to the log."""
     return self.pending[-1] if self.pending else original(self, key)
 
 
-@GROUP.mutant(Ledger, "_is_covered", _SOURCE)
-def counts_committed_deltas_again(_self: Ledger, _delta: Any) -> bool:
+@GROUP.mutant(ReplicaData, "_is_covered", _SOURCE)
+def counts_committed_deltas_again(_self: ReplicaData, _delta: Any) -> bool:
     """A relayed delta counts only until a committed version covers it."""
     return False
 
@@ -40,8 +40,8 @@ def _read(original: Any, self: ReplicaCore, opcode: int, _since: int, rest: byte
     return original(self, opcode, 0, rest)  # or that node would send none
 
 
-@GROUP.mutant(Ledger, "learn", _SOURCE, also=[replacing(ReplicaCore, "read", _read)])
-def takes_an_older_version(original: Any, self: Ledger, answer: Answer, **_: bool) -> Any:
+@GROUP.mutant(ReplicaData, "learn", _SOURCE, also=[replacing(ReplicaCore, "read", _read)])
+def takes_an_older_version(original: Any, self: ReplicaData, answer: Answer, **_: bool) -> Any:
     """A replica ignores the rows of a node that is behind it."""
     return original(self, answer, is_current=True)
 
@@ -51,12 +51,12 @@ def takes_a_relay_for_a_commit(
     original: Any, self: Replicas, replica: ReplicaCore, *rest: Any
 ) -> None:
     """A relay acknowledges nothing."""
-    replica.ledger.pending = [d for d in replica.ledger.pending if not d.relayed_revision]
+    replica.data.pending = [d for d in replica.data.pending if not d.relayed_revision]
     original(self, replica, *rest)
 
 
-@GROUP.mutant(Ledger, "_commit", _SOURCE)
-def forgets_relayed_deltas_with_a_quorum(original: Any, self: Ledger, answer: Answer) -> Any:
+@GROUP.mutant(ReplicaData, "_commit", _SOURCE)
+def forgets_relayed_deltas_with_a_quorum(original: Any, self: ReplicaData, answer: Answer) -> Any:
     """A replica keeps a relayed delta until a committed version covers it."""
     self.relayed.clear()
     return original(self, answer)
@@ -80,6 +80,6 @@ def seals_without_waiting(_state: Any, _path: bytes) -> dict[bytes, None]:
     return {}
 
 
-@GROUP.mutant(Ledger, "give_up", _SOURCE)
-def drops_updates_in_silence(_self: Ledger, _lost: Any) -> None:
+@GROUP.mutant(ReplicaData, "give_up", _SOURCE)
+def drops_updates_in_silence(_self: ReplicaData, _lost: Any) -> None:
     """A replica reports the updates that it gives up."""

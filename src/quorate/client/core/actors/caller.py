@@ -90,7 +90,7 @@ class Caller:
         self._routes: dict[tuple[str, int], Route] = {}
         self._links: dict[str, Link[Call]] = {}
         self._actors: dict[tuple[str, str, int | None], Actor] = {}  # saves hashing their keys
-        self._serial, self._is_looking = 0, False
+        self._serial, self._is_scan_due = 0, False
 
     def call(
         self,
@@ -126,8 +126,8 @@ class Caller:
         call = Call(ask, host.now_ms() + timeout_ms, then)
         if timeout_ms <= 2 * SLOW_MS:
             call.stop_timer = host.later(timeout_ms, partial(self._time_out, call))
-        elif not self._is_looking:
-            self._is_looking = True
+        elif not self._is_scan_due:
+            self._is_scan_due = True
             host.later(SLOW_MS, self._time_slow_calls)
         self._calls[call] = None
         if partitions:
@@ -278,7 +278,7 @@ class Caller:
 
     def _time_slow_calls(self) -> None:
         """Start timeout timers for the pending calls; deferred, as most calls end before this."""
-        self._is_looking, now_ms = False, self.host.now_ms()
+        self._is_scan_due, now_ms = False, self.host.now_ms()
         for call in self._calls:
             if call.stop_timer is None:
                 left_ms = max(call.due_ms - now_ms, 1)

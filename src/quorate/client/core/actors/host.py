@@ -24,7 +24,7 @@ class Pipe(Protocol):
         """Close the connection at once."""
 
 
-class End(Protocol):
+class Receiver(Protocol):
     """Receives the events of a caller-worker connection, like an ``asyncio.Protocol``."""
 
     is_congested: bool
@@ -76,7 +76,7 @@ class Host(Protocol):
     def unwatch(self, inbox: WatchInbox) -> None:
         """Remove the watch that delivers to this inbox."""
 
-    def dial(self, address: str, end: End) -> Stop:
+    def dial(self, address: str, end: Receiver) -> Stop:
         """Start connecting to a worker, with events going to ``end``; return a cancel function."""
         ...
 

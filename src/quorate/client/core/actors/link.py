@@ -53,8 +53,8 @@ class Link(wire.Channel, Generic[C]):
         self._caller, self._secret = caller, b""
         self._nonce = store.host.unique(wire.NONCE_BYTES)
         self.id = int.from_bytes(self._nonce[:7])
-        self._heard = self._told = self._silences = 0
-        self._is_confirming = self._is_listening = False
+        self._heard = self._acknowledged = self._silences = 0
+        self._is_confirming = self._is_check_due = False
         self._stop_dialling: Stop | None = None
         Fibers(self._refuse).advance(self._dial(store))
 
@@ -65,8 +65,8 @@ class Link(wire.Channel, Generic[C]):
             self.close(f"{SECRET} is missing")
         elif (accept := self._caller.own_workers.get(self.address)) is not None:
             peer = accept()
-            peer.on_opened(wire.Shortcut(self._host, self))
-            self.on_opened(wire.Shortcut(self._host, peer))
+            peer.on_opened(wire.LocalPipe(self._host, self))
+            self.on_opened(wire.LocalPipe(self._host, peer))
         elif not self.is_closed:
             self._stop_dialling = self._host.dial(self.address, self)
 
@@ -88,13 +88,13 @@ class Link(wire.Channel, Generic[C]):
 
     def _write(self, call: C) -> None:
         ask = call.ask
-        ask.heard = self._told = self._heard
+        ask.heard = self._acknowledged = self._heard
         ask.left_ms = call.due_ms - self._host.now_ms()
         call.written_to = self
         self.put(ask, at_once=len(self.calls) == 1)
-        if not self._is_listening:
-            self._is_listening, self._silences = True, 0
-            self._host.later(SILENCE_MS, self._listen)
+        if not self._is_check_due:
+            self._is_check_due, self._silences = True, 0
+            self._host.later(SILENCE_MS, self._check_silence)
 
     def _on_frame(self, frame: wire.Frame) -> None:
         if self.is_trusted and isinstance(frame, wire.Reply):
@@ -121,19 +121,19 @@ class Link(wire.Channel, Generic[C]):
 
     def _confirm(self) -> None:
         self._is_confirming = False
-        if self._told < self._heard:
-            self._told = self._heard
+        if self._acknowledged < self._heard:
+            self._acknowledged = self._heard
             self.put(wire.Heard(self._heard, is_probe=False))
 
-    def _listen(self) -> None:
+    def _check_silence(self) -> None:
         """Probe a connection with pending calls; close it if the worker stays silent too long."""
         self._silences += 1
-        self._is_listening = bool(self.calls)
+        self._is_check_due = bool(self.calls)
         if self.calls and self._silences > 2:
             self.close(f"it was silent for {2 * SILENCE_MS} ms")
         elif self.calls:
             self.put(wire.Heard(self._heard, is_probe=True))
-            self._host.later(SILENCE_MS, self._listen)
+            self._host.later(SILENCE_MS, self._check_silence)
 
     def _on_closed(self, reason: str) -> None:
         if self._stop_dialling is not None:

@@ -30,7 +30,7 @@ ACL_MS: Final = 5_000
 """How often a worker reads the ACL of ``/actors``; a sender reads it half as often."""
 _CREATE: Final = OpCode.CREATE2
 _SEQUENTIAL: Final = 2
-_PASSING: Final = (*TRANSIENT, Conflict)
+_RETRYABLE: Final = (*TRANSIENT, Conflict)
 
 
 class Store:
@@ -87,18 +87,18 @@ class Store:
         for position, request in enumerate(batch):
             self.host.submit(request, partial(note, position))
 
-    def insist(self, make: Callable[[], Sequence[Request[Any]]]) -> Steps[list[Any]]:
+    def send_retrying(self, make: Callable[[], Sequence[Request[Any]]]) -> Steps[list[Any]]:
         """Send the idempotent batch that ``make`` builds, again while any error is transient."""
         while batch := make():
             answers: list[Any] = yield partial(self._send_all, batch)
-            if not any(isinstance(each, _PASSING) for each in answers):
+            if not any(isinstance(each, _RETRYABLE) for each in answers):
                 return answers
             yield self.sleep(RETRY_MS)
         return []
 
     def read(self, read: Callable[[bytes, str], Request[T]], *paths: str) -> Steps[list[T | None]]:
         """Apply the request builder ``read`` to all paths at once; None for a missing znode."""
-        answers = yield from self.insist(lambda: [read(*self.at(path)) for path in paths])
+        answers = yield from self.send_retrying(lambda: [read(*self.at(path)) for path in paths])
         return [None if isinstance(each, NoNode) else value_of(each) for each in answers]
 
     def read_latest(self, path: str) -> Steps[bytes | None]:
@@ -109,7 +109,9 @@ class Store:
     def latest(self, path: str) -> Steps[Znode | None]:
         """Read a znode linearizably, with a ``sync`` first; None if it does not exist."""
         at = self.at(path)
-        synced, found = yield from self.insist(lambda: [requests.sync(*at), requests.get(*at)])
+        synced, found = yield from self.send_retrying(
+            lambda: [requests.sync(*at), requests.get(*at)]
+        )
         value_of(synced)
         znode: Znode | None = None if isinstance(found, NoNode) else value_of(found)
         return znode
@@ -124,7 +126,9 @@ class Store:
 
     def ensure(self, *paths: str) -> Steps[None]:
         """Create those of these znodes that are missing, in order."""
-        for answer in (yield from self.insist(lambda: [self.creation(path) for path in paths])):
+        for answer in (
+            yield from self.send_retrying(lambda: [self.creation(path) for path in paths])
+        ):
             if not isinstance(answer, NodeExists):
                 value_of(answer)
 
@@ -154,7 +158,7 @@ class Store:
     def _create_class(self, kind: str, partitions: int) -> Steps[None]:
         top, data = f"{ROOT}/{kind}", b"%d" % partitions
         paths = [f"{top}/workers", *(it for n in range(partitions) for it in _paths_of(kind, n))]
-        (answer,) = yield from self.insist(
+        (answer,) = yield from self.send_retrying(
             lambda: [requests.Multi([self.creation(top, data), *map(self.creation, paths)])]
         )
         if isinstance(answer, NoNode):
@@ -163,7 +167,7 @@ class Store:
             value_of(answer)
         elif not (yield from self.count(kind)):
             yield from self.ensure(*paths)
-            (answer,) = yield from self.insist(
+            (answer,) = yield from self.send_retrying(
                 lambda: [requests.set_data(*self.at(top), data, None)]
             )
             value_of(answer)
@@ -182,13 +186,13 @@ class Store:
     def prepare_root(self, acl: Sequence[AclEntry] | None = None) -> Steps[None]:
         """Create ``/actors`` if missing, with ``acl`` or the last known ACL; cache its ACL."""
         while (found := (yield from self.read(requests.get_acl, ROOT))[0]) is None:
-            answers = yield from self.insist(partial(self._way_to_root, acl or self.acl))
+            answers = yield from self.send_retrying(partial(self._root_creations, acl or self.acl))
             if not isinstance(answers[-1], NodeExists):
                 refusals = [each for each in answers if isinstance(each, NoAuth)]
                 value_of(refusals[-1] if isinstance(answers[-1], NoNode) else answers[-1])
         self.acl, self._acl_until_ms = copyable(found.entries), self.host.now_ms() + 2 * ACL_MS
 
-    def _way_to_root(self, acl: Sequence[AclEntry]) -> list[Request[Any]]:
+    def _root_creations(self, acl: Sequence[AclEntry]) -> list[Request[Any]]:
         names = (self.host.root + ROOT).split("/")
         paths = ["/".join(names[: end + 1]).encode() for end in range(1, len(names))]
         return [requests.create(requests.create_part(it, b"", acl), it, ROOT) for it in paths]
@@ -221,7 +225,7 @@ class Watch:
     def open(self) -> Steps[None]:
         """Register the watch, and wait until the service has confirmed it."""
         watch = self._store.host.watch
-        answers = yield from self._store.insist(
+        answers = yield from self._store.send_retrying(
             lambda: [watch(self._inbox, self._path, self._wake)]
         )
         value_of(answers[0])

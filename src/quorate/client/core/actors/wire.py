@@ -23,7 +23,7 @@ from quorate.protocol.actor_layout import Actor
 
 PROTOCOL: Final = 1
 NONCE_BYTES: Final = 16
-STRANGER_BYTES_MAX: Final = 256
+HANDSHAKE_BYTES_MAX: Final = 256
 RESULT_BYTES_MAX: Final = 4 << 20
 """The size limit for a query's result, and for the changes that a joined command returns."""
 FRAME_BYTES_MAX: Final = 2 * RESULT_BYTES_MAX
@@ -232,7 +232,7 @@ class Channel(ABC):
         self._is_flush_due = True
         while len(unread) >= at + 4 and not self.is_closed:
             end = at + 4 + int.from_bytes(unread[at : at + 4])
-            if end - at - 4 > (FRAME_BYTES_MAX if self.is_trusted else STRANGER_BYTES_MAX):
+            if end - at - 4 > (FRAME_BYTES_MAX if self.is_trusted else HANDSHAKE_BYTES_MAX):
                 return self.close("it has sent a frame that is too large")
             if end > len(unread):
                 break
@@ -278,7 +278,7 @@ class Channel(ABC):
             self._on_closed(reason)
 
 
-class Shortcut:
+class LocalPipe:
     """An in-memory ``Pipe`` between a caller and a worker in the same process."""
 
     def __init__(self, host: Host, other: Channel) -> None:

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
 
-from quorate.client.core.merging.ledger import DELTA_BYTES, Ledger
+from quorate.client.core.merging.replica_data import DELTA_BYTES, ReplicaData
 from quorate.client.core.participant import (
     PARENT,
     REFUSED_RETRY_MS,
@@ -66,11 +66,11 @@ class ReplicaCore(Participant):
         acl: Sequence[AclEntry] = OPEN_ACL,
     ) -> None:
         super().__init__(state.store.path, wire.LABEL, root=root, note=note, acl=acl)
-        self.ledger, self.every_ms = Ledger(state), every_ms
+        self.data, self.every_ms = ReplicaData(state), every_ms
         self.refusal: QuorateError | None = None
         self.remarks: deque[str] = deque(maxlen=16)
-        self._flush_number = self._retry_ms = self._told_revision = 0
-        self._is_due = self._has_left = self._is_in_step = False
+        self._flush_number = self._retry_ms = self._notified_revision = 0
+        self._is_due = self._has_left = self._is_synced = False
         self._remarked = ("", "")
         self._why_lost = ""
 
@@ -89,27 +89,27 @@ class ReplicaCore(Participant):
 
     def flush(self) -> int:
         """Have all updates sent without delay; return the delta number to pass to ``has_sent``."""
-        self.ledger.collect()
-        self._flush_number, self._retry_ms, self.refusal = self.ledger.number, 0, None
+        self.data.collect()
+        self._flush_number, self._retry_ms, self.refusal = self.data.number, 0, None
         return self._flush_number
 
     def has_sent(self, number: int) -> bool:
         """Whether all deltas up to ``number`` are committed or given up (see ``loss``)."""
-        return not self.ledger.pending or self.ledger.pending[0].number > number
+        return not self.data.pending or self.data.pending[0].number > number
 
     def loss(self) -> QuorateError | None:
         """Return an error that describes the updates that were or may be lost; None if none."""
-        ledger, path = self.ledger, self.parent
-        if not ledger.is_in_doubt and not ledger.unsaved:
+        data, path = self.data, self.parent
+        if not data.is_in_doubt and not data.unsaved:
             return None
         kind, why = Refused, self._why_lost
-        if rows.FULL in ledger.committed:
+        if rows.FULL in data.committed:
             kind, why = Full, "it is full"
-        elif rows.SEALED in ledger.committed:
+        elif rows.SEALED in data.committed:
             kind, why = Sealed, why or "it was sealed while this replica was cut off"
         elif self.error is not None:
             why = str(self.error)
-        if ledger.is_in_doubt:
+        if data.is_in_doubt:
             return OutcomeUnknown(
                 f"{path} may lack some updates: {why}; take_unsaved() clears this"
             )
@@ -121,13 +121,13 @@ class ReplicaCore(Participant):
         self._stop(ClientClosed(f"the replica of {self.parent} is closed"))
 
     def _stop(self, error: QuorateError) -> None:
-        self.ledger.state.refuse(error)
+        self.data.state.refuse(error)
         self.flush()
 
     @property
     def is_at_work(self) -> bool:
         """Whether closing the client must wait for this replica to send updates or to leave."""
-        has_updates = bool(self.ledger.pending or self.ledger.state.store.updated)
+        has_updates = bool(self.data.pending or self.data.state.store.updated)
         is_reachable = has_updates or self.core.state is Connection.CONNECTED
         return is_reachable and not self.is_over
 
@@ -147,36 +147,36 @@ class ReplicaCore(Participant):
 
     def _finish(self, error: QuorateError) -> None:
         self._stop(error)
-        if self.ledger.pending or not (self.was_granted or self.wants_out):
+        if self.data.pending or not (self.was_granted or self.wants_out):
             self.error = self.error or error
-        self.ledger.drop(self.ledger.pending)
+        self.data.drop(self.data.pending)
         self._set_stage(Stage.LEAVING)
-        self._tell()
+        self._notify()
 
     # ---- its steps -----------------------------------------------------------------------------
 
     def on_interval(self) -> bool:
         """Collect local updates and allow one request; return whether the replica has work."""
-        self.ledger.collect()
-        self.ledger.show()
+        self.data.collect()
+        self.data.refresh()
         self._is_due = True
-        if has_news := self._told_revision != self.ledger.revision:
-            self._tell()
-        return has_news or bool(self.ledger.pending) or self._has_alarm
+        if has_news := self._notified_revision != self.data.revision:
+            self._notify()
+        return has_news or bool(self.data.pending) or self._has_watch_fired
 
     def learn(self, answer: Answer, *, is_current: bool = False) -> None:
         """Merge a node's reply, react to a reset or seal of the value, and notify the program."""
-        ledger = self.ledger
-        if ledger.learn(answer, is_current=is_current):
+        data = self.data
+        if data.learn(answer, is_current=is_current):
             self.remarks.append(f"{self.parent} was deleted, set or restored; it has gone back")
-        if ledger.is_forgotten and not self._has_left:
+        if data.is_forgotten and not self._has_left:
             self._why_lost = "it was deleted or restored, or has forgotten this silent replica"
-        if rows.CLOSING in ledger.committed and ledger.state.store.refusal is None:
+        if rows.CLOSING in data.committed and data.state.store.refusal is None:
             self._stop(sealed_error(self.parent))
-        self._tell()
+        self._notify()
 
-    def _tell(self) -> None:
-        self._told_revision = self.ledger.revision
+    def _notify(self) -> None:
+        self._notified_revision = self.data.revision
         self.scheduler.report(self)
         troubles = (str(self.refusal or self._remarked[0]), str(self.loss() or ""))
         self.remarks.extend(each for each in troubles if each and each not in self._remarked)
@@ -205,68 +205,68 @@ class ReplicaCore(Participant):
             self._finish(error)
         else:
             self.refusal, self._retry_ms = error, self.core.now_ms + REFUSED_RETRY_MS
-            self._tell()
+            self._notify()
 
     def _take_part(self) -> Steps[None]:
         """Perform the replica's next action: refresh, join, send a delta, read, leave or wait."""
-        ledger, may_write = self.ledger, self.core.now_ms >= self._retry_ms
-        is_stopped = ledger.state.store.refusal is not None
-        if ledger.unshown and not self.wants_out:
+        data, may_write = self.data, self.core.now_ms >= self._retry_ms
+        is_stopped = data.state.store.refusal is not None
+        if data.stale_keys and not self.wants_out:
             yield from self._catch_up()
-        elif ledger.is_forgotten and not self._has_left:
-            ledger.rename(b"%016x" % self.core.rng.randrange((1 << 64) - 1))
-            self._is_in_step = False
-            self._tell()
-        elif rows.SEALED in ledger.committed:
-            ledger.state.require_fields(ledger.committed)
+        elif data.is_forgotten and not self._has_left:
+            data.rename(b"%016x" % self.core.rng.randrange((1 << 64) - 1))
+            self._is_synced = False
+            self._notify()
+        elif rows.SEALED in data.committed:
+            data.state.require_fields(data.committed)
             self.was_granted = True
             self._finish(sealed_error(self.parent))
-        elif is_stopped and not ledger.pending and not self._has_left:
+        elif is_stopped and not data.pending and not self._has_left:
             yield from self._drop_znode()  # first, so that a sealed value can be deleted at once
-            (answer,) = yield [self.exchange(wire.LEAVE, Delta(ledger.replica))]
+            (answer,) = yield [self.exchange(wire.LEAVE, Delta(data.replica))]
             if not isinstance(answer, NoNode):
                 value_of(answer)
             self._has_left = self.was_granted = True
         elif self._has_left and self.wants_out:
             self._set_stage(Stage.LEAVING)
-        elif not self._has_left and not (self._has_znode and self._is_in_step):
+        elif not self._has_left and not (self._has_znode and self._is_synced):
             yield from self._join() if may_write else _sleep(self._retry_ms)
-        elif may_write and not self.has_sent(ledger.number if self._is_due else self._flush_number):
+        elif may_write and not self.has_sent(data.number if self._is_due else self._flush_number):
             if self._is_due:
-                self._flush_number = ledger.number
+                self._flush_number = data.number
             yield from self._send()
-        elif self._is_due and self._has_alarm:
+        elif self._is_due and self._has_watch_fired:
             yield from self._ask()
         else:
             yield None
 
     @property
-    def _has_alarm(self) -> bool:
+    def _has_watch_fired(self) -> bool:
         """Whether a watch has fired: the value may have changed, or the replica's znode be gone."""
         return PARENT not in self._watches or not (self._has_left or self._name in self._watches)
 
     def _catch_up(self) -> Steps[None]:
-        while self.ledger.unshown and not self.wants_out:
+        while self.data.stale_keys and not self.wants_out:
             yield self.core.now_ms
-            self.ledger.show()
-            self._tell()
+            self.data.refresh()
+            self._notify()
 
     def _send(self) -> Steps[None]:
-        ledger, delta = self.ledger, self.ledger.pending[0]
-        request = self.exchange(wire.ADD, ledger.encoded(delta))
+        data, delta = self.data, self.data.pending[0]
+        request = self.exchange(wire.ADD, data.encoded(delta))
         excess_bytes = len(request.body) + HEADS_BYTES_MAX - self.scheduler.request_bytes_max
         if excess_bytes > 0:
             self._why_lost = "they exceed the node's request_max"
-            ledger.trim(delta, excess_bytes)  # or it would hold up all later ones, and a seal
-            self._tell()
+            data.trim(delta, excess_bytes)  # or it would hold up all later ones, and a seal
+            self._notify()
             return
         delta.is_sent, delta.is_refused = True, False
         yield from self._ask(request)
-        if delta in ledger.pending:
+        if delta in data.pending:
             self._retry_ms = max(self._retry_ms, self.core.now_ms + RETRY_MS)
 
     def _new_prefix(self) -> str:
-        return super()._new_prefix()[:16] + self.ledger.replica.decode() + wire.LABEL
+        return super()._new_prefix()[:16] + self.data.replica.decode() + wire.LABEL
 
     def _drop_znode(self) -> Steps[None]:
         self._unwatch(keep=())
@@ -280,25 +280,25 @@ class ReplicaCore(Participant):
 
         A replica that joined before sends no JOIN: recreating its row would reset its delta number.
         """
-        ledger, self._is_in_step = self.ledger, False
-        if not (self._has_znode and ledger.replica.decode() in self._name):
+        data, self._is_synced = self.data, False
+        if not (self._has_znode and data.replica.decode() in self._name):
             yield from self._drop_znode()
             yield from self._create()
         if self.core.is_foreign:  # ZooKeeper would close the connection
             raise Unsupported(_UNSUPPORTED)
-        step, fields = (wire.ADD, {}) if ledger.joined else (wire.JOIN, ledger.state.fields)
-        yield from self._ask(self.exchange(step, Delta(ledger.replica, lines=rows.encode(fields))))
-        ledger.state.require_fields(ledger.committed)
-        ledger.delta_bytes = min(DELTA_BYTES, self.scheduler.request_bytes_max // 4)
+        step, fields = (wire.ADD, {}) if data.joined else (wire.JOIN, data.state.fields)
+        yield from self._ask(self.exchange(step, Delta(data.replica, lines=rows.encode(fields))))
+        data.state.require_fields(data.committed)
+        data.delta_bytes = min(DELTA_BYTES, self.scheduler.request_bytes_max // 4)
         yield from self._catch_up()
-        if self._has_znode and ledger.joined:
-            self._is_in_step = True
+        if self._has_znode and data.joined:
+            self._is_synced = True
             self._set_stage(Stage.HOLDING)
 
     def _ask(self, *writes: Request[bool]) -> Steps[None]:
         """Send ``writes``, if any; then read and merge the value's changes, and watch again."""
-        ledger, is_first = self.ledger, not (self._is_in_step or self._has_left)
-        read = self.read(OpCode.CHANGES, 0 if is_first else ledger.version, b"\0")
+        data, is_first = self.data, not (self._is_synced or self._has_left)
+        read = self.read(OpCode.CHANGES, 0 if is_first else data.version, b"\0")
         self._is_due = False
         self._watch(PARENT, read)
         *outcomes, answer = yield [*writes, read]
@@ -310,8 +310,8 @@ class ReplicaCore(Participant):
             return
         self.learn(changes, is_current=is_first)
         for outcome in outcomes:
-            if isinstance(outcome, Refused) and ledger.pending and not ledger.is_forgotten:
-                ledger.pending[0].is_refused = True
+            if isinstance(outcome, Refused) and data.pending and not data.is_forgotten:
+                data.pending[0].is_refused = True
             value_of(outcome)
             self.refusal = None
         if self._name not in self._watches and not self._has_left:

@@ -26,14 +26,14 @@ if TYPE_CHECKING:
 REPEAT_MS: Final = 1_000
 """The interval at which a delta is relayed again, since a node or a peer may have lost it."""
 
-PATIENCE_MS: Final = 500
+RELAY_AFTER_MS: Final = 500
 """How long a session is disconnected before relaying starts; a failover takes less."""
 
 RELAY_TIMEOUT_MS: Final = 4_000
 
 
 @dataclass(slots=True)
-class _Pace:
+class _Timers:
     due_ms: int
     connected_ms: int
     repeat_ms: int = 0
@@ -47,17 +47,17 @@ class Replicas:
     """
 
     def __init__(self) -> None:
-        self._paces: dict[ReplicaCore, _Pace] = {}
+        self._timers: dict[ReplicaCore, _Timers] = {}
         self._relays: dict[SessionCore, SessionCore] = {}  # by the session that is cut off
         self._due_ms: int | None = None
 
     def __iter__(self) -> Iterator[ReplicaCore]:
-        return iter(list(self._paces))  # a copy, for any thread
+        return iter(list(self._timers))  # a copy, for any thread
 
     def add(self, replica: ReplicaCore, front: SessionCore | Router, now_ms: int) -> None:
         """Start a replica in the session or router ``front``, unless it was already started."""
-        if replica not in self._paces and not replica.is_over:
-            self._paces[replica], self._due_ms = _Pace(now_ms + replica.every_ms, now_ms), now_ms
+        if replica not in self._timers and not replica.is_over:
+            self._timers[replica], self._due_ms = _Timers(now_ms + replica.every_ms, now_ms), now_ms
             front.enter(replica, now_ms)
 
     def deadline_ms(self, other_ms: int | None) -> int | None:
@@ -67,18 +67,18 @@ class Replicas:
 
     def tick(self, front: SessionCore | Router, now_ms: int) -> None:
         """Wake the replicas whose interval has elapsed; relay the deltas of disconnected ones."""
-        for replica, pace in list(self._paces.items()):
+        for replica, timers in list(self._timers.items()):
             if replica.is_over:
-                del self._paces[replica]
-            elif now_ms >= pace.due_ms:
-                pace.due_ms = now_ms + replica.every_ms
+                del self._timers[replica]
+            elif now_ms >= timers.due_ms:
+                timers.due_ms = now_ms + replica.every_ms
                 if replica.on_interval():
                     front.wake(replica, now_ms)
                 if replica.core.state is State.CONNECTED:
-                    pace.connected_ms = now_ms
-                elif now_ms - pace.connected_ms >= PATIENCE_MS and not pace.is_asking:
-                    self._relay(replica, pace, now_ms)
-        self._due_ms = min((pace.due_ms for pace in self._paces.values()), default=None)
+                    timers.connected_ms = now_ms
+                elif now_ms - timers.connected_ms >= RELAY_AFTER_MS and not timers.is_asking:
+                    self._relay(replica, timers, now_ms)
+        self._due_ms = min((timers.due_ms for timers in self._timers.values()), default=None)
         for relay in self._relays.values():
             relay.tick(now_ms)
 
@@ -86,13 +86,13 @@ class Replicas:
         """Return the I/O effects of the relay sessions, and end those no longer needed."""
         taken = []
         for core, relay in list(self._relays.items()):
-            if core.state in (State.CONNECTED, State.CLOSED) or not self._paces:
+            if core.state in (State.CONNECTED, State.CLOSED) or not self._timers:
                 self._relays.pop(core).end()
             taken.append((relay, relay.take()._replace(states=[])))
         return taken
 
-    def _relay(self, replica: ReplicaCore, pace: _Pace, now_ms: int) -> None:
-        core, ledger = session_of(replica), replica.ledger
+    def _relay(self, replica: ReplicaCore, timers: _Timers, now_ms: int) -> None:
+        core, data = session_of(replica), replica.data
         if core not in self._relays:
             settings = core.settings._replace(timeout_ms=RELAY_TIMEOUT_MS, is_relay=True)
             self._relays[core] = SessionCore(settings, core.rng, now_ms)
@@ -100,25 +100,28 @@ class Replicas:
                 self._relays[core].add_credentials(credentials)
         if self._relays[core].state is not State.CONNECTED:
             return
-        repeats, given = now_ms >= pace.repeat_ms, list[Delta]()
-        is_known = ledger.joined and not ledger.is_forgotten
+        repeats, given = now_ms >= timers.repeat_ms, list[Delta]()
+        is_known = data.joined and not data.is_forgotten
         room_bytes = core.traffic.request_bytes_max // 4
-        known = [delta for delta, _ in ledger.relayed.values()]
+        known = [delta for delta, _ in data.relayed.values()]
         # The deltas with the most unrelayed updates go first, since not all may fit.
-        for each in sorted(ledger.pending, key=lambda d: d.relayed_revision - d.revision):
-            known.append(Delta(ledger.replica, 0, each.number, each.revision))
+        for each in sorted(data.pending, key=lambda d: d.relayed_revision - d.revision):
+            known.append(Delta(data.replica, 0, each.number, each.revision))
             is_due = repeats or each.relayed_revision < each.revision
             if is_known and is_due and sum(len(d.lines) for d in given) < room_bytes:
                 each.relayed_revision = each.revision
-                given.append(ledger.encoded(each))
+                given.append(data.encoded(each))
         body = encode_deltas(given) + encode_deltas(known)
-        request = replica.read(OpCode.RELAY, ledger.version, body)
-        request.for_task(partial(self._on_answer, replica, pace))
-        pace.is_asking, pace.repeat_ms = True, now_ms + REPEAT_MS if repeats else pace.repeat_ms
+        request = replica.read(OpCode.RELAY, data.version, body)
+        request.for_task(partial(self._on_answer, replica, timers))
+        timers.is_asking, timers.repeat_ms = (
+            True,
+            now_ms + REPEAT_MS if repeats else timers.repeat_ms,
+        )
         self._relays[core].submit(request, now_ms)
 
-    def _on_answer(self, replica: ReplicaCore, pace: _Pace, answer: object) -> None:
-        pace.is_asking, core = False, replica.core
+    def _on_answer(self, replica: ReplicaCore, timers: _Timers, answer: object) -> None:
+        timers.is_asking, core = False, replica.core
         if isinstance(answer, Answer) and core.state is not State.CONNECTED and not replica.is_over:
             with suppress(RemoteProtocolError):  # the session reports that, once it is back
                 replica.learn(answer)

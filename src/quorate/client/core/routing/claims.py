@@ -17,7 +17,7 @@ from collections.abc import Callable
 from quorate.client.core.participant import RETRY_MS, Participant
 from quorate.client.core.requests import claim
 from quorate.client.core.routing.procedure import Pause, Procedure, Role, Send
-from quorate.client.core.routing.running import Running
+from quorate.client.core.routing.runner import ProcedureRunner
 from quorate.client.core.routing.sessions import Sessions
 from quorate.client.core.session import SessionCore, session_of
 from quorate.client.errors import ClientClosed
@@ -37,11 +37,11 @@ class Claims:
     def __init__(
         self,
         sessions: Sessions,
-        running: Running,
+        runner: ProcedureRunner,
         on_moved: Callable[[SessionCore, SessionCore], None],
         on_lapse: Callable[[SessionCore], None],
     ) -> None:
-        self._sessions, self._running, self._on_moved = sessions, running, on_moved
+        self._sessions, self._runner, self._on_moved = sessions, runner, on_moved
         self._on_lapse = on_lapse
         self._lapses: dict[int, bytes] = {}  # by group, the last expiry that it has reported
         self._wanted = sessions.claims
@@ -58,24 +58,24 @@ class Claims:
                 if source in mains and mains[source].traffic.has_ephemerals:
                     sessions.main(target).traffic.adopt_ephemerals()
                     self._on_moved(mains[source], sessions.main(target))
-                    self._want(target)
+                    self._schedule(target)
         if new.version != old.version + 1:  # a shard may have left and come back
             for group, core in mains.items():
                 if core.session.id and (core.participants or core.traffic.has_ephemerals):
-                    self._want(group)
+                    self._schedule(group)
             for group in new.groups if self._has_ephemerals and old.groups else ():
-                self._want(group)  # ephemerals may have expired in an intermediate group
+                self._schedule(group)  # ephemerals may have expired in an intermediate group
 
     @property
     def _has_ephemerals(self) -> bool:
         return any(core.traffic.has_ephemerals for core in self._sessions.mains.values())
 
-    def look_at(self, core: SessionCore) -> None:
+    def check_session(self, core: SessionCore) -> None:
         """Handle the recipes of a session that noticed a shard move before the router did."""
         participants = core.participants
         if participants.wants_claim:
             participants.wants_claim = False
-            self._want(core.group)
+            self._schedule(core.group)
         if participants.is_misplaced:
             participants.is_misplaced = False
             for participant in list(participants):
@@ -98,13 +98,13 @@ class Claims:
         if new.state is State.CLOSED:
             new.participants.end(new.failure or ClientClosed("the client was closed"))
         else:
-            self._want(group)
+            self._schedule(group)
 
-    def _want(self, group: int) -> None:
+    def _schedule(self, group: int) -> None:
         """Schedule a claim of moved ephemerals in ``group``; one already sent does not suffice."""
         self._wanted[group] = self._wanted.get(group, 0) + 1
         if self._wanted[group] == 1:
-            self._running.start(self._claim(group))
+            self._runner.start(self._claim(group))
 
     def _claim(self, group: int) -> Procedure[None]:
         sessions = self._sessions

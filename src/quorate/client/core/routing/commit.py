@@ -40,7 +40,7 @@ from quorate.protocol.groups import ANY_ZXID, TRANSACTION_AGE_MS_MAX, Transactio
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 
 FORGET_AFTER_MS: Final = 200
-RIDERS_MAX: Final = 32
+FORGETS_MAX: Final = 32
 """The most ``forget`` notices for earlier commits that one ``decide`` request carries."""
 
 FINISH_WAIT_MS: Final = 2 * TRANSACTION_AGE_MS_MAX
@@ -131,7 +131,9 @@ class Committer:
             except TimedOutBefore as error:
                 raise conflict or error from None
             except OutcomeUnknown as error:
-                raise _harmless(error, caller.name) if caller.kind is Kind.READ else error from None
+                raise (
+                    _as_no_effect(error, caller.name) if caller.kind is Kind.READ else error
+                ) from None
             took_ms, doublings = context.now_ms - began_ms, min(doublings + 1, 8)
             pause_ms = 1 + context.rng.randrange(min((took_ms + 1) << doublings, _BACKOFF_MS_MAX))
             # An attempt that the timeout cuts short could end with an unknown outcome.
@@ -153,8 +155,8 @@ class Committer:
         self, caller: Request[Any], parts: list[Part], home: int, expiries: int
     ) -> Procedure[Results]:
         """Run two-phase commit once; raises ``Conflict`` or ``Moved`` if it should be retried."""
-        shares = _Shares(parts, home)
-        others, due_ms = shares.others, caller.due_ms
+        attempt = _Attempt(parts, home)
+        others, due_ms = attempt.others, caller.due_ms
         if len(others) > 1:  # so that a group that is down keeps nothing locked in the rest
             for group in others:
                 yield from _session_in(group, due_ms)
@@ -162,22 +164,22 @@ class Committer:
         self._check_is_wanted(caller, expiries)
         began_ms = self._context.now_ms
         answers = yield from _to_each(
-            others, lambda group: messages.prepare(txn, shares.of(group), due_ms)
+            others, lambda group: messages.prepare(txn, attempt.of(group), due_ms)
         )
-        shares.answers.update(zip(others, answers, strict=True))
+        attempt.answers.update(zip(others, answers, strict=True))
         try:
             if (yield from _session_in(home, due_ms)) != txn.session:
                 raise Conflict(f"transaction: its session in group {home} has expired")
             self._check_is_wanted(caller, expiries)
-            yield from self._decide(txn, shares, due_ms)
-            shares.raise_error(caller, self._context.now_ms - began_ms)
+            yield from self._decide(txn, attempt, due_ms)
+            attempt.raise_error(caller, self._context.now_ms - began_ms)
         except QuorateError as error:
             if not is_in_doubt(error):
-                self._context.spawn(self._abort(txn, shares.maybe_prepared()))
+                self._context.spawn(self._abort(txn, attempt.maybe_prepared()))
             raise
         if others:
-            yield from self._finish(txn, shares, due_ms)
-        return shares.results()
+            yield from self._finish(txn, attempt, due_ms)
+        return attempt.results()
 
     def _check_is_wanted(self, caller: Request[Any], expiries: int) -> None:
         if caller.is_settled:
@@ -185,53 +187,53 @@ class Committer:
         if caller.is_bound and self._context.expiries != expiries:
             raise ExpiredBefore(f"{caller.name}: the session has expired")
 
-    def _decide(self, txn: TransactionId, shares: _Shares, due_ms: int | None) -> Procedure[None]:
+    def _decide(self, txn: TransactionId, attempt: _Attempt, due_ms: int | None) -> Procedure[None]:
         """If all other groups have prepared, commit the transaction in its home group.
 
         Otherwise dry-run the home's operations if an error of theirs would be the one to report.
         """
-        parts, riders, role = shares.of(txn.home), [], Role.COMMIT
+        parts, forgets, role = attempt.of(txn.home), [], Role.COMMIT
         is_acl = parts[0].opcode == OpCode.SET_ACL  # a multi cannot contain setACL
-        if not (shares.others or is_acl):  # a multi may wait, so it needs the main session
+        if not (attempt.others or is_acl):  # a multi may wait, so it needs the main session
             request, role = messages.multi(parts, due_ms), Role.MAIN
-        elif shares.are_all_prepared():
+        elif attempt.are_all_prepared():
             waiting = self._forgettable.get(txn[:2], [])
-            riders, waiting[:RIDERS_MAX] = waiting[:RIDERS_MAX], []
-            request = messages.decide(txn, shares.others, riders, parts, due_ms, shares.mark)
-        elif shares.needs_trial():
+            forgets, waiting[:FORGETS_MAX] = waiting[:FORGETS_MAX], []
+            request = messages.decide(txn, attempt.others, forgets, parts, due_ms, attempt.mark)
+        elif attempt.needs_trial():
             failing = requests.unchanged(
                 messages.routed_path(parts[0]), "", ANY_ZXID, _NO_SUCH_ZXID
             )
-            request = messages.decide(txn, shares.others, [], [*parts, failing], due_ms)
+            request = messages.decide(txn, attempt.others, [], [*parts, failing], due_ms)
         else:
             return
         (answer,) = yield [Send(txn.home, role, request)]
         if isinstance(answer, Applied):
-            assert shares.are_all_prepared()
+            assert attempt.are_all_prepared()
         else:
-            self._forget_later(txn, riders)
+            self._forget_later(txn, forgets)
         if request.sendings > 1 and may_bypass_the_log(answer):
             answer = ConnectionLost(
                 "transaction: it was refused when sent again, but may have happened"
             )
-        if isinstance(answer, QuorateError) and is_in_doubt(answer) and shares.are_all_prepared():
+        if isinstance(answer, QuorateError) and is_in_doubt(answer) and attempt.are_all_prepared():
             if isinstance(answer, SessionExpired):  # not a session that the caller knows of
                 raise ConnectionLost(f"{answer} in group {txn.home}; it may have happened")
             raise answer
-        shares.answers[txn.home] = answer
+        attempt.answers[txn.home] = answer
 
-    def _finish(self, txn: TransactionId, shares: _Shares, due_ms: int | None) -> Procedure[None]:
+    def _finish(self, txn: TransactionId, attempt: _Attempt, due_ms: int | None) -> Procedure[None]:
         now_ms = self._context.now_ms
         wait_ms = FINISH_WAIT_MS if due_ms is None else min(FINISH_WAIT_MS, due_ms - now_ms)
         until_ms = now_ms + max(wait_ms, _FINISH_WAIT_MS_MIN)
         answers = yield from _to_each(
-            shares.others,
+            attempt.others,
             lambda group: messages.finish(
-                txn, shares.of(group), until_ms, commit=True, mark=shares.mark
+                txn, attempt.of(group), until_ms, commit=True, mark=attempt.mark
             ),
         )
-        for group, answer in zip(shares.others, answers, strict=True):
-            shares.finished(group, answer)
+        for group, answer in zip(attempt.others, answers, strict=True):
+            attempt.finished(group, answer)
         if are_all_finished(answers):
             self._forget_later(txn, [txn.number])
 
@@ -258,20 +260,20 @@ class Committer:
             yield [Send(home, Role.COMMIT, messages.forget(session, numbers, until_ms))]
 
 
-class _Shares:
+class _Attempt:
     """One attempt to commit: its operations by group, and each group's answer."""
 
     def __init__(self, parts: list[Part], home: int) -> None:
         self.answers: dict[int, Applied | Rejected | QuorateError] = {}
         self._parts, self._home = parts, home
-        self._shares: dict[int, list[Part]] = {}
+        self._by_group: dict[int, list[Part]] = {}
         for part in parts:
-            self._shares.setdefault(part.group, []).append(part)
-        self.others = sorted(group for group in self._shares if group != home)
+            self._by_group.setdefault(part.group, []).append(part)
+        self.others = sorted(group for group in self._by_group if group != home)
 
     def of(self, group: int) -> list[Request[Any]]:
         """Return the operations for one group, in the caller's order."""
-        return [part.request for part in self._shares[group]]
+        return [part.request for part in self._by_group[group]]
 
     @property
     def mark(self) -> int:
@@ -315,7 +317,7 @@ class _Shares:
         trial = self.answers[group]
         assert isinstance(trial, Applied)
         if not isinstance(answer, Applied):
-            answer = Applied(list(map(_undated, self.of(group), trial.values)), 0)
+            answer = Applied(list(map(_without_zxids, self.of(group), trial.values)), 0)
         self.answers[group] = answer
 
     def results(self) -> Results:
@@ -330,21 +332,21 @@ class _Shares:
     def _refusal(self) -> tuple[Part, int] | None:
         """Return the refused operation that should be reported, with its error code; or None."""
         refusals = [
-            (self._shares[group][answer.position], answer.code)
+            (self._by_group[group][answer.position], answer.code)
             for group, answer in self.answers.items()
-            if isinstance(answer, Rejected) and answer.position < len(self._shares[group])
+            if isinstance(answer, Rejected) and answer.position < len(self._by_group[group])
         ]
         return min(refusals, key=lambda each: rank(each[0]), default=None)
 
     def _outranks(self, group: int, refused: Part) -> bool:
-        return any(rank(part) < rank(refused) for part in self._shares[group])
+        return any(rank(part) < rank(refused) for part in self._by_group[group])
 
     def _as_not_happened(self, group: int, error: QuorateError, age_ms: int) -> QuorateError:
         """Translate a group's error to one that says the transaction has not happened."""
         if isinstance(error, SessionExpired):
             return Conflict(f"transaction: its session in group {group} has expired")
         if isinstance(error, OutcomeUnknown):
-            return _harmless(error, f"transaction, group {group}")
+            return _as_no_effect(error, f"transaction, group {group}")
         if isinstance(error, Conflict) and group == self._home and age_ms >= TRANSACTION_AGE_MS_MAX:
             return Conflict(
                 f"transaction: its commit took {age_ms:,} ms, and one that is open for over "
@@ -353,13 +355,13 @@ class _Shares:
         return error
 
 
-def _harmless(error: OutcomeUnknown, where: str) -> QuorateError:
+def _as_no_effect(error: OutcomeUnknown, where: str) -> QuorateError:
     """Turn an unknown outcome into "nothing happened", for a request without visible effect."""
     kind = TimedOutBefore if isinstance(error, TimedOut) else Unreachable
     return kind(f"{where}: there was no answer in time; nothing happened")
 
 
-def _undated(part: Request[Any], value: str | Stat | None) -> str | Stat | None:
+def _without_zxids(part: Request[Any], value: str | Stat | None) -> str | Stat | None:
     """Zero the zxids and times in a result of ``prepare``, since they are only tentative."""
     if not isinstance(value, Stat) or part.opcode != OpCode.SET_DATA:
         return value

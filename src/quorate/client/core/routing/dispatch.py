@@ -18,7 +18,7 @@ from quorate.client.core.routing.listing import await_map
 from quorate.client.core.routing.messages import owner_of
 from quorate.client.core.routing.procedure import Context, Procedure, Role, Send
 from quorate.client.core.routing.procedures import Procedures
-from quorate.client.core.routing.running import Running
+from quorate.client.core.routing.runner import ProcedureRunner
 from quorate.client.core.routing.sessions import Sessions
 from quorate.client.core.routing.siblings import SYNC_PATH
 from quorate.client.core.routing.snapshots import Snapshots
@@ -64,10 +64,10 @@ class _Call:
         backoff_ms, retry_ms: after ``Moved`` without a newer map: how long it waits, until when.
     """
 
-    __slots__ = ("anchors", "backoff_ms", "core", "retry_ms", "version")
+    __slots__ = ("backoff_ms", "core", "relies_on", "retry_ms", "version")
 
-    def __init__(self, anchors: tuple[SessionCore, ...]) -> None:
-        self.anchors = anchors
+    def __init__(self, relies_on: tuple[SessionCore, ...]) -> None:
+        self.relies_on = relies_on
         self.core: SessionCore | None = None
         self.version = self.backoff_ms = self.retry_ms = 0
 
@@ -82,16 +82,16 @@ class Dispatch:
     """
 
     def __init__(
-        self, context: Context, sessions: Sessions, running: Running, watches: Watches
+        self, context: Context, sessions: Sessions, runner: ProcedureRunner, watches: Watches
     ) -> None:
-        self.anchors: tuple[SessionCore, ...] = ()
-        self.is_disturbed = False
+        self.sessions_with_ephemerals: tuple[SessionCore, ...] = ()
+        self.needs_release = False
         self._context = context
         self._procedures, self._snapshots = Procedures(context), Snapshots(context)
-        self._sessions, self._running, self._watches = sessions, running, watches
+        self._sessions, self._runner, self._watches = sessions, runner, watches
         self._timeout_ms = sessions.entry.settings.request_timeout_ms
         self._calls: dict[Request[Any], _Call] = {}  # in the order of submission
-        self.held: dict[Request[Any], _Call] = {}
+        self.deferred: dict[Request[Any], _Call] = {}
         self._blocked: set[int] = set()  # groups for which an earlier request is on its way
 
     def __len__(self) -> int:
@@ -103,12 +103,12 @@ class Dispatch:
         if request.opcode in _SPECIAL:
             self._submit_special(request)
             return
-        anchors = self.anchors if request.kind is _WRITE else ()
-        if anchors:
+        relies_on = self.sessions_with_ephemerals if request.kind is _WRITE else ()
+        if relies_on:
             request.is_bound = True
-        call = self._calls[request] = _Call(anchors)
+        call = self._calls[request] = _Call(relies_on)
         if self._blocked and self.must_wait(self._target_of(request)):
-            self.held[request] = call
+            self.deferred[request] = call
         else:
             self._send(request, call)
 
@@ -121,13 +121,13 @@ class Dispatch:
     def forget(self, request: Request[Any]) -> None:
         """Stop tracking a request that was answered or cancelled."""
         self._calls.pop(request, None)
-        if self._blocked or self.held:
-            self.held.pop(request, None)
-            self.is_disturbed = True
+        if self._blocked or self.deferred:
+            self.deferred.pop(request, None)
+            self.needs_release = True
 
     def time_out(self, request: Request[Any]) -> None:
         """Fail a request whose timeout has passed, unless a procedure handles it."""
-        if not self._running.serves(request):
+        if not self._runner.serves(request):
             call = self._calls.get(request)
             core = call.core if call and call.core is not None else self._sessions.entry
             self._sessions.main(core.group).time_out(request)
@@ -147,7 +147,7 @@ class Dispatch:
         elif (procedure := self._procedures.of(request)) is None:
             group = owner_of(shards, request)
         else:
-            self._running.start(procedure, request)
+            self._runner.start(procedure, request)
             return
         core = call.core = sessions.main(group)
         core.submit(request, sessions.now_ms)
@@ -162,13 +162,13 @@ class Dispatch:
             sessions.main(group).submit(request, sessions.now_ms)
             return
         if request.opcode in _OF_SNAPSHOTS:
-            self._running.start(self._snapshots.of(request), request)
+            self._runner.start(self._snapshots.of(request), request)
             return
         wire_path = Reader(request.body, 0).string()
         if request.opcode == _ADD_WATCH:
-            self._running.start(self._watches.register(wire_path, request), request)
+            self._runner.start(self._watches.register(wire_path, request), request)
         elif request.opcode == _EPHEMERALS:
-            self._running.start(self._ephemerals(wire_path, request), request)
+            self._runner.start(self._ephemerals(wire_path, request), request)
         else:
             self._sync(wire_path, request)
 
@@ -181,7 +181,7 @@ class Dispatch:
     def _sync(self, wire_path: bytes, request: Request[Any]) -> None:
         """Sync one group now, the path's if it can, and each of the others before its next read."""
         sessions = self._sessions
-        sessions.news += 1
+        sessions.receipts += 1
         sessions.milestones += 1
         request.body = encode_buffer(SYNC_PATH)  # a refused sync would not cover later reads
         core = sessions.main(self._connected_group(sessions.shards.owner_of(wire_path)))
@@ -217,7 +217,7 @@ class Dispatch:
 
     # ---- answers -------------------------------------------------------------------------------
 
-    def sift(self, finished: Finished) -> Finished:
+    def filter_results(self, finished: Finished) -> Finished:
         """Return the results to deliver to callers; keep the requests that must be rerouted."""
         results, version = [], self._sessions.shards.version
         for result in finished:
@@ -231,7 +231,7 @@ class Dispatch:
                 if error is not None
                 else call.version != version and self._is_partial(request, call)
             ):
-                self._hold(request, call)
+                self._defer(request, call)
                 continue
             else:
                 self.forget(request)
@@ -247,14 +247,14 @@ class Dispatch:
         is_plain = request.kind is _READ and call.core is not None and request.opcode != _SYNC
         return is_plain and self._procedures.of(request) is not None
 
-    def _hold(self, request: Request[Any], call: _Call) -> None:
+    def _defer(self, request: Request[Any], call: _Call) -> None:
         request.renew()
         call.core = None
         if call.version == self._sessions.shards.version:
             call.backoff_ms = min(max(2 * call.backoff_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX)
             call.retry_ms = self._sessions.now_ms + call.backoff_ms
-        self.held[request] = call
-        self.is_disturbed = True
+        self.deferred[request] = call
+        self.needs_release = True
 
     def must_wait(self, group: int) -> bool:
         """Whether a request for ``group`` could overtake one that may yet be rerouted there."""
@@ -266,7 +266,7 @@ class Dispatch:
 
     def release(self, *, is_new_map: bool) -> None:
         """Send, in order of submission, the deferred requests that are no longer blocked."""
-        self.is_disturbed = False
+        self.needs_release = False
         self._blocked.clear()
         for request, call in list(self._calls.items()):
             if request.is_settled or request.opcode == _SYNC:
@@ -277,24 +277,24 @@ class Dispatch:
             if call.core is not None:
                 if call.core.group != group:
                     self.await_answer(request, call, group)
-            elif request in self.held:
+            elif request in self.deferred:
                 if call.retry_ms or self.must_wait(group):
                     self._blocked.add(group)
                 else:
-                    del self.held[request]
+                    del self.deferred[request]
                     self._send(request, call)
 
-    def share_anchor(self, old: SessionCore, new: SessionCore) -> None:
+    def extend_reliance(self, old: SessionCore, new: SessionCore) -> None:
         """Make pending writes that rely on ephemerals in ``old`` also rely on session ``new``."""
         for call in self._calls.values():
-            if old in call.anchors and new not in call.anchors:
-                call.anchors = (*call.anchors, new)
+            if old in call.relies_on and new not in call.relies_on:
+                call.relies_on = (*call.relies_on, new)
 
     def fail_bound(self, lost: SessionCore) -> None:
         """Fail the writes to other groups that relied on a lost session, unless in flight."""
         for request, call in list(self._calls.items()):
             core = call.core
-            if lost not in call.anchors or core is lost or self._running.serves(request):
+            if lost not in call.relies_on or core is lost or self._runner.serves(request):
                 continue
             if not request.sendings or (core is not None and core.state is not State.CONNECTED):
                 expired = ExpiredMeanwhile if request.sendings else ExpiredBefore
@@ -306,22 +306,22 @@ class Dispatch:
             error = kind(f"{request.name} {shown_path(request.path)}: {reason}")
             self._sessions.main(self._sessions.entry_group).traffic.finish(request, None, error)
 
-    def fail_held(self, kind: type[QuorateError], reason: str) -> None:
+    def fail_deferred(self, kind: type[QuorateError], reason: str) -> None:
         """Fail all requests that are waiting here to be routed."""
-        for request in self.held:
+        for request in self.deferred:
             self._fail(request, kind, reason)
 
     # ---- time ----------------------------------------------------------------------------------
 
     def deadlines_ms(self) -> list[int]:
         """Return the retry times and deadlines of deferred requests, at which ``tick`` is due."""
-        retries_ms = [call.retry_ms for call in self.held.values() if call.retry_ms]
-        return retries_ms + [request.deadline_ms for request in self.held]
+        retries_ms = [call.retry_ms for call in self.deferred.values() if call.retry_ms]
+        return retries_ms + [request.deadline_ms for request in self.deferred]
 
     def tick(self) -> None:
         """Fail the waiting requests whose time is over; the others may be sent again."""
-        for request, call in self.held.items():
-            self.is_disturbed = True
+        for request, call in self.deferred.items():
+            self.needs_release = True
             if request.deadline_ms <= self._sessions.now_ms:
                 group = f"group {self._target_of(request)}"
                 reason = (

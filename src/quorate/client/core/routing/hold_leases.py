@@ -30,7 +30,7 @@ class HoldLeases(LeaseKeeper):
         super().__init__(core, core.traffic)
         self._participants = core.participants
         self.holders = core.lease_keeper.holders
-        self._rested_ms = self._earliest_ms = 0
+        self._retry_ms = self._earliest_ms = 0
         self._newest: ContenderCore | None = None
 
     def _first_end_ms(self) -> int:
@@ -71,7 +71,7 @@ class HoldLeases(LeaseKeeper):
         span_ms = self._core.lease.span_ms
         if self._probe_ms is not None:
             return self._probe_ms + span_ms * 3 // 8
-        return max(self._first_end_ms() - span_ms * 3 // 4, self._rested_ms)
+        return max(self._first_end_ms() - span_ms * 3 // 4, self._retry_ms)
 
     def _probe(self) -> Request[Any]:
         asked: list[ContenderCore] = []
@@ -96,4 +96,4 @@ class HoldLeases(LeaseKeeper):
             elif presence == Presence.OWN and holder.core is core:
                 holder.set_own_lease(max(holder.own_until_ms, sent_ms + core.lease.span_ms))
             else:
-                self._rested_ms = core.now_ms + min(RETRY_MS, core.lease.span_ms // 16)
+                self._retry_ms = core.now_ms + min(RETRY_MS, core.lease.span_ms // 16)

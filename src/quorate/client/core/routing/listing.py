@@ -33,7 +33,7 @@ def covers_each_range_once(ranges: Iterable[bytes]) -> bool:
     return sorted(b"".join(ranges)) == list(range(RANGES))
 
 
-def sharers(context: Context, wire_path: bytes) -> list[int]:
+def groups_with_copy(context: Context, wire_path: bytes) -> list[int]:
     """Return all groups, each of which has a copy of a spread path; its owner comes first."""
     owner = context.shards.owner_of(wire_path)
     return [owner, *sorted(set(context.shards.groups) - {owner})]
@@ -43,7 +43,7 @@ def children(context: Context, caller: Request[Any]) -> Procedure[list[str] | Li
     """List a path whose children are spread over groups, retrying while shard maps differ."""
     wire_path = messages.path_of(caller)
     while True:
-        groups = sharers(context, wire_path)
+        groups = groups_with_copy(context, wire_path)
         if caller.opcode == OpCode.GET_CHILDREN:  # it needs no counters
             groups = [each for each in groups if each in context.shards.spread[wire_path]]
         listed = yield from _list(caller, wire_path, groups)
@@ -89,7 +89,7 @@ def with_stat(context: Context, caller: Request[Any]) -> Procedure[Any]:
     """Serve ``get``, ``exists`` or ``get_acl`` of a spread path, merging all groups' Stats."""
     wire_path = messages.path_of(caller)
     while True:
-        groups = sharers(context, wire_path)
+        groups = groups_with_copy(context, wire_path)
         asked = [(group, messages.page(caller, wire_path, STAT_CURSOR)) for group in groups]
         answers = yield from _read([(groups[0], messages.copy_of(caller, caller.due_ms)), *asked])
         if answers is not None and covers_each_range_once(page.ranges for page, _ in answers[1:]):
@@ -121,7 +121,7 @@ def pzxids_of(
     Raises:
         Moved: a group does not have its copy yet.
     """
-    owner, *others = sharers(context, wire_path)
+    owner, *others = groups_with_copy(context, wire_path)
     asked = {group: messages.page(caller, wire_path, STAT_CURSOR) for group in others}
     answers = yield from _read(asked.items())
     if answers is None:

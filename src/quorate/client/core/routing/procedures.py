@@ -9,10 +9,10 @@ from quorate.client.core import requests
 from quorate.client.core.one_shot_watches import parent_of
 from quorate.client.core.requests import Multi, Pinned, ProcedureRequest, Request
 from quorate.client.core.routing import listing, messages
-from quorate.client.core.routing.commit import RIDERS_MAX, Committer, Part
+from quorate.client.core.routing.commit import FORGETS_MAX, Committer, Part
+from quorate.client.core.routing.commit_queue import CommitQueue
 from quorate.client.core.routing.procedure import Context, Procedure
 from quorate.client.core.routing.reshard import reshard
-from quorate.client.core.routing.turns import Turns
 from quorate.client.errors import error_of, shown_path
 from quorate.client.values import Stat
 from quorate.errors import UsageError
@@ -29,7 +29,7 @@ _REFUSABLE: Final = frozenset(
 )
 _RESHARD: Final = int(OpCode.RESHARD)
 _COUNT: Final = int(OpCode.GET_ALL_CHILDREN_NUMBER)
-_HEADS_BYTES: Final = 128 + 8 * RIDERS_MAX
+_HEADS_BYTES: Final = 128 + 8 * FORGETS_MAX
 """The space to reserve in a ``decide`` request for everything but its operations."""
 
 
@@ -57,7 +57,7 @@ class Procedures:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._committer = Committer(context)
-        self._turns = Turns(context)
+        self._queue = CommitQueue(context)
 
     def of(self, request: Request[Any]) -> Procedure[Any] | None:
         """Return a procedure that serves or refuses a request; None if one group can answer it."""
@@ -103,7 +103,7 @@ class Procedures:
     def _commit(self, multi: Multi) -> Procedure[list[str | Stat | None]]:
         commit = self._committer.commit(multi, partial(self._split, multi))
         try:
-            results = yield from self._turns.in_turn(multi, commit)
+            results = yield from self._queue.run_in_order(multi, commit)
         except UsageError as error:
             if error.args != error_of(ErrorCode.ACROSS_SHARDS, "transaction", "").args:
                 raise

@@ -50,7 +50,7 @@ _NOT_DONE: Final = (
 )
 
 
-def errand(
+def with_options(
     caller: Request[Any], report: Report | None = None, *, even: bool = False
 ) -> Request[None]:
     """Wrap a ``messages.reshard`` request so that the router runs it with these options."""

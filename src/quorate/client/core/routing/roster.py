@@ -149,7 +149,7 @@ def _regroup(context: Context, number: int, *, joins: bool) -> Procedure[None]:
     try:
         split = partial(_parts, context, number, joins)
         yield from committer.commit(caller, split, ROOT_GROUP)
-    except _Overtaken:
+    except _MapChanged:
         pass
     except Conflict:
         raise Conflict(
@@ -158,14 +158,14 @@ def _regroup(context: Context, number: int, *, joins: bool) -> Procedure[None]:
         ) from None
 
 
-class _Overtaken(Exception):
+class _MapChanged(Exception):
     """The shard map has changed, so adding or removing the group is unnecessary or premature."""
 
 
 def _parts(context: Context, number: int, joins: bool) -> Procedure[list[Part]]:
     shards, roster = yield from _roster_of(context, ROOT_GROUP)
     if (number in shards.groups) == joins or number in shards.groups_within(b"/"):
-        raise _Overtaken
+        raise _MapChanged
     if joins and number <= shards.last_group:
         raise Refused(f"group {shards.last_group} has been added meanwhile; {_next(shards)}")
     body = encode_buffer(roster_path(number)) + INT.pack(number) + encode_buffer(roster)

@@ -6,7 +6,7 @@ place from then on. The events of a connection still go to its own session.
     submit, enter, watch, tick  ->  Router  ->  take: the effects of each session that has some
 
 ``sessions.py`` opens the sessions, ``dispatch.py`` routes requests, ``watches.py`` watches,
-``claims.py`` moves participants, and ``running.py`` runs procedures. The work of a turn does not
+``claims.py`` moves participants, and ``runner.py`` runs procedures. The work of a turn does not
 grow with the number of idle sessions.
 
 Invariant: no session closes before the work under all holds has ended, or a lease has passed.
@@ -24,7 +24,7 @@ from quorate.client.core.requests import Origin, Request, add_watch
 from quorate.client.core.routing.claims import Claims
 from quorate.client.core.routing.dispatch import Dispatch
 from quorate.client.core.routing.procedure import Procedure
-from quorate.client.core.routing.running import Running
+from quorate.client.core.routing.runner import ProcedureRunner
 from quorate.client.core.routing.sessions import Sessions
 from quorate.client.core.routing.watches import Watches
 from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore
@@ -59,10 +59,12 @@ class Router:
         self.is_closing = False
         sessions = self._sessions = Sessions(entry, entry.layout, now_ms)
         self.cores = sessions.cores
-        self._running = Running(sessions)
-        self._watches = Watches(sessions, self._running)
-        self._dispatch = Dispatch(self, sessions, self._running, self._watches)
-        self._claims = Claims(sessions, self._running, self._dispatch.share_anchor, self._on_lapse)
+        self._runner = ProcedureRunner(sessions)
+        self._watches = Watches(sessions, self._runner)
+        self._dispatch = Dispatch(self, sessions, self._runner, self._watches)
+        self._claims = Claims(
+            sessions, self._runner, self._dispatch.extend_reliance, self._on_lapse
+        )
         self._deadlines: dict[SessionCore, int] = {}
         self._calls_due_ms = self._work_due_ms = 0  # of a closing client
         self._states: list[State] = []  # for callers, and of no session
@@ -72,7 +74,7 @@ class Router:
         """Take over the watches, recipes and requests that the first session already has."""
         entry = self.entry
         self._sessions.follow_map()
-        self._note_anchor(entry)
+        self._note_ephemerals(entry)
         for inbox in list(entry.watching):
             entry.watching.remove(inbox)
             inbox.is_over = False
@@ -154,7 +156,7 @@ class Router:
     @property
     def has_holders(self) -> bool:
         """Whether the client holds a lock in any group, as of the last ``take``."""
-        return any(core.lease_keeper.holders for core in self._dispatch.anchors)
+        return any(core.lease_keeper.holders for core in self._dispatch.sessions_with_ephemerals)
 
     @property
     def participants(self) -> Iterator[Participant]:
@@ -188,11 +190,11 @@ class Router:
         if self.is_closing:
             self._refuse(request)
         else:
-            self._running.start(procedure, request)
+            self._runner.start(procedure, request)
 
     def spawn(self, procedure: Procedure[None]) -> None:
         """Run a procedure that no caller waits for. Closing waits for it, briefly."""
-        self._running.start(procedure)
+        self._runner.start(procedure)
 
     def _refuse(self, request: Request[Any]) -> None:
         error = self.failure or ClientClosed("this client is closed")
@@ -249,20 +251,20 @@ class Router:
         self._sessions.now_ms = now_ms
         for core in self.cores:
             core.tick(now_ms)
-            self._sessions.by_core[core].free()
+            self._sessions.by_core[core].unblock()
             self.touch(core)
         self._sessions.tick()
         self._states += self._sessions.report_unreached()
-        self._running.tick()
+        self._runner.tick()
         self._dispatch.tick()
 
     @property
     def deadline_ms(self) -> int | None:
         """When ``tick`` is due, as of the last ``take``; None: never."""
         dues_ms = [*self._deadlines.values()]
-        if self._running.timers:
-            dues_ms += [due_ms for due_ms, _ in self._running.timers.values()]
-        if self._dispatch.held:
+        if self._runner.timers:
+            dues_ms += [due_ms for due_ms, _ in self._runner.timers.values()]
+        if self._dispatch.deferred:
             dues_ms += self._dispatch.deadlines_ms()
         if self.is_closing and dues_ms and self.now_ms < self._calls_due_ms:
             dues_ms.append(self._calls_due_ms)
@@ -270,20 +272,20 @@ class Router:
 
     def take(self) -> list[tuple[SessionCore, Effects]]:
         """Return the pending effects and clear them. A session may occur more than once."""
-        sessions, dispatch, running = self._sessions, self._dispatch, self._running
+        sessions, dispatch, runner = self._sessions, self._dispatch, self._runner
         touched, taken = sessions.touched, []
         while True:
-            if dispatch.anchors or sessions.lost:
-                self._fail_what_has_lost_its_hold()
+            if dispatch.sessions_with_ephemerals or sessions.lost:
+                self._fail_unguarded_writes()
             if sessions.followed is not sessions.shards:
                 self._follow_map()
-            elif dispatch.is_disturbed:
+            elif dispatch.needs_release:
                 dispatch.release(is_new_map=False)
             if self._states:
                 taken.append((self.entry, _NO_EFFECTS._replace(states=self._states)))
                 self._states = []
-            if running.ready:
-                running.advance()
+            if runner.ready:
+                runner.advance()
             if touched:
                 core = next(iter(touched))
                 del touched[core]
@@ -304,11 +306,15 @@ class Router:
         if (due_ms := core.deadline_ms) is None:
             self._deadlines.pop(core, None)
         else:
-            self._deadlines[core] = self._sessions.by_core[core].look_ms(due_ms)
-        if core.lease_keeper.holders or core.traffic.has_ephemerals or self._dispatch.anchors:
-            self._note_anchor(core)
+            self._deadlines[core] = self._sessions.by_core[core].next_check_ms(due_ms)
+        if (
+            core.lease_keeper.holders
+            or core.traffic.has_ephemerals
+            or self._dispatch.sessions_with_ephemerals
+        ):
+            self._note_ephemerals(core)
         if core.participants.is_misplaced or core.participants.wants_claim:
-            self._claims.look_at(core)
+            self._claims.check_session(core)
         if changed:
             self._sessions.milestones += 1
         if states:
@@ -316,12 +322,12 @@ class Router:
         if woken:
             woken = self._watches.wake(woken)
         if finished:
-            finished = self._dispatch.sift(finished)
+            finished = self._dispatch.filter_results(finished)
         effects = (hang_up, dial, out, states, woken, finished, changed, linger)
         return tuple.__new__(Effects, effects)
 
     def _on_states(self, core: SessionCore, states: list[State]) -> list[State]:
-        self._running.on_state()
+        self._runner.on_state()
         if all(main.state is _CLOSED for main in self._sessions.mains.values()):
             if not self.is_closing:
                 self.failure = core.failure
@@ -341,21 +347,23 @@ class Router:
         self._sessions.by_core[core].report_loss()
         self._states += (State.LOST, self._sessions.state)
 
-    def _note_anchor(self, core: SessionCore) -> None:
-        anchors = self._dispatch.anchors
+    def _note_ephemerals(self, core: SessionCore) -> None:
+        owners = self._dispatch.sessions_with_ephemerals
         if core.lease_keeper.holders or core.traffic.has_ephemerals:
-            if core not in anchors:
-                self._dispatch.anchors = (*anchors, core)
-        elif core in anchors:
-            self._dispatch.anchors = tuple([each for each in anchors if each is not core])
+            if core not in owners:
+                self._dispatch.sessions_with_ephemerals = (*owners, core)
+        elif core in owners:
+            self._dispatch.sessions_with_ephemerals = tuple(
+                [each for each in owners if each is not core]
+            )
 
-    def _fail_what_has_lost_its_hold(self) -> None:
+    def _fail_unguarded_writes(self) -> None:
         """Check leases, and fail unsent writes that relied on a lost lock or session.
 
         This runs before any session sends, because ``tick`` may be overdue after a process pause.
         """
         sessions = self._sessions
-        for core in self._dispatch.anchors:
+        for core in self._dispatch.sessions_with_ephemerals:
             core.now_ms = sessions.now_ms
             core.lease_keeper.check_lease()
         while sessions.lost:
@@ -373,7 +381,7 @@ class Router:
         spans_ms = [core.work_span_ms for core in mains if core.participants.are_at_work]
         self._calls_due_ms = now_ms + CLOSE_TIMEOUT_MS
         self._work_due_ms = now_ms + max([CLOSE_TIMEOUT_MS, *spans_ms])
-        self._running.close()
+        self._runner.close()
         for core in mains:
             core.now_ms = now_ms
             core.wind_down(self._work_due_ms)
@@ -386,11 +394,11 @@ class Router:
         """
         if any(core.participants.are_at_work for core in self._sessions.mains.values()):
             return self.now_ms >= self._work_due_ms
-        return self.now_ms >= self._calls_due_ms or not (self._dispatch or self._running)
+        return self.now_ms >= self._calls_due_ms or not (self._dispatch or self._runner)
 
     def _close_sessions(self) -> None:
         self._sessions.is_over = True
-        self._dispatch.fail_held(ClientClosed, "the client was closed")
+        self._dispatch.fail_deferred(ClientClosed, "the client was closed")
         for core in self.cores:
             core.close(self.now_ms)
             self.touch(core)
@@ -398,8 +406,8 @@ class Router:
     def end(self) -> None:
         """Close the client at once and permanently, without notifying the nodes."""
         self.is_closing = self._sessions.is_over = True
-        self._running.close()
-        self._dispatch.fail_held(ClientClosed, "the client was closed")
+        self._runner.close()
+        self._dispatch.fail_deferred(ClientClosed, "the client was closed")
         for core in self.cores:
             core.end()
             self.touch(core)

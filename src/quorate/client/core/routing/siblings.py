@@ -30,10 +30,10 @@ from quorate.protocol.zookeeper import OpCode, Xid
 SYNC_PATH: Final = b"/zookeeper"
 """The path used for ``sync`` requests, because it exists in every group."""
 
-HELD_UP_MS: Final = 2 * TRANSACTION_AGE_MS_MAX
+BLOCKED_MS: Final = 2 * TRANSACTION_AGE_MS_MAX
 """A request blocked for longer by a transaction's lock is waiting for a group that is down."""
 
-_LOOK_MS: Final = 250
+_CHECK_MS: Final = 250
 _PING_XID: Final = INT.pack(Xid.PING)
 _SYNC: Final = int(OpCode.SYNC)
 _CLAIM: Final = int(OpCode.CLAIM)  # resent like a read, but it passes through the log
@@ -68,7 +68,7 @@ class Siblings:
         self.given: dict[int, tuple[Endpoint, ...]] = {}
         self.cores: list[SessionCore] = []
         self.by_core: dict[SessionCore, Sibling] = {}
-        self.news = self.milestones = self.expiries = 0
+        self.receipts = self.milestones = self.expiries = 0
         self.touched: dict[SessionCore, None] = {}
         self.lost: list[SessionCore] = []
 
@@ -105,8 +105,8 @@ class Sibling:
     def __init__(self, siblings: Siblings, core: SessionCore, group: int, role: Role) -> None:
         self.group, self.role, self.opened_ms = group, role, siblings.now_ms
         self._siblings, self._core = siblings, core
-        self._own_news = self._connected_ms = 0
-        self._synced_news = 0  # the other sessions' count at the last sync
+        self._own_receipts = self._connected_ms = 0
+        self._synced_receipts = 0  # the other sessions' count at the last sync
         self._hosts: str | None = None
         self._declared = self._declaring = 0  # session ids
         self.leases = HoldLeases(core)
@@ -137,17 +137,17 @@ class Sibling:
 
     # ---- requests that wait at a locked path ---------------------------------------------------
 
-    def look_ms(self, due_ms: int) -> int:
+    def next_check_ms(self, due_ms: int) -> int:
         """Return ``due_ms``, or an earlier time at which ``unblock`` must check the session."""
         oldest = self._core.traffic.oldest_sent
         if oldest is None or not oldest.sent_ms:
             return due_ms
-        held_up_ms = max(oldest.sent_ms, self._connected_ms) + HELD_UP_MS
-        return min(due_ms, max(held_up_ms, self._siblings.now_ms + _LOOK_MS))
+        blocked_ms = max(oldest.sent_ms, self._connected_ms) + BLOCKED_MS
+        return min(due_ms, max(blocked_ms, self._siblings.now_ms + _CHECK_MS))
 
-    def free(self) -> None:
+    def unblock(self) -> None:
         """Reconnect if an abandoned request, stuck at a locked path, blocks the later ones."""
-        oldest, since_ms = self._core.traffic.oldest_sent, self._siblings.now_ms - HELD_UP_MS
+        oldest, since_ms = self._core.traffic.oldest_sent, self._siblings.now_ms - BLOCKED_MS
         is_abandoned = oldest is not None and oldest.is_settled and 0 < oldest.sent_ms <= since_ms
         if oldest is not None and is_abandoned and self._connected_ms <= since_ms:
             self._core.reconnect(f"it still holds back an abandoned {oldest.name}")
@@ -202,29 +202,29 @@ class Sibling:
         received = frames.receive(chunk)
         for frame in received:
             if frame[4:8] != _PING_XID:
-                self._own_news += 1
-                self._siblings.news += 1
+                self._own_receipts += 1
+                self._siblings.receipts += 1
                 self._siblings.milestones += self.role is Role.COMMIT
                 break
         return received
 
     def needs_sync(self) -> bool:
         """Whether another session has received a reply or event since this one's last sync."""
-        return self._siblings.news - self._own_news != self._synced_news
+        return self._siblings.receipts - self._own_receipts != self._synced_receipts
 
     def before_read(self, request: Request[Any]) -> None:
         """Send a sync, if the request that is sent next needs one."""
         if request.kind is _READ and self.needs_sync() and request.opcode != _CLAIM:
-            self._synced_news = self._siblings.news - self._own_news
+            self._synced_receipts = self._siblings.receipts - self._own_receipts
             if request.opcode != _SYNC:
-                self._core.traffic.send(internal(sync(SYNC_PATH, ""), _insist))
+                self._core.traffic.send(internal(sync(SYNC_PATH, ""), _require_synced))
 
     def on_disconnect(self) -> None:
         """Force a sync before the next read, since the last one may not have reached the node."""
-        self._synced_news, self._declaring = -1, 0
+        self._synced_receipts, self._declaring = -1, 0
 
 
-def _insist(error: QuorateError | None) -> None:
+def _require_synced(error: QuorateError | None) -> None:
     if error is not None:  # the read behind it may be stale
         raise Reconnect(str(error), retry_same_node=False)
 

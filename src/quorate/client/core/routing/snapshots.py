@@ -18,7 +18,7 @@ from quorate.protocol.cut_turns import ASK
 from quorate.protocol.shards import OWN_GROUP
 
 
-class _Then:
+class _ContextAtCut:
     """A proxy for the router whose shard map is the one at a snapshot's instant."""
 
     def __init__(self, context: Context, cut: Cut) -> None:
@@ -43,7 +43,7 @@ class Snapshots:
     def _read(self, caller: Request[Any], cut: Cut, read: Request[Any]) -> Procedure[Any]:
         """Route a read by the snapshot's shard map, and run each of its requests as of ``cut``."""
         read.deadline_ms = caller.deadline_ms
-        then = cast("Context", _Then(self._context, cut))
+        then = cast("Context", _ContextAtCut(self._context, cut))
         procedure = Procedures(then).of(read) or _at_owner(then, read)
         answers = None
         while not caller.is_settled:

@@ -76,7 +76,7 @@ class Supervisor:
         """Whether no work is in progress."""
         return not self._begun
 
-    def attend(self, pending: Pending) -> None:
+    def start_due_work(self, pending: Pending) -> None:
         """Start tasks for overdue transactions, moves and clean-up, within concurrency limits."""
         for txn, age_ms, others, _, mark in pending.transactions:
             if txn == self._mover.txn:  # it has timeouts of its own, and its tail may be long

@@ -18,7 +18,7 @@ from typing import Any
 from quorate.client.core.participant import RETRY_MS, TRANSIENT
 from quorate.client.core.requests import Request, add_watch
 from quorate.client.core.routing.procedure import Pause, Procedure, Role, Send
-from quorate.client.core.routing.running import Running
+from quorate.client.core.routing.runner import ProcedureRunner
 from quorate.client.core.routing.sessions import Sessions
 from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
@@ -27,7 +27,7 @@ from quorate.errors import QuorateError
 from quorate.protocol.shards import OWN_GROUP, ShardMap, changes_between, is_within
 
 
-class Part(WatchInbox):
+class GroupInbox(WatchInbox):
     """The part of a watch in one group; forwards that group's events to the caller's inbox."""
 
     __slots__ = ("_sessions", "core", "whole")
@@ -60,9 +60,9 @@ class Part(WatchInbox):
 class Watches:
     """Keeps each watch of a client registered in all groups that can have events for it."""
 
-    def __init__(self, sessions: Sessions, running: Running) -> None:
-        self._sessions, self._running = sessions, running
-        self._by_path: dict[bytes, dict[WatchInbox, dict[int, Part]]] = {}  # parts by group
+    def __init__(self, sessions: Sessions, runner: ProcedureRunner) -> None:
+        self._sessions, self._runner = sessions, runner
+        self._by_path: dict[bytes, dict[WatchInbox, dict[int, GroupInbox]]] = {}  # parts by group
 
     def add(self, inbox: WatchInbox) -> None:
         """Register an inbox; ``register`` then tells the groups."""
@@ -97,7 +97,7 @@ class Watches:
         for path, inboxes in self._by_path.items():
             has_moved = not is_next or old.owner_of(path) != new.owner_of(path)
             for inbox, parts in inboxes.items():
-                if parts and not self._running.is_closing:
+                if parts and not self._runner.is_closing:
                     is_above = any(is_within(top, path) for top in tops if inbox.recursive)
                     self.follow(inbox, has_moved=has_moved or is_above)
 
@@ -108,7 +108,7 @@ class Watches:
         self._drop(left)
         made = self._extend(inbox)
         for part in made:
-            self._running.start(self._catch_up(part))
+            self._runner.start(self._catch_up(part))
         if (left or has_moved) and not made:  # a lagging node may not have sent its last events
             part = next(iter(parts.values()))
             self._sessions.main(part.core.group).watching.miss(part)
@@ -117,14 +117,14 @@ class Watches:
         """Map per-group inboxes to the callers' inboxes; end a watch whose session is closing."""
         wholes = []
         for inbox in woken:
-            if isinstance(inbox, Part):
+            if isinstance(inbox, GroupInbox):
                 if inbox.core.is_closing:
                     self.remove(inbox.whole)
                 inbox = inbox.whole
             wholes.append(inbox)
         return wholes
 
-    def _parts_of(self, inbox: WatchInbox) -> dict[int, Part]:
+    def _parts_of(self, inbox: WatchInbox) -> dict[int, GroupInbox]:
         return self._by_path[inbox.wire_path][inbox]
 
     def _groups_for(self, inbox: WatchInbox) -> list[int]:
@@ -135,30 +135,30 @@ class Watches:
             groups = [shards.owner_of(path), *shards.spread.get(path, b"")]
         return sorted({group or self._sessions.entry_group for group in groups})
 
-    def _extend(self, inbox: WatchInbox) -> list[Part]:
+    def _extend(self, inbox: WatchInbox) -> list[GroupInbox]:
         """Create and return a per-group inbox for each group in which the watch lacks one."""
         parts, made = self._parts_of(inbox), []
         for group in self._groups_for(inbox):
             if group not in parts:
                 core = self._sessions.main(group)
-                parts[group] = Part(inbox, core, self._sessions)
+                parts[group] = GroupInbox(inbox, core, self._sessions)
                 made.append(parts[group])
         return made
 
-    def _send(self, part: Part, path: str, due_ms: int | None = None) -> Send:
+    def _send(self, part: GroupInbox, path: str, due_ms: int | None = None) -> Send:
         watching = part.core.watching
         request = add_watch(part.wire_path, path, recursive=watching.add(part))
         request.due_ms = due_ms
         return Send(part.core.group, Role.MAIN, request)
 
-    def _drop(self, parts: Iterable[Part]) -> None:
+    def _drop(self, parts: Iterable[GroupInbox]) -> None:
         for part in parts:
             core = self._sessions.main(part.core.group)
             core.now_ms = self._sessions.now_ms
             core.unwatch(part)
 
-    def _catch_up(self, part: Part) -> Procedure[None]:
-        while not part.is_over and not self._running.is_closing:
+    def _catch_up(self, part: GroupInbox) -> Procedure[None]:
+        while not part.is_over and not self._runner.is_closing:
             (answer,) = yield [self._send(part, "")]
             if not isinstance(answer, TRANSIENT):
                 part.is_armed = True

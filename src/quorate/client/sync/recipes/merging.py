@@ -12,8 +12,8 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, cast
 
 from quorate.client import replica_host
-from quorate.client.core.merging.ledger import TURN_ROWS
 from quorate.client.core.merging.replica import ReplicaCore
+from quorate.client.core.merging.replica_data import REFRESH_ROWS_MAX
 from quorate.client.core.participant import Stage
 from quorate.client.errors import (
     ClientClosed,
@@ -83,13 +83,13 @@ class Replica(Generic[T]):
         if self._state is not None:
             return self._state
         if (core := self._existing_core()) is not None and core.has_waited and not core.wants_out:
-            return cast("T", core.ledger.state.value)
+            return cast("T", core.data.state.value)
         advice = f"the replica of {self.path} has not begun; open it, or get its state from ready()"
         return self._engine.if_blocking(self.ready, advice)
 
     def ready(self) -> T:
         """Return ``state``; for an unopened handle, first start the shared replica if necessary."""
-        return cast("T", (self._core()).ledger.state.value)
+        return cast("T", (self._core()).data.state.value)
 
     @property
     def _name(self) -> Name:
@@ -116,7 +116,7 @@ class Replica(Generic[T]):
             self._forget(name, core)
 
     def _forget(self, name: Name, core: ReplicaCore) -> None:
-        with core.ledger.state.store.lock:  # another thread may replace it
+        with core.data.state.store.lock:  # another thread may replace it
             if self._shared.get(name) is core:
                 del self._shared[name]
 
@@ -125,7 +125,7 @@ class Replica(Generic[T]):
         self._engine.share(core)
         limit_ms = self._engine.now_ms() + ANSWER_MS
         self._engine.until(core, partial(_has_begun, core), min(limit_ms, due_ms or limit_ms))
-        if core.ledger.joined:  # a large value takes longer
+        if core.data.joined:  # a large value takes longer
             self._engine.until(core, partial(_has_caught_up, core), due_ms)
         if (error := core.error or core.refusal) is not None and not core.was_granted:
             raise copy(error)
@@ -155,7 +155,7 @@ class Replica(Generic[T]):
                 self._engine.abandon(core)
             raise
         replica_host.IN_PROCESS.add(self)
-        self._opened, self._state = core, core.ledger.state.value
+        self._opened, self._state = core, core.data.state.value
         return self
 
     def close(self, *, timeout_ms: float | None = None) -> None:
@@ -185,11 +185,11 @@ class Replica(Generic[T]):
         due_ms = self._engine.due(timeout_ms)
         core = self._core(due_ms)
         while True:
-            revision, is_over = core.ledger.revision, core.is_over
-            if threshold(core.ledger.state.value):
+            revision, is_over = core.data.revision, core.is_over
+            if threshold(core.data.state.value):
                 return
             if is_over:
-                raise copy(core.ledger.state.store.refusal) or ClientClosed("the replica is closed")
+                raise copy(core.data.state.store.refusal) or ClientClosed("the replica is closed")
             if due_ms is not None and self._engine.now_ms() >= due_ms:
                 raise TimedOutBefore(f"{self.path}: the threshold was not reached in timeout_ms")
             self._engine.until(core, partial(_has_changed, core, revision), due_ms)
@@ -218,9 +218,9 @@ class Replica(Generic[T]):
 
     def take_unsaved(self) -> T:
         """Remove and return the updates that could not be saved, so ``flush`` stops raising."""
-        ledger = (self._existing_core() or self._new_core()).ledger
-        with ledger.state.store.lock:
-            unsaved, ledger.unsaved, ledger.is_in_doubt = ledger.unsaved, {}, False
+        data = (self._existing_core() or self._new_core()).data
+        with data.state.store.lock:
+            unsaved, data.unsaved, data.is_in_doubt = data.unsaved, {}, False
         name = self._engine.random.randbytes(8).hex()  # so it merges as another value
         return copy_of(self._cls, name, unsaved)
 
@@ -264,7 +264,7 @@ class Replica(Generic[T]):
     def _copy_of(self, stored: rows.Rows) -> T:
         state, rest = State(self._cls, self.path), iter(stored.items())
         state.require_fields(stored)
-        while part := dict(islice(rest, TURN_ROWS)):
+        while part := dict(islice(rest, REFRESH_ROWS_MAX)):
             state.show(part)
             self._engine.sleep(0)
         return state.detached(is_sealed=rows.SEALED in stored)
@@ -282,8 +282,8 @@ def _has_begun(core: ReplicaCore) -> bool:
 
 
 def _has_caught_up(core: ReplicaCore) -> bool:
-    return core.is_over or not core.ledger.unshown
+    return core.is_over or not core.data.stale_keys
 
 
 def _has_changed(core: ReplicaCore, revision: int) -> bool:
-    return core.ledger.revision != revision or core.is_over
+    return core.data.revision != revision or core.is_over

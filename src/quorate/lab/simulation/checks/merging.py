@@ -50,7 +50,7 @@ class Use:
     @property
     def state(self) -> Tally:
         """As the program sees it."""
-        state: Tally = self.core.ledger.state.value
+        state: Tally = self.core.data.state.value
         return state
 
     def __str__(self) -> str:
@@ -86,12 +86,12 @@ class MergingChecker:
     @safety(_SOURCE)
     def no_threshold_is_taken_back(self, use: Use) -> str | None:
         """What a replica shows never shrinks, and has all of its own updates."""
-        state, ledger = use.state, use.core.ledger
+        state, data = use.state, use.core.data
         now = {"total": state.total.so_far(), "highest": state.highest.so_far() or 0}
         now |= {"size": len(state.seen), "own": state.shares.so_far().get(use.number, 0)}
         # The state hides a forgotten delta, but would then lag by as much.
         if not use.core.is_over and not use.process.core.is_closing:
-            now["sum of deltas"] = int(ledger.known([_TOTAL])[_TOTAL] or 0)
+            now["sum of deltas"] = int(data.known([_TOTAL])[_TOTAL] or 0)
         before, use.shown = {**use.shown, "own": len(use.made)}, now
         fallen = [name for name in now if now[name] < before.get(name, 0)]
         return f"{use}: {fallen[0]} fell from {before} to {now}" if fallen else None
@@ -127,8 +127,8 @@ class MergingChecker:
         for use in self.uses:
             core, count = use.core, shares.get(use.number, 0)
             is_open = core.path.encode() in tree.znodes and core.fence < self._version
-            is_in = count == len(use.made) and core.ledger.state.store.refusal is not None
-            if core.ledger.joined and is_open and not is_in:
+            is_in = count == len(use.made) and core.data.state.store.refusal is not None
+            if core.data.joined and is_open and not is_in:
                 return f"it was sealed with {count} of {len(use.made)} updates of the open {use}"
         return None
 
@@ -143,8 +143,8 @@ class MergingChecker:
         """A replica that has ended returns exactly those updates that were not committed."""
         shares = self.committed().shares.so_far()
         for use in self.uses:
-            ledger = use.core.ledger
-            found = shares.get(use.number, 0) + int(ledger.unsaved.get(_TOTAL, 0))
-            if use.core.is_over and not ledger.is_in_doubt and found != len(use.made):
+            data = use.core.data
+            found = shares.get(use.number, 0) + int(data.unsaved.get(_TOTAL, 0))
+            if use.core.is_over and not data.is_in_doubt and found != len(use.made):
                 return f"{use} made {len(use.made)} updates, and accounts for {found}"
         return None

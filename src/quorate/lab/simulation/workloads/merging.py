@@ -128,7 +128,7 @@ class MergingWorkload(ProgramWorkload):
             await sleep(200 * MS)
 
     def _on_news(self, use: Use) -> None:
-        self._counts["relayed"] += bool(use.core.ledger.relayed)
+        self._counts["relayed"] += bool(use.core.data.relayed)
         self.checker.on_change(use)
 
     async def _perform(self, process: ClientProcess, step: ParsedStep) -> None:
@@ -173,8 +173,8 @@ class MergingWorkload(ProgramWorkload):
             use
             for use in self._living()
             if not state.shares.count_at_least(use.number, len(use.made))
-            or use.core.ledger.committed != self.checker.stored
-            or (use.state != state and not use.core.ledger.relayed)
+            or use.core.data.committed != self.checker.stored
+            or (use.state != state and not use.core.data.relayed)
         ]
 
     def _is_held_back(self, server: Any) -> bool:

@@ -221,7 +221,7 @@ class NodeSupervisor:
             self._supervisor = self._supervisor or Supervisor(
                 router, self._host.group, self._tell, self._space.slice_bytes
             )
-            self._supervisor.attend(server.pending())
+            self._supervisor.start_due_work(server.pending())
         elif router is None or not (self._supervisor is None or self._supervisor.is_idle):
             self._busy_us = world.now_us
         if world.now_us - self._busy_us >= IDLE_US or not server.replica.leadership.established:

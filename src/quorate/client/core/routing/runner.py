@@ -27,7 +27,7 @@ class _Run:
         self.unanswered = 0
 
 
-class Running:
+class ProcedureRunner:
     """The scheduler for one client's procedures: generators that send requests to groups.
 
     Attributes:
@@ -155,9 +155,9 @@ class Running:
             self._resume(run, kind(f"no node granted a session in time; {core.last_failure}"))
 
         self.timers[run] = (due_ms, time_out)
-        self._look_at(run, core)
+        self._resume_if_connected(run, core)
 
-    def _look_at(self, run: _Run, core: SessionCore) -> None:
+    def _resume_if_connected(self, run: _Run, core: SessionCore) -> None:
         if core.is_closing:
             self._resume(run, core.failure or ClientClosed("the client was closed"))
         elif core.state is State.CONNECTED:
@@ -166,7 +166,7 @@ class Running:
     def on_state(self) -> None:
         """Resume the procedures whose session has been connected or closed."""
         for run, core in list(self._connecting.items()):
-            self._look_at(run, core)
+            self._resume_if_connected(run, core)
 
     # ---- time ----------------------------------------------------------------------------------
 

@@ -21,7 +21,7 @@ from quorate.protocol.merging_rows import Rows
 DELTA_BYTES: Final = 32 << 10
 """A delta of this size takes no further key; a node applies it within some milliseconds."""
 
-TURN_ROWS: Final = 1_000
+REFRESH_ROWS_MAX: Final = 1_000
 """The most rows applied at once, so that a large value does not delay lease renewals."""
 
 
@@ -38,7 +38,7 @@ class Pending:
     is_refused: bool = False  # the service has refused every copy that was sent
 
 
-class Ledger:
+class ReplicaData:
     """Merges committed rows with own and relayed deltas into the ``State`` that programs read.
 
     Attributes:
@@ -59,7 +59,7 @@ class Ledger:
         self.relayed: dict[tuple[bytes, int], tuple[Delta, Rows]] = {}
         self.unsaved: Rows = {}
         self.is_in_doubt = False
-        self.unshown: dict[bytes, bool] = {}
+        self.stale_keys: dict[bytes, bool] = {}
         self.delta_bytes = DELTA_BYTES // 16
         self._latest: dict[bytes, Pending] = {}  # the last delta with each key
 
@@ -131,13 +131,15 @@ class Ledger:
             changes |= dict.fromkeys(self.state.store.leaves.copy(), b"")
         for key in changes:
             if not key.startswith(rows.BOOKKEEPING):
-                self.unshown[key] = is_replaced or self.unshown.get(key, False)
-        self.show()
+                self.stale_keys[key] = is_replaced or self.stale_keys.get(key, False)
+        self.refresh()
         return is_replaced
 
-    def show(self) -> None:
+    def refresh(self) -> None:
         """Update the state that the program reads, for at most ``REFRESH_ROWS_MAX`` stale keys."""
-        keys = {key: self.unshown.pop(key) for key in list(islice(self.unshown, TURN_ROWS))}
+        keys = {
+            key: self.stale_keys.pop(key) for key in list(islice(self.stale_keys, REFRESH_ROWS_MAX))
+        }
         for key, row in self.known(keys).items():
             self.state.show({key: row}, may_shrink=keys[key])
         self.revision += bool(keys)

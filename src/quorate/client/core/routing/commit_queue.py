@@ -24,7 +24,7 @@ TURN_MS: Final = 200
 """The least time that a running commit holds up the next; a slow one may be stuck elsewhere."""
 
 
-class Line(NamedTuple):
+class QueueKey(NamedTuple):
     """Identifies the queue for a locked path; per set of groups, so an outage stalls no others."""
 
     groups: frozenset[int]
@@ -32,39 +32,39 @@ class Line(NamedTuple):
     path: bytes
 
 
-def lines_of(shards: ShardMap, parts: Sequence[Request[Any]]) -> list[Line]:
+def keys_of(shards: ShardMap, parts: Sequence[Request[Any]]) -> list[QueueKey]:
     """Return a queue key for each path that the operations lock without having read it.
 
     Queueing for a path that was read is useless: the earlier commit makes that read stale.
     """
     read = {messages.path_of(part) for part in parts if part.opcode == OpCode.UNCHANGED}
     owners = [messages.owner_of(shards, part) for part in parts]
-    groups, lines = frozenset(owners), []
+    groups, keys = frozenset(owners), []
     for part, group in zip(parts, owners, strict=True):
         if part.kind is Kind.WRITE:
             path = messages.path_of(part)
             locked = path if part.opcode == OpCode.SET_DATA else parent_of(path)
-            lines.append(Line(groups, group, locked))
-    return [line for line in lines if line.path not in read]
+            keys.append(QueueKey(groups, group, locked))
+    return [key for key in keys if key.path not in read]
 
 
-class Turns:
+class CommitQueue:
     """Runs a client's commits that lock the same path in order, so they do not conflict."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._latest: dict[Line, Signal] = {}
+        self._latest: dict[QueueKey, Signal] = {}
         self._usual_ms = 0  # a moving average of the duration of commits
 
-    def in_turn(self, multi: Multi, commit: Procedure[T]) -> Procedure[T]:
+    def run_in_order(self, multi: Multi, commit: Procedure[T]) -> Procedure[T]:
         """Run ``commit`` after this client's earlier commits that lock any of the same paths."""
         context, latest, turn, done = self._context, self._latest, Signal(), Signal()
-        lines = lines_of(context.shards, multi.parts)
-        if not lines:
+        keys = keys_of(context.shards, multi.parts)
+        if not keys:
             return (yield from commit)
-        earlier = {latest[line]: line.path for line in lines if line in latest}
-        latest.update(dict.fromkeys(lines, turn))
-        context.spawn(self._pass_on(lines, list(earlier), done, turn))
+        earlier = {latest[key]: key.path for key in keys if key in latest}
+        latest.update(dict.fromkeys(keys, turn))
+        context.spawn(self._pass_on(keys, list(earlier), done, turn))
         try:
             yield from self._wait(multi, earlier)
             began_ms = context.now_ms
@@ -95,13 +95,13 @@ class Turns:
                 )
 
     def _pass_on(
-        self, lines: list[Line], earlier: list[Signal], done: Signal, turn: Signal
+        self, keys: list[QueueKey], earlier: list[Signal], done: Signal, turn: Signal
     ) -> Procedure[None]:
         """Set ``turn`` once the earlier turns have ended and this commit is done or too slow."""
         for signal in earlier:
             yield Await(signal, None)
         yield Await(done, self._context.now_ms + max(TURN_MS, 4 * self._usual_ms))
-        for line in lines:
-            if self._latest.get(line) is turn:
-                del self._latest[line]
+        for key in keys:
+            if self._latest.get(key) is turn:
+                del self._latest[key]
         turn.set()
