@@ -288,6 +288,9 @@ def _awaits_of(coroutine):
 class _LoggingLoop(VirtualLoop):
     """The simulator drops the log records of clients on a ``VirtualLoop``, not on a subclass."""
 
+    def _fail_if_unnoticed(self, task):
+        """A test may await a failed task much later."""
+
 
 class _Engine(VirtualEngine):
     def warn_if_open(self):

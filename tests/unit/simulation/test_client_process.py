@@ -121,3 +121,36 @@ def test_only_the_records_of_simulated_processes_are_dropped(ensemble, process, 
     asyncio.run(warn("real loop"))
     logger.warning("no loop")
     assert caplog.messages == ["real loop", "no loop"]
+
+
+async def leaves_a_failing_task():
+    async def fail():
+        raise AssertionError("nobody awaits this")
+
+    return asyncio.create_task(fail())
+
+
+async def is_cancelled_from_within():
+    asyncio.current_task().cancel()
+    await asyncio.Event().wait()
+
+
+async def spins():
+    loop = asyncio.get_running_loop()
+    again = lambda: loop.call_soon(again)
+    again()
+
+
+@pytest.mark.parametrize(
+    ("program", "message"),
+    [
+        (leaves_a_failing_task, "nobody awaits this"),
+        (is_cancelled_from_within, "has cancelled a task"),
+        (spins, "busy for ever"),
+    ],
+)
+def test_a_failure_that_no_caller_sees_fails_the_run(ensemble, process, program, message):
+    """A real loop would at most log it."""
+    process.spawn(program)
+    with pytest.raises(AssertionError, match=message):
+        ensemble.world.run(SECOND)

@@ -148,7 +148,6 @@ def test_a_run_within_a_task_of_a_real_loop_leaves_that_task_current(world, loop
 
 def test_a_thread_is_refused(world, loop):
     """It would make the run depend on real time."""
-    task = loop.create_task(asyncio.to_thread(print))
-    world.run(SECOND)
+    loop.create_task(asyncio.to_thread(print))
     with pytest.raises(RuntimeError, match="no threads"):
-        task.result()
+        world.run(SECOND)

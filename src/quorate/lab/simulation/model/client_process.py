@@ -66,6 +66,7 @@ class ClientProcess:
         self.ahead_ms, self.has_hung_up = 0, False
         self.died_us: int | None = None
         self.links: dict[Socket, _Link] = {}
+        self._cancelled: set[asyncio.Task[None]] = set()
         self.loop = VirtualLoop(self.world, route.rng)
         self.fail = self.loop.fail
         self.engine = VirtualEngine(self, settings)
@@ -92,8 +93,18 @@ class ClientProcess:
                 await program(*args)
             except Exception as error:
                 self.fail(error)
+            except asyncio.CancelledError:
+                if task not in self._cancelled:
+                    self.fail(AssertionError(f"the client has cancelled a task of {self.name}"))
+                raise
 
-        return self.loop.create_task(run())
+        task = self.loop.create_task(run())
+        return task
+
+    def cancel(self, task: asyncio.Task[None]) -> None:
+        """Cancel a task of the program. One that ends with any other cancellation fails the run."""
+        self._cancelled.add(task)
+        task.cancel()
 
     def after(self, delay_us: int, action: Callable[[], object]) -> None:
         """Call a function later, unless the process dies first. It may use ``front`` directly."""

@@ -27,6 +27,7 @@ CALLBACKS_MAX: Final = 1_000
 BUSY_US: Final = 1_000
 """What ``CALLBACKS_MAX`` callbacks in a row take, so that time passes for a task that polls."""
 
+_BUSY_ROUNDS_MAX: Final = 100
 _THROWS_MAX: Final = 100
 
 
@@ -60,6 +61,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._tasks: dict[asyncio.Task[Any], None] = {}  # or the collector would end them
         self._paused_until_us: int | None = None
         self._is_draining = self._is_drain_due = self._is_killed = False
+        self._busy_rounds = 0
         world.closers.append(self.close)
 
     # ---- for asyncio ---------------------------------------------------------------------------
@@ -88,8 +90,17 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
         task: asyncio.Task[Any] = asyncio.Task(coro, loop=self, **options)
         self._tasks[task] = None
-        task.add_done_callback(self._tasks.pop)
+        task.add_done_callback(self._on_task_done)
         return task
+
+    def _on_task_done(self, task: Any) -> None:
+        del self._tasks[task]
+        if task._log_traceback:  # set while nobody has asked for the task's exception
+            self.call_later(0, self._fail_if_unnoticed, task)
+
+    def _fail_if_unnoticed(self, task: Any) -> None:
+        if task._log_traceback:
+            self.fail(task.exception())
 
     def run_in_executor(self, *_: Any) -> Any:  # type: ignore[override]
         raise RuntimeError("a simulated process has no threads")
@@ -174,9 +185,12 @@ class VirtualLoop(asyncio.BaseEventLoop):
         soon = self._soon
         for _ in range(CALLBACKS_MAX):
             if not soon or self._is_killed or self._paused_until_us is not None:
+                self._busy_rounds = 0
                 return
             if (call := soon.popleft().call) is not None:
                 call()
+        self._busy_rounds += 1
+        assert self._busy_rounds < _BUSY_ROUNDS_MAX, "a process is busy for ever"
         self._is_drain_due = True
         self._world.after(BUSY_US, self._drain)
 

@@ -169,7 +169,7 @@ class LocksWorkload(ProgramWorkload):
                 elif call.attempt.is_in_block:
                     self._counts["cancels_waited"] += 1
                     self._report_event(process.name, f"cancels its work under {step.name}")
-            task.cancel()
+            process.cancel(task)
 
     async def _intrude(self, process: ClientProcess, step: ParsedStep) -> None:
         if step.verb == "litter":

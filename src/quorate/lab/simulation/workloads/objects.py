@@ -196,7 +196,7 @@ class ObjectsWorkload(ProgramWorkload):
 
     def _cancel(self, task: asyncio.Task[None]) -> None:
         self._abandoned.add(self._open[task].number)
-        task.cancel()
+        next(it for it in self._processes.values() if it.loop is task.get_loop()).cancel(task)
 
     # ---- for the checker -----------------------------------------------------------------------
 

@@ -103,7 +103,7 @@ class ActorProcess(ClientProcess):
 
     async def _terminate(self, began_us: int, restart_us: int) -> None:
         if self._serving is not None:
-            self._serving.cancel()
+            self.cancel(self._serving)
             await asyncio.wait([self._serving])
         self._bank.on_drained(self.name, self.world.now_us - began_us)
         self.is_closing = True
