@@ -24,13 +24,11 @@ from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.properties import liveness, safety
-from quorate.lab.simulation.scenario import Scenario, Step
-from quorate.lab.simulation.workloads.lock_plan import StepPlan
 from quorate.lab.simulation.workloads.programs import PROCESS_STEPS, ProgramWorkload
 from quorate.lab.simulation.workloads.small_recipes import VERBS, SmallRecipes
+from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
-from quorate.lab.simulation.world import Rng
 
 PATH: Final = "/cached"
 STEPS: Final = PROCESS_STEPS.extended(
@@ -42,7 +40,7 @@ OPERATOR: Final = 250
 
 
 class _Plan(StepPlan):
-    def draw(self) -> list[Step]:
+    def draw(self) -> None:
         rng, scenario = self._rng, self._scenario
         for client in range(1, scenario.clients + 1):
             options = ("hangup=100ms", "request=1s", "proxy", "unnumbered")
@@ -55,7 +53,6 @@ class _Plan(StepPlan):
         ):
             for _ in range(scenario.duration_us // (rng.pick(gaps_ms) * MS)):
                 draw(rng.draw(scenario.duration_us), self._client())
-        return sorted(self._steps, key=lambda step: step.at_us)
 
     def _get(self, at_us: int, client: int) -> None:
         self._add(at_us, client, "reopen" if self._rng.chance(0.03) else "get")
@@ -82,16 +79,11 @@ class _Plan(StepPlan):
             self._add(at_us, self._client(), "set")
 
 
-def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
-    """Draw the steps of all clients, by time."""
-    return _Plan(rng, scenario).draw() if scenario.clients else []
-
-
 class CachesWorkload(ProgramWorkload):
     """Programs with one cache each."""
 
     usual_duration_us = 5 * SECOND
-    plan = staticmethod(draw_steps)
+    plan = staticmethod(_Plan.draw_steps)
     parse_step = STEPS
 
     def enter(self, stage: Stage) -> None:

@@ -12,10 +12,10 @@ from typing import Final
 
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import FAULTS
-from quorate.lab.simulation.scenario import Scenario, Step
+from quorate.lab.simulation.scenario import Scenario
 from quorate.lab.simulation.units import parse_duration_us
-from quorate.lab.simulation.workloads.lock_plan import StepPlan
 from quorate.lab.simulation.workloads.programs import PROCESS_STEPS
+from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.workloads.syntax import at_least
 from quorate.lab.simulation.world import Rng
 
@@ -36,19 +36,16 @@ STEPS: Final = PROCESS_STEPS.extended(
 )
 
 
-def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
-    """Draw the steps of all clients, by time."""
-    return _Plan(rng, scenario).draw() if scenario.clients else []
+class JobPlan(StepPlan):
+    """Draws the steps of the ``jobs`` workload."""
 
-
-class _Plan(StepPlan):
     def __init__(self, rng: Rng, scenario: Scenario) -> None:
         super().__init__(rng, scenario)
         self._periods = rng.some(("100ms", "300ms", "700ms", "2s"), rng.pick((1, 1, 2)))
         self._work = rng.pick(("10ms", "10ms", "200ms", "1s", "5s"))
         self._missed = rng.pick(("", "", "all", "skip"))
 
-    def draw(self) -> list[Step]:
+    def draw(self) -> None:
         rng, scenario = self._rng, self._scenario
         for client in range(1, scenario.clients + 1):
             options = [f"timeout={rng.pick(('1.5s', '1.5s', '3s'))}"]
@@ -61,7 +58,6 @@ class _Plan(StepPlan):
         chosen = rng.some((*kinds, *rarer), rng.between(1, 5))
         for _ in range(scenario.duration_us // rng.pick((700 * MS, 1_500 * MS, 3 * SECOND))):
             rng.pick(chosen)(rng.draw(scenario.duration_us), self._client())
-        return sorted(self._steps, key=lambda step: step.at_us)
 
     def _target(self) -> str:
         return JOB if self._rng.chance(0.8) else ""

@@ -27,7 +27,7 @@ from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, ClientProcess, sleep
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.properties import liveness
-from quorate.lab.simulation.workloads.job_plan import INTRUSIONS, JOB, STEPS, draw_steps
+from quorate.lab.simulation.workloads.job_plan import INTRUSIONS, JOB, STEPS, JobPlan
 from quorate.lab.simulation.workloads.programs import ProgramWorkload
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
@@ -45,7 +45,7 @@ _YEAR_MS: Final = 365 * 86_400_000
 class JobsWorkload(ProgramWorkload):
     """Programs that open a job at their start."""
 
-    plan = staticmethod(draw_steps)
+    plan = staticmethod(JobPlan.draw_steps)
     parse_step = STEPS
 
     def enter(self, stage: Stage) -> None:

@@ -14,6 +14,7 @@ from typing import Final
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import FAULTS
 from quorate.lab.simulation.scenario import Scenario, Step
+from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.world import Rng
 
 LOCK: Final = "/lock"
@@ -23,30 +24,9 @@ GUARDED: Final = "/guarded"
 BARRIER: Final = "/barrier"
 
 
-def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
-    """Draw the steps of all clients, by time."""
-    return _Plan(rng, scenario).draw() if scenario.clients else []
+class LockPlan(StepPlan):
+    """Draws the steps of the ``locks`` workload."""
 
-
-class StepPlan:
-    """Collects steps until the end of the faults; the ``jobs`` workload builds on it too."""
-
-    def __init__(self, rng: Rng, scenario: Scenario) -> None:
-        self._rng, self._scenario = rng, scenario
-        self._steps: list[Step] = []
-
-    def _add(self, at_us: int, client: int, text: str) -> None:
-        if at_us < self._scenario.duration_us:
-            self._steps.append(Step(at_us, client, tuple(text.split())))
-
-    def _client(self) -> int:
-        return self._rng.between(1, self._scenario.clients)
-
-    def _span(self, *limits_ms: int) -> str:
-        return f"{self._rng.draw(self._rng.pick(limits_ms))}ms"
-
-
-class _Plan(StepPlan):
     def __init__(self, rng: Rng, scenario: Scenario) -> None:
         super().__init__(rng, scenario)
         self._locks = rng.pick(((LOCK,), (LOCK, LOCK, SEMAPHORE)))
@@ -55,7 +35,7 @@ class _Plan(StepPlan):
         self._delay_share = rng.pick((0.0, 0.0, 0.6))
         self._guarded_share = rng.pick((0.0, 0.5))
 
-    def draw(self) -> list[Step]:
+    def draw(self) -> None:
         rng = self._rng
         for client in range(1, self._scenario.clients + 1):
             self._add(0, client, self._settings())
@@ -79,7 +59,6 @@ class _Plan(StepPlan):
                 self._shutdown(at_us, self._client())
         for at_us in self._times(5 * SECOND) if self._guarded_share else ():
             self._unnoticed_deposal(at_us, self._client())
-        return sorted(self._steps, key=lambda step: step.at_us)
 
     def _times(self, gap_us: int) -> list[int]:
         duration_us = self._scenario.duration_us
@@ -87,9 +66,6 @@ class _Plan(StepPlan):
 
     def _path(self) -> str:
         return self._rng.pick((ELECTION, *self._locks))
-
-    def _maybe(self, share: float, option: str) -> str:
-        return f" {option}" if self._rng.chance(share) else ""
 
     # ---- programs ------------------------------------------------------------------------------
 

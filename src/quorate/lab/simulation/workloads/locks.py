@@ -23,7 +23,7 @@ from quorate.lab.simulation.properties import liveness
 from quorate.lab.simulation.units import parse_whole
 from quorate.lab.simulation.workloads.lock_calls import Audience, LockCall
 from quorate.lab.simulation.workloads.lock_parties import BarrierCall
-from quorate.lab.simulation.workloads.lock_plan import draw_steps
+from quorate.lab.simulation.workloads.lock_plan import LockPlan
 from quorate.lab.simulation.workloads.programs import PROCESS_STEPS, ProgramWorkload
 from quorate.lab.simulation.workloads.syntax import ParsedStep, at_least
 from quorate.lab.simulation.workloads.workload import Stage
@@ -45,7 +45,7 @@ _STEPS: Final = PROCESS_STEPS.extended(
 class LocksWorkload(ProgramWorkload):
     """Programs that use locks, elections and barriers."""
 
-    plan = staticmethod(draw_steps)
+    plan = staticmethod(LockPlan.draw_steps)
 
     @staticmethod
     def parse_step(words: Sequence[str]) -> ParsedStep:

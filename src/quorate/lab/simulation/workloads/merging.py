@@ -18,13 +18,11 @@ from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess, sleep
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.properties import liveness
-from quorate.lab.simulation.scenario import Scenario, Step
-from quorate.lab.simulation.workloads.lock_plan import StepPlan
 from quorate.lab.simulation.workloads.node_settings import server_settings
 from quorate.lab.simulation.workloads.programs import PROCESS_STEPS, ProgramWorkload
+from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
-from quorate.lab.simulation.world import Rng
 from quorate.protocol import merging_rows as rows
 from quorate.replication.log_state import LEVEL_WITH_MERGING
 from quorate.service.server import ServerSettings
@@ -37,7 +35,7 @@ STEPS: Final = PROCESS_STEPS.extended(
 
 
 class _Plan(StepPlan):
-    def draw(self) -> list[Step]:
+    def draw(self) -> None:
         rng, scenario = self._rng, self._scenario
         duration_us, nodes = scenario.duration_us, rng.some((1, 2, 3), rng.between(1, 3))
         for client in range(1, scenario.clients + 1):
@@ -57,19 +55,14 @@ class _Plan(StepPlan):
             self._add(at_us + rng.between(4 * SECOND, 7 * SECOND), 1, "split 0")
         if rng.chance(0.5):
             self._add(rng.between(duration_us // 2, duration_us), self._client(), "seal")
-        return sorted(self._steps, key=lambda step: step.at_us)
 
 
 class MergingWorkload(ProgramWorkload):
     """Programs that open a replica at their start."""
 
     usual_duration_us = 8 * SECOND
+    plan = staticmethod(_Plan.draw_steps)
     parse_step = STEPS
-
-    @staticmethod
-    def plan(rng: Rng, scenario: Scenario) -> list[Step]:
-        """Draw the steps of all clients, by time."""
-        return _Plan(rng, scenario).draw() if scenario.clients else []
 
     def enter(self, stage: Stage) -> None:
         super().enter(stage)

@@ -13,9 +13,9 @@ from typing import Final
 
 from quorate.lab.simulation.checks.actors import ACCOUNTS
 from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.scenario import Scenario, Step
+from quorate.lab.simulation.scenario import Scenario
 from quorate.lab.simulation.workloads.actors.steps import CONNECTION_FAULTS, PROCESS_FAULTS
-from quorate.lab.simulation.workloads.lock_plan import StepPlan
+from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.world import Rng
 
 EVERY_US: Final = 220 * MS
@@ -29,12 +29,9 @@ _MIXES: Final = (
 _FAULTS: Final = (*PROCESS_FAULTS, *CONNECTION_FAULTS[:-1], "kill", "pause", "term", "term")
 
 
-def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
-    """Draw the steps of all clients, by time."""
-    return _Plan(rng, scenario).draw() if scenario.clients else []
+class BankPlan(StepPlan):
+    """Draws the steps of the bank's workloads."""
 
-
-class _Plan(StepPlan):
     def __init__(self, rng: Rng, scenario: Scenario) -> None:
         super().__init__(rng, scenario)
         self._keys = rng.some(ACCOUNTS[:-1], rng.between(2, 4))
@@ -45,7 +42,7 @@ class _Plan(StepPlan):
         self._timeout_ms = rng.pick((500, 500, 1_500))
         self._caller = scenario.clients  # it has no worker, unless it is the only client
 
-    def draw(self) -> list[Step]:
+    def draw(self) -> None:
         rng, scenario = self._rng, self._scenario
         for client in range(1, scenario.clients + 1):
             self._add(0, client, self._settings(client))
@@ -71,10 +68,6 @@ class _Plan(StepPlan):
             self._play(at_us, (2, f"poison {rng.pick(self._keys)}{self._maybe(0.5, 'mail')}"))
         if not self._is_calm and rng.chance(0.02):  # seldom: it takes 15 s to notice
             self._add(rng.draw(scenario.duration_us + 1), self._client(), "sever")
-        return sorted(self._steps, key=lambda step: step.at_us)
-
-    def _maybe(self, share: float, option: str) -> str:
-        return f" {option}" if self._rng.chance(share) else ""
 
     def _settings(self, client: int) -> str:
         rng, is_caller = self._rng, client == self._caller

@@ -15,7 +15,7 @@ from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.links import LinkQuality
 from quorate.lab.simulation.scenario import Step
 from quorate.lab.simulation.workloads.actors.bank import Bank
-from quorate.lab.simulation.workloads.actors.plan import draw_steps
+from quorate.lab.simulation.workloads.actors.plan import BankPlan
 from quorate.lab.simulation.workloads.actors.steps import STEPS
 from quorate.lab.simulation.workloads.groups.programs import Program
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
@@ -32,7 +32,7 @@ class ActorsWorkload(ServerWorkload):
     """The bank on one cluster."""
 
     usual_duration_us = 2 * SECOND
-    plan = staticmethod(draw_steps)
+    plan = staticmethod(BankPlan.draw_steps)
     parse_step = STEPS
 
     def enter(self, stage: Stage) -> None:
@@ -80,7 +80,7 @@ class ActorsInGroupsWorkload(GroupsWorkload):
     """The same bank; of the ``groups`` workload it has only the nodes and their supervisors."""
 
     usual_duration_us = 2 * SECOND
-    plan = staticmethod(draw_steps)
+    plan = staticmethod(BankPlan.draw_steps)
     parse_step = STEPS
 
     def enter(self, stage: Stage) -> None:

@@ -6,7 +6,6 @@ from typing import Any, Final
 
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.host import Host
-from quorate.lab.simulation.scenario import Step
 from quorate.lab.simulation.workloads.groups.plan import _Plan
 from quorate.lab.simulation.workloads.groups.steps import FOLDERS, NODE_FAULTS
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
@@ -20,7 +19,7 @@ SLICE_BYTES: Final = 200
 class MovePlan(_Plan):
     """Adds moves, and calls and faults that meet them."""
 
-    def draw(self) -> list[Step]:
+    def draw(self) -> None:
         rng, duration_us = self._rng, self._scenario.duration_us
         super().draw()
         for _ in range(duration_us // EVERY_US):
@@ -29,7 +28,6 @@ class MovePlan(_Plan):
             if self._scenario.actions and rng.chance(0.3):
                 fault = f"{rng.pick(NODE_FAULTS)} group={self._group()} in={rng.draw(150)}ms"
                 self._add(at_us, self._client(), f"{fault} for={self._span(20, 600)}")
-        return sorted(self._steps, key=lambda step: step.at_us)
 
     def _move_folder(self, at_us: int) -> None:
         rng, folder = self._rng, self._rng.pick(FOLDERS)

@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.scenario import Scenario, Step
+from quorate.lab.simulation.scenario import Scenario
 from quorate.lab.simulation.workloads.groups.steps import (
     CLIENT_FAULTS,
     FAULTS,
@@ -21,7 +21,7 @@ from quorate.lab.simulation.workloads.groups.steps import (
     group_among,
     names_of,
 )
-from quorate.lab.simulation.workloads.lock_plan import StepPlan
+from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.world import Rng
 
 BURST_EVERY_US: Final = 200 * MS
@@ -51,12 +51,7 @@ class _Plan(StepPlan):
         self._impatient_share = rng.pick((0.0, 0.0, 0.5))
         self._fault_share = rng.pick((0.0, 0.02, 0.06))
 
-    @classmethod
-    def draw_steps(cls, rng: Rng, scenario: Scenario) -> list[Step]:
-        """Draw the steps of all clients, by time."""
-        return cls(rng, scenario).draw() if scenario.clients else []
-
-    def draw(self) -> list[Step]:
+    def draw(self) -> None:
         rng, duration_us = self._rng, self._scenario.duration_us
         for client in range(1, self._scenario.clients + 1):
             self._add(0, client, self._settings())
@@ -72,7 +67,6 @@ class _Plan(StepPlan):
                 rng.pick(chosen)(at_us)
             else:
                 self._burst(at_us, rng.between(3, 12))
-        return sorted(self._steps, key=lambda step: step.at_us)
 
     def _settings(self) -> str:
         rng = self._rng
@@ -231,10 +225,9 @@ class _Plan(StepPlan):
 class LostOutcomePlan(_Plan):
     """In some runs, withholds the answer to a transfer's decide until the session has expired."""
 
-    def draw(self) -> list[Step]:
+    def draw(self) -> None:
         super().draw()
         if self._rng.chance(0.2):
             at_us, client = self._rng.draw(self._scenario.duration_us // 3), self._client()
             self._add(at_us, client, f"cut when=decide for={self._rng.between(1_800, 2_200)}ms")
             self._add(at_us, client, "transfer a1 a2 1")
-        return sorted(self._steps, key=lambda step: step.at_us)

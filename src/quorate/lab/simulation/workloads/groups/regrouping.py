@@ -46,7 +46,7 @@ _REFUSED: Final = "refused: "
 class RegroupingPlan(MovePlan, SnapshotPlan):
     """Adds the commands, and the commits that must not slip past them."""
 
-    def draw(self) -> list[Step]:
+    def draw(self) -> None:
         rng, groups = self._rng, self._groups
         added = range(rng.pick((2, groups, groups, groups + 1)), groups + 1)
         removed = rng.some(range(2, groups + 1), rng.between(not added, groups - 1))
@@ -54,7 +54,7 @@ class RegroupingPlan(MovePlan, SnapshotPlan):
         operator, share_us = self._client(), self._scenario.duration_us // (len(commands) + 1)
         for turn, command in enumerate(commands):
             self._command(share_us // 2 + turn * share_us + rng.draw(share_us), operator, command)
-        return super().draw()
+        super().draw()
 
     def _command(self, at_us: int, operator: int, command: str) -> None:
         rng = self._rng

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.scenario import Scenario, Step
+from quorate.lab.simulation.scenario import Scenario
 from quorate.lab.simulation.workloads.groups.plan import _Plan
 from quorate.lab.simulation.world import Rng
 
@@ -19,7 +19,7 @@ class SnapshotPlan(_Plan):
         super().__init__(rng, scenario)
         self._verbs += ["transfer", "snapshot"] * (1 + len(self._verbs) // 6)
 
-    def draw(self) -> list[Step]:
+    def draw(self) -> None:
         rng, duration_us = self._rng, self._scenario.duration_us
         super().draw()
         for group in range(1, self._groups + 1):
@@ -28,7 +28,6 @@ class SnapshotPlan(_Plan):
         plots = rng.some((self._late_cut, self._cut_in_commit, self._crowd), rng.between(1, 3))
         for _ in range(duration_us // EVERY_US):
             rng.pick(plots)(rng.draw(duration_us))
-        return sorted(self._steps, key=lambda step: step.at_us)
 
     def _calls(self, verb: str) -> list[str]:
         return [self._snapshot()] if verb == "snapshot" else super()._calls(verb)
