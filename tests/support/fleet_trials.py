@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from bisect import bisect
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from quorate.lab.simulation.faults.draft import SECOND
-from quorate.lab.simulation.machines.fleet import Fleet, Hardware
+from quorate.lab.simulation.machines.fleet import Fleet
 from quorate.lab.simulation.machines.trials import Writers
+from support.fleet_hardware import Hardware, LimitedFleet
 
 CORE: Final = Hardware(write_us=1_000, message_us=100)
 CLIENTS: Final = 8
@@ -30,7 +32,8 @@ def lose_machine_and_coordinator(seed: int) -> tuple[int, float]:
     victim.crash()
     died_us = fleet.world.now_us
     assert fleet.run_until(lambda: any(each.leaving for each in fleet.plan.groups.values()), 10)
-    pause_ms, coordinator = writers.longest_pause_ms(died_us), fleet.coordinator
+    pause_ms = _longest_pause_ms(writers, died_us, fleet.world.now_us)
+    coordinator = fleet.coordinator
     assert coordinator is not None
     coordinator.crash()
     fleet.world.after(5 * SECOND, coordinator.boot)
@@ -40,6 +43,15 @@ def lose_machine_and_coordinator(seed: int) -> tuple[int, float]:
     return pause_ms, seconds
 
 
+def _longest_pause_ms(writers: Writers, since_us: int, now_us: int) -> int:
+    """The longest time since ``since_us`` in which one group has acknowledged nothing."""
+    pauses = []
+    for times in writers.times_us.values():
+        later = [since_us, *(each for each in times if each > since_us), now_us]
+        pauses += [b - a for a, b in pairwise(later)]
+    return max(pauses) // 1_000
+
+
 def rebuild_seconds(targets: int, group_bytes: int, seed: int = 1) -> float:
     """A machine with replicas of 4 groups dies; from the new plan until they are on the targets.
 
@@ -47,7 +59,9 @@ def rebuild_seconds(targets: int, group_bytes: int, seed: int = 1) -> float:
     may take replicas: the others are in the zones of the replicas that stay.
     """
     zones = "a" + "bc" * 4 + "a" * targets
-    fleet = Fleet(seed, zones, 4, founders=9, rebuild_after_ms=10_000, hardware=Hardware(100_000))
+    fleet = LimitedFleet(
+        seed, zones, 4, founders=9, rebuild_after_ms=10_000, hardware=Hardware(100_000)
+    )
     writers = Writers(fleet, 0, 10_000)
     writers.count_max = group_bytes // 10_000 * 2  # of four writes, two leave a znode
     assert fleet.run_until(
@@ -83,7 +97,7 @@ def saturate(groups: int, seed: int = 1, seconds: float = 2.0) -> Saturation:
 
     The time counts after the leaders have been spread, and the queues have filled.
     """
-    fleet = Fleet(seed, "abc", groups, hardware=CORE)
+    fleet = LimitedFleet(seed, "abc", groups, hardware=CORE)
 
     def is_spread() -> bool:
         leaders = {fleet.leader(each): plan.leader for each, plan in fleet.plan.groups.items()}

@@ -18,15 +18,32 @@ Invariants:
 
 from __future__ import annotations
 
+import copy
 from dataclasses import dataclass
 
-from quorate.consensus.engine import Draw, Propose
+from quorate.consensus.engine import Draw, Persisted, Propose, Received
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
 from quorate.lab.lessons.theory.bare_engines import BareCluster, Letter
 from quorate.lab.simulation.world import Rng
 
 PAYLOAD = b"decided"
+
+
+def would_lead(cluster: BareCluster, letter: Letter) -> bool:
+    """Whether this message would make its receiver leader; tried on a copy of the engine."""
+    node = letter.receiver
+    if node not in cluster.engines:
+        return False
+    engine = copy.deepcopy(cluster.engines[node].inner)
+    engine.step(Received(letter.sender, letter.message))
+    leadership = cluster.leaderships[node]
+    while True:
+        effects = engine.take()
+        leadership = effects.leadership or leadership
+        if effects.persist is None:
+            return leadership.leader == node
+        engine.step(Persisted(effects.persist.sequence))
 
 
 @dataclass(slots=True)
@@ -124,7 +141,7 @@ class Adversary:
         if one.tried_at != changes:
             was_decisive = one.is_decisive
             one.tried_at = changes
-            one.is_decisive = self.cluster.would_lead(one.letter)
+            one.is_decisive = would_lead(self.cluster, one.letter)
             self.report.depositions += was_decisive and not one.is_decisive
         return one.is_decisive
 

@@ -56,6 +56,7 @@ from quorate.consensus.settings import EngineSettings
 from quorate.consensus.study.history import History
 from quorate.storage.space import need_of, next_write
 from support.contents import contents
+from support.raft_history import ClusterHistory
 
 
 class Generator:
@@ -263,7 +264,7 @@ class RaftCluster:
         self.drop_if: Callable[[Letter], bool] = lambda _: False
         self.misread: Callable[[list[Entry]], list[Entry]] = lambda entries: entries
         self.entries_read = 0  # from disks, for members that lag
-        self.history = invariants.ClusterHistory()
+        self.history = ClusterHistory()
         self.events: list[str] = []  # messages delivered, for failure messages
         self.notes: list[str] = []  # what drivers were told, for stories
         self.reads: dict[str, tuple[int, int]] = {}  # token -> (node, lowest index allowed)

@@ -86,17 +86,6 @@ def counterexample(model: Model, key: Hashable, problem: Problem) -> Counterexam
     )
 
 
-def shrink(
-    model: Model, key: Hashable, operations: Sequence[Operation], reached: int
-) -> tuple[list[Operation], list[Hashable]]:
-    """The window by the order of calls, and the states it may begin in."""
-    problem = Problem(model, operations, [model.initial(key)], look_ahead=True)
-    problem.furthest = reached
-    shrinker = _Shrinker(model, key, problem)
-    shrinker.run()
-    return _by_call(shrinker.window), shrinker.states
-
-
 class _Candidate(NamedTuple):
     """A candidate window."""
 

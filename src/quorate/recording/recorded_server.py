@@ -3,13 +3,12 @@
 It is a subclass, compiled with its base, so a node that does not record pays nothing. Frequent
 inputs have records of their own; the others are images of their arguments.
 
-Invariant: every public method of the server is overridden here, or is one of ``QUERIES``.
+Invariant: every public method of the server is overridden here, or changes nothing.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final
 
 from quorate.consensus.entry import SnapshotMeta
 from quorate.protocol.extensions import SocketAddress
@@ -21,13 +20,6 @@ from quorate.replication.turn import SnapshotJob
 from quorate.service.audit_trail import AuditRecord
 from quorate.service.controls import Control
 from quorate.service.server import CoordinationServer, ServerTurn
-
-QUERIES: Final = (
-    *("configuration", "health", "incarnation_of", "is_idle", "is_quiet", "is_serving", "mode"),
-    *("can_commit", "progress", "status", "why_not_level", "why_not_serving"),
-    *("has_calls_to_replay", "has_left_environment", "has_supervisor_work", "pending"),
-)
-"""Methods that change nothing."""
 
 
 class RecordedServer(CoordinationServer):

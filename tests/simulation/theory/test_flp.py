@@ -19,7 +19,7 @@ from quorate.lab.lessons.theory.single_decree import (
     run,
 )
 from quorate.lab.lessons.theory.valence import BIVALENT, explore
-from support.flp_adversary import Adversary
+from support.flp_adversary import Adversary, would_lead
 
 FAIR_LIMIT_MS = 3_000
 """Ten of the longest election timeouts."""
@@ -70,7 +70,7 @@ def test_fair_scheduler_decides_within_the_bound_th_2():
 
 def test_adversary_that_does_not_look_ahead_fails_th_2(monkeypatch):
     """The crystal ball is what does it: without it somebody leads at once."""
-    monkeypatch.setattr(BareCluster, "would_lead", lambda *_: False)
+    monkeypatch.setattr("support.flp_adversary.would_lead", lambda *_: False)
     with pytest.raises(InvariantBroken, match="in spite of"):
         Adversary(1).keep_undecided(200)
 
@@ -82,7 +82,7 @@ def test_crystal_ball_changes_nothing():
     cluster = adversary.cluster
     before = [engine.describe() for engine in cluster.engines.values()]
     in_flight = list(adversary.in_flight)
-    assert any(cluster.would_lead(one.letter) for one in in_flight)
+    assert any(would_lead(cluster, one.letter) for one in in_flight)
     assert [engine.describe() for engine in cluster.engines.values()] == before
     assert adversary.in_flight == in_flight
 

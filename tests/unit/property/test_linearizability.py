@@ -6,15 +6,25 @@ import pytest
 from hypothesis import event, given, settings
 from hypothesis import strategies as st
 
-from quorate.checking.counterexample import shrink
+from quorate.checking.counterexample import _by_call, _Shrinker
 from quorate.checking.history import History, Operation
 from quorate.checking.linearizability import AUTO, SEARCHES, check
 from quorate.checking.model import ILLEGAL
 from quorate.checking.models import MODEL_NAMES, model_named
+from quorate.checking.search import Problem
 from quorate.checking.verdict import Answer
 from support.linearizable_histories import POOLS, has_order, histories, is_linearizable, made
 
 NAMES = sorted(POOLS)
+
+
+def shrink(model, key, operations):
+    """The window by the order of calls, and the states it may begin in."""
+    problem = Problem(model, operations, [model.initial(key)], look_ahead=True)
+    problem.furthest = 0
+    shrinker = _Shrinker(model, key, problem)
+    shrinker.run()
+    return _by_call(shrinker.window), shrinker.states
 
 
 def test_every_model_has_a_pool() -> None:
@@ -55,7 +65,7 @@ def test_th_8_a_window_has_no_order_and_without_its_last_return_it_has(
     for key, found in objects.items():
         if has_order(model, found, [model.initial(key)]):
             continue
-        window, states = shrink(model, key, found, 0)
+        window, states = shrink(model, key, found)
         assert not has_order(model, window, states)
         last = max(
             operation.returned

@@ -17,12 +17,19 @@ from quorate.protocol.zookeeper import OpCode
 from quorate.recording import tape
 from quorate.recording.checkpoint import Source
 from quorate.recording.credentials import CredentialFilter, without_credentials
-from quorate.recording.recorded_server import QUERIES, RecordedServer
+from quorate.recording.recorded_server import RecordedServer
 from quorate.recording.replay import Diverged, Player, Step
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
 from support.sasl_client import SaslClient
 from support.server_trio import HANDSHAKE
+
+QUERIES = (
+    *("configuration", "health", "incarnation_of", "is_idle", "is_quiet", "is_serving", "mode"),
+    *("can_commit", "progress", "status", "why_not_level", "why_not_serving"),
+    *("has_calls_to_replay", "has_left_environment", "has_supervisor_work", "pending"),
+)
+"""Methods of the server that change nothing."""
 
 
 class Recorded:

@@ -59,7 +59,7 @@ Elsewhere in the paper
     §6     joint consensus                       ``membership.on_change``, ``membership.on_commit``
     §7     log compaction                        ``snapshots.on_saved``
     §8     a no-op at the start of a term        ``leader.append_first_entry``
-    Fig. 3 the five guarantees, checked          ``invariants.ClusterHistory``
+    Fig. 3 the five guarantees, checked          ``lab/simulation/checks/consensus.py``
 
 The dissertation
     §3.10    leadership transfer                 ``transfer.on_transfer``

@@ -7,8 +7,7 @@ It works with any engine and treats messages as opaque.
 
 from __future__ import annotations
 
-import copy
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 from typing import NamedTuple
 
 from quorate.consensus.configuration import Configuration
@@ -62,8 +61,6 @@ class BareCluster:
         self.clocks: dict[int, int] = {}  # each node's own time, in the engine's milliseconds
         self.leaderships: dict[int, Leadership] = {}
         self.committed: dict[int, list[Entry]] = {}
-        self.read_barriers: dict[Hashable, int] = {}
-        self.reads_failed: list[Hashable] = []
         self.engines: dict[int, ObservedEngine] = {}
         configuration = Configuration.of(range(1, nodes + 1))
         for node in configuration.voters:
@@ -132,9 +129,6 @@ class BareCluster:
         self.committed[node] += effects.committed
         if effects.leadership is not None:
             self.leaderships[node] = effects.leadership
-        for token, index in effects.barriers:
-            self.read_barriers[token] = index
-        self.reads_failed += effects.barriers_failed
 
     # ---- queries ---------------------------------------------------------------------------------
 
@@ -153,18 +147,3 @@ class BareCluster:
         """The highest epoch that any living node is in."""
         epochs: list[int] = [engine.statistics().epoch for engine in self.engines.values()]
         return max(epochs)
-
-    def would_lead(self, letter: Letter) -> bool:
-        """Whether this message would make its receiver leader; tried on a copy of the engine."""
-        node = letter.receiver
-        if node not in self.engines:
-            return False
-        engine = copy.deepcopy(self.engines[node].inner)
-        engine.step(Received(letter.sender, letter.message))
-        leadership = self.leaderships[node]
-        while True:
-            effects = engine.take()
-            leadership = effects.leadership or leadership
-            if effects.persist is None:
-                return leadership.leader == node
-            engine.step(Persisted(effects.persist.sequence))

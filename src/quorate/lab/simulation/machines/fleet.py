@@ -1,6 +1,6 @@
 """Machines in virtual time: the production agent and rounds, over real simulated clusters.
 
-A fault of a machine hits all its replicas and its own client, and they share its bandwidth.
+A fault of a machine hits all its replicas and its own client.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import Any, Final, NamedTuple, cast
+from typing import Any, Final, cast
 
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
@@ -40,20 +40,6 @@ NODES_MAX: Final = 30
 _SETTINGS: Final = RunSettings(snapshot_bytes_min=50_000)
 
 
-class Hardware(NamedTuple):
-    """What work costs; 0: nothing.
-
-    Attributes:
-        bytes_per_ms: of a machine's network card in each direction, for traffic between replicas.
-        write_us: of a replica's own core, for each write that it applies.
-        message_us: the same for each message that it sends, to a peer or a client.
-    """
-
-    bytes_per_ms: int = 0
-    write_us: int = 0
-    message_us: int = 0
-
-
 class VirtualMachine:
     """One computer, and the ``Installation`` of its agent."""
 
@@ -63,7 +49,7 @@ class VirtualMachine:
         self.agent: Agent | None = None
         self.rounds: Rounds | None = None
         self.hosts: dict[Key, Host] = {}
-        self.isolated_until_us = self.sent_us = self.received_us = 0
+        self.isolated_until_us = 0
         self._memory: bytes | None = None
         self._process: ClientProcess | None = None
         self._dialled_ms = 0
@@ -232,7 +218,6 @@ class Fleet:
 
     Attributes:
         said: what the machines have logged.
-        busy_us: the time that each replica's core has worked.
     """
 
     def __init__(
@@ -244,11 +229,10 @@ class Fleet:
         founders: int = 0,
         dead: str = "",
         rebuild_after_ms: int = 2_000,
-        hardware: Hardware | None = None,
     ) -> None:
         self.world, self.checker = World(seed), MachineChecker()
         self.world.events_max *= 10
-        self.rebuild_after_ms, self.hardware = rebuild_after_ms, hardware or Hardware()
+        self.rebuild_after_ms = rebuild_after_ms
         self.sockets = _Sockets(self.world, {})
         self.sockets.fleet = self
         self.said: list[str] = []
@@ -260,8 +244,6 @@ class Fleet:
             f"m{at}": VirtualMachine(self, f"m{at}", zone) for at, zone in enumerate(zones, 1)
         }
         self._supervisors: dict[Host, NodeSupervisor] = {}
-        self._paid: dict[Host, tuple[int, int]] = {}
-        self.busy_us: Counter[Host] = Counter()
         first = list(self.machines.values())[: founders or None]
         self._plan = first_plan([each.machine for each in first], range(1, groups + 1), 3)
         for each in first:
@@ -416,9 +398,7 @@ class Fleet:
             cluster.links.supervision = cluster.links.supervision._replace(restart=lambda _: None)
             cluster.on_down, cluster.network.quality = self._on_down, LinkQuality(ordered=True)
             for host in cluster.hosts.values():
-                host.on_turn, host.is_leaving = self._on_turn, True
-            if self.hardware.bytes_per_ms:
-                vars(cluster.network)["send"] = partial(self._send, cluster, cluster.network.send)
+                host.on_turn, host.is_leaving = self.sockets.on_turn, True
         return self.clusters[group]
 
     def _build(self, host: Host, *arguments: Any) -> Any:
@@ -439,22 +419,3 @@ class Fleet:
         self.sockets.on_down(host)
         if supervisor := self._supervisors.pop(host, None):
             supervisor.process.die(hangs_up=host.has_power)
-
-    def _on_turn(self, host: Host, turn: Any) -> None:
-        self.sockets.on_turn(host, turn)
-        if self.hardware.write_us:
-            zxid = host.core.service.tree.zxid
-            paid_zxid, owed_us = self._paid.get(host, (zxid, 0))
-            owed_us += max(0, zxid - paid_zxid) * self.hardware.write_us
-            owed_us += (len(turn.sends) + len(turn.writes)) * self.hardware.message_us
-            spent_us = owed_us if host.spend(owed_us) else 0
-            self._paid[host] = (zxid, owed_us - spent_us)
-            self.busy_us[host] += spent_us
-
-    def _send(self, cluster: VirtualCluster, send: Callable[..., None], *message: Any) -> None:
-        """A message waits its turn at both network cards."""
-        one, other = (self.placed[cluster.hosts[node]][0] for node in message[:2])
-        now_us, length_us = self.world.now_us, len(message[3]) * 1_000 // self.hardware.bytes_per_ms
-        one.sent_us = max(one.sent_us, now_us) + length_us
-        other.received_us = max(other.received_us, now_us) + length_us
-        self.world.at(max(one.sent_us, other.received_us), partial(send, *message))

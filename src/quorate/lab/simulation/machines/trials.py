@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from functools import partial
-from itertools import count, pairwise, product
+from itertools import count, product
 
 from quorate.client.core import requests
 from quorate.errors import DidNotHappen, OutcomeUnknown, UsageError
@@ -86,14 +86,6 @@ class Writers:
                     self._exists[path] = False
             if self._pause_ms or not is_done:
                 await sleep((self._pause_ms or 10) * MS)
-
-    def longest_pause_ms(self, since_us: int) -> int:
-        """The longest time from then on in which one group has acknowledged nothing."""
-        pauses, now_us = [], self._fleet.world.now_us
-        for times in self.times_us.values():
-            later = [since_us, *(each for each in times if each > since_us), now_us]
-            pauses += [b - a for a, b in pairwise(later)]
-        return max(pauses) // 1_000
 
     def check(self, seconds: int = 60) -> None:
         """Stop, wait until all groups are whole, and look at their leaders."""
