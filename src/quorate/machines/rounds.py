@@ -141,7 +141,6 @@ class Rounds:
         say: logs a line; it is called when there is news.
 
     Attributes:
-        is_registered: its last round has succeeded.
         coordinator: while this machine has that office.
     """
 
@@ -156,7 +155,6 @@ class Rounds:
         self._context, self._agent, self._secret, self._say = context, agent, secret, say
         self._rebuild_after_ms = rebuild_after_ms
         self._token = f"{agent.machine.id} {context.rng.randrange(1 << 64):x}".encode()
-        self.is_registered = False
         self.coordinator: Coordinator | None = None
         self._plan_zxid = self._plan_version = 0
         self._chores: set[str] = set()
@@ -178,7 +176,7 @@ class Rounds:
             except WrongDirectory:
                 raise
             except QuorateError as error:
-                self.is_registered, self.coordinator = False, None
+                self.coordinator = None
                 if not said and not context.is_closing:
                     self._say(said := f"cannot use the root group: {error}")
             yield Pause(ROUND_MS)
@@ -199,7 +197,6 @@ class Rounds:
             yield from _ask(context, _create(path, data, ephemeral=True))
         elif own.data != data:
             yield from _ask(context, requests.set_data(path.encode(), path, data, None))
-        self.is_registered = True
         agent.steer(report, context.now_ms)
         if term is None:
             with suppress(NodeExists):

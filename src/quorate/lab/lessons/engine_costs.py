@@ -144,8 +144,3 @@ def each_figure(seed: int, seeds: int) -> Iterator[Figures]:
             runs = [measure(situation, replace(each[situation], engine=engine)) for each in drawn]
             median_ms = median_low(run.recovery_ms for run in runs)
             yield next(run for run in runs if run.recovery_ms == median_ms)
-
-
-def compare(seed: int, seeds: int = 1) -> list[Figures]:
-    """All of ``each_figure``."""
-    return list(each_figure(seed, seeds))

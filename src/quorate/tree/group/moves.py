@@ -91,11 +91,6 @@ class Moves:
         self.walk: tuple[Iterator[bytes], tuple[Owner, int, int]] | None = None
         self.listed: dict[bytes, int] = {}
 
-    def involves(self, number: int) -> bool:
-        """Whether a request is for this group, or an import is from it."""
-        is_source = self.incoming is not None and self.incoming.move.source == number
-        return is_source or any(each.group == number for each in self.requests.values())
-
     def is_abandoned(self, time_ms: int) -> bool:
         """Whether the mover of ``incoming`` seems to be gone."""
         return self.incoming is not None and time_ms - self.staged_ms >= IMPORT_IDLE_MS
