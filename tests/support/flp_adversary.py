@@ -180,7 +180,7 @@ class Adversary:
             arriving, self.in_flight = self.in_flight, []
             for one in arriving:
                 cluster.deliver(one.letter)
-            leader = cluster.established()
+            leader = next((n for n in cluster.engines if cluster.leaderships[n].established), 0)
             if leader and not has_proposed:
                 has_proposed = True
                 cluster.step(leader, Propose(PAYLOAD))

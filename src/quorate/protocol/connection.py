@@ -153,11 +153,6 @@ class ClientConnection:
             self._unfinished.end(self._number, len(self._held))
             self._held.clear()
 
-    @property
-    def held_bytes(self) -> int:
-        """How many bytes wait for the rest of their frame."""
-        return len(self._held)
-
     # ---- before the handshake ------------------------------------------------------------------
 
     def _connect(self, chunk: bytes, frames: FrameList) -> int:

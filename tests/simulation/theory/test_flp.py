@@ -25,6 +25,16 @@ FAIR_LIMIT_MS = 3_000
 """Ten of the longest election timeouts."""
 
 
+def chosen_values(configuration: Configuration) -> set[int]:
+    """Values that a majority accepted at one ballot, even if no proposer knows it yet."""
+    ballots = [one.accepted for one in configuration.acceptors if one.accepted]
+    return {
+        one.value
+        for one in configuration.acceptors
+        if one.accepted and ballots.count(one.accepted) > 1
+    }
+
+
 def fair_run(configuration: Configuration, steps_max: int) -> list[Configuration]:
     """Let one proposer at a time finish, the lowest-numbered first: a decision follows."""
     path = [configuration]
@@ -189,7 +199,7 @@ def test_nobody_ever_decides_differently_th_3(graph):
     """In all configurations there are, at most one value is decided: agreement, exhaustively."""
     for at, configuration in enumerate(graph.configurations):
         assert len(configuration.decided()) <= 1
-        if configuration.chosen():
+        if chosen_values(configuration):
             assert graph.valence[at] != BIVALENT, "a majority settles it before anybody knows"
     assert "undecidable" not in graph.counts()
 

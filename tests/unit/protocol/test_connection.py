@@ -77,7 +77,7 @@ def test_where_chunks_are_cut_does_not_matter(requests, cuts):
     assert b"".join(frame for _, frame in frames) == stream
     reads = [frame for frame in frames if frame[0] is not FrameKind.WRITES]
     assert reads == [frame for frame in whole if frame[0] is not FrameKind.WRITES]
-    assert connection.held_bytes == 0
+    assert len(connection._held) == 0
 
 
 @given(chunks=st.lists(st.binary(max_size=300), max_size=20))
@@ -86,7 +86,7 @@ def test_never_more_is_held_than_one_frame(chunks):
     connection = ClientConnection(frame_bytes_max=100)
     for chunk in chunks:
         connection.receive(chunk)
-        assert connection.held_bytes < 104
+        assert len(connection._held) < 104
 
 
 @pytest.mark.parametrize("length", [-1, 0, 7, 1001])
@@ -95,7 +95,7 @@ def test_a_bad_length_is_found_before_its_frame_has_come(length):
     connection = connected()
     frames = connection.receive(SET + pack(">i", length))
     assert [kind for kind, _ in frames] == [FrameKind.WRITES, FrameKind.BROKEN]
-    assert connection.held_bytes == 0
+    assert len(connection._held) == 0
     assert connection.receive(SET) == []
 
 

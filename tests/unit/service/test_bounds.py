@@ -181,7 +181,7 @@ def test_random_bytes_disturb_nobody_else(make_cluster, frames, chunks, opening)
     service = cluster.service()
     state = service._clients.get(client.number)
     if state is not None:
-        assert state.bytes_in.held_bytes < 4 + 0xFFFFF
+        assert len(state.bytes_in._held) < 4 + 0xFFFFF
     assert [(r.xid, r.error) for r in other.ask(frames.create(2, b"/ok"))] == [(2, 0)]
     assert not other.closed
     client.hang_up()

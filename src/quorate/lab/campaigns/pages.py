@@ -15,7 +15,7 @@ from quorate.consensus.engine import Engine
 from quorate.consensus.entry import Recovered
 from quorate.lab.campaigns.trial import Failure, Verdict, WorkloadOf, attempt
 from quorate.lab.simulation.model.cluster import VirtualCluster
-from quorate.lab.simulation.model.host import Host, WrapEngine
+from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.observer import Observer
 from quorate.lab.simulation.properties import Violation
 from quorate.lab.simulation.run import Run
@@ -35,7 +35,6 @@ def record(
     scenario: Scenario,
     *,
     workload_of: WorkloadOf = workload_named,
-    wrap_engine: WrapEngine | None = None,
     watch: Callable[[Run], None] | None = None,
     with_situations: bool = False,
     **head: Any,
@@ -51,7 +50,7 @@ def record(
         if watch is not None:
             watch(run)
 
-    verdict = attempt(scenario, workload_of=workload_of, wrap_engine=wrap_engine, watch=attach)
+    verdict = attempt(scenario, workload_of=workload_of, watch=attach)
     if lookouts and not isinstance(verdict, Failure):
         lookouts[0].look()
     recorders[0].finish(verdict)

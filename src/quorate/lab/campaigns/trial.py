@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.lab.simulation.model.host import WrapEngine
 from quorate.lab.simulation.properties import Kind, Property, Violation, liveness
 from quorate.lab.simulation.run import Outcome, Run
 from quorate.lab.simulation.scenario import Scenario, format_scenario, parse_scenario
@@ -154,7 +153,6 @@ def attempt(
     scenario: Scenario,
     *,
     workload_of: WorkloadOf = workload_named,
-    wrap_engine: WrapEngine | None = None,
     watch: Callable[[Run], None] | None = None,
 ) -> Verdict:
     """Run a scenario.
@@ -162,7 +160,6 @@ def attempt(
     Args:
         scenario: what happens.
         workload_of: makes the scenario's workload by name.
-        wrap_engine: wraps each engine, for example with a mutation.
         watch: gets the run before it begins.
 
     ``Overdue``, raised by a signal for example, aborts the run and makes it a Failure.
@@ -170,7 +167,7 @@ def attempt(
     Raises:
         UsageError: the scenario is invalid; nothing was run.
     """
-    run = Run(scenario, workload=workload_of(scenario.workload), wrap_engine=wrap_engine)
+    run = Run(scenario, workload=workload_of(scenario.workload))
     if watch is not None:
         watch(run)
     world = run.world

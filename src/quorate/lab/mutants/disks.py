@@ -14,7 +14,7 @@ from quorate.consensus.raft.messages import Append, AppendReply, VoteRequest
 from quorate.consensus.raft.state import RaftState
 from quorate.errors import DiskFailed
 from quorate.lab.mutants.mutant import Group as MutantGroup
-from quorate.lab.mutants.mutant import replacing
+from quorate.lab.mutants.mutant import overriding, replacing
 from quorate.lab.simulation.model import host, links
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Host
@@ -55,15 +55,10 @@ def confirms_before_the_fsync(original: Any, self: Host) -> None:
 
 
 @GROUP.mutant(Wal, "_write", "Pillai et al. 2014")
-def writes_the_log_without_fsync(
-    original: Any, self: Any, records: Sequence[Record], header: bytes, chain: int
-) -> None:
+def writes_the_log_without_fsync(original: Any, self: Any, *arguments: Any) -> None:
     """A group of the write-ahead log is synced before it counts."""
-    file, self._file = self._file, _Unsynced(self._file)
-    try:
-        original(self, records, header, chain)
-    finally:
-        self._file = file
+    with overriding(self, "_file", _Unsynced(self._file)):
+        original(self, *arguments)
 
 
 class _Unsynced:
@@ -126,15 +121,10 @@ def recycles_segments_that_are_needed(original: Any, self: Wal) -> None:
 
 
 @GROUP.mutant(Wal, "_write", "Rebello et al. 2020 (fsync failures)")
-def tries_a_failed_fsync_again(
-    original: Any, self: Any, records: Sequence[Record], header: bytes, chain: int
-) -> None:
+def tries_a_failed_fsync_again(original: Any, self: Any, *arguments: Any) -> None:
     """After a failed fsync nothing that was written counts: the node stops."""
-    file, self._file = self._file, _RetriedSync(self._file)
-    try:
-        original(self, records, header, chain)
-    finally:
-        self._file = file
+    with overriding(self, "_file", _RetriedSync(self._file)):
+        original(self, *arguments)
 
 
 class _RetriedSync:

@@ -25,7 +25,7 @@ from quorate.client.core.session import SessionCore
 from quorate.client.errors import SessionExpired
 from quorate.client.values import EventKind
 from quorate.errors import QuorateError
-from quorate.lab.mutants.mutant import Group, Patches, replacing
+from quorate.lab.mutants.mutant import Group, Patches, overriding, replacing
 from quorate.protocol import recipe_layout
 from quorate.protocol.recipe_layout import EXCLUSIVE, PARTY, SHARED, Place, marker_of, queue
 from quorate.protocol.zookeeper import REPLY_HEADER, Xid
@@ -235,11 +235,8 @@ def skips_the_lock_delay(original: Any, self: ContenderCore, marker: Place, *res
 @GROUP.mutant(ContenderCore, "_confirm", "Chubby §2.4")
 def holds_without_a_delay_marker(original: Any, self: ContenderCore) -> Steps[bool]:
     """A contender with a delay writes its marker before it holds."""
-    delay_ms, self.delay_ms = self.delay_ms, 0
-    try:
+    with overriding(self, "delay_ms", 0):
         return bool((yield from original(self)))
-    finally:
-        self.delay_ms = delay_ms
 
 
 @GROUP.mutant(ContenderCore, "_delete_own", "Chubby §2.4")

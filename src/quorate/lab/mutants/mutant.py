@@ -93,6 +93,17 @@ def replacing(owner: Any, attribute: Any, function: Callable[..., Any]) -> Patch
     return patch
 
 
+@contextmanager
+def overriding(instance: object, attribute: str, value: object) -> Iterator[None]:
+    """Give an attribute of one instance another value for the duration of the context."""
+    before = getattr(instance, attribute)
+    setattr(instance, attribute, value)
+    try:
+        yield
+    finally:
+        setattr(instance, attribute, before)
+
+
 class Mutant(NamedTuple):
     """A rule that can be removed.
 

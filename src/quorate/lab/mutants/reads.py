@@ -8,7 +8,7 @@ from typing import Any
 from quorate.consensus.raft import reads
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState
-from quorate.lab.mutants.mutant import Group, replacing
+from quorate.lab.mutants.mutant import Group, overriding, replacing
 from quorate.replication.replica import Replica
 from quorate.replication.turn import Turn
 
@@ -58,11 +58,8 @@ def uses_a_round_twice(original: Any, state: RaftState, leading: LeaderState) ->
 
 
 def _release_confirmed(original: Any, state: RaftState, leading: LeaderState) -> None:
-    start, leading.term_start_index = leading.term_start_index, 0
-    try:
+    with overriding(leading, "term_start_index", 0):
         original(state, leading)
-    finally:
-        leading.term_start_index = start
 
 
 @GROUP.mutant(
@@ -75,12 +72,9 @@ def reads_before_its_term_is_committed(
     original: Any, state: RaftState, leading: LeaderState
 ) -> None:
     """A leader knows what is committed only after an entry of its own term is."""
-    known = leading.is_term_committed, leading.term_start_index
-    leading.is_term_committed, leading.term_start_index = True, 0  # disarms an assertion too
-    try:
+    # This disarms an assertion too.
+    with overriding(leading, "is_term_committed", True), overriding(leading, "term_start_index", 0):
         original(state, leading)
-    finally:
-        leading.is_term_committed, leading.term_start_index = known
 
 
 @GROUP.mutant(Replica, "_release_barriers", "dissertation §6.4, step 4")

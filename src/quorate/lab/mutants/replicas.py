@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.consensus.entry import Entry
-from quorate.lab.mutants.mutant import Group, replacing
+from quorate.lab.mutants.mutant import Group, overriding, replacing
 from quorate.lab.simulation.workloads.cells import Cells
 from quorate.replication.digests import DigestAgreement
 from quorate.replication.origins import AppliedBatches
@@ -76,11 +76,8 @@ def takes_batches_of_an_earlier_life_for_its_own(
     original: Any, self: Replica, entry: Entry
 ) -> None:
     """A result goes only to the incarnation that submitted the batch."""
-    incarnation, self.incarnation = self.incarnation, _AnyLife(self.incarnation)
-    try:
+    with overriding(self, "incarnation", _AnyLife(self.incarnation)):
         original(self, entry)
-    finally:
-        self.incarnation = incarnation
 
 
 class _AnyLife(int):

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
 
-from quorate.lab.mutants.mutant import Group, Patches, replacing
+from quorate.lab.mutants.mutant import Group, Patches, overriding, replacing
 from quorate.protocol.connection import FrameKind
 from quorate.replication.state_machine import ApplyContext
 from quorate.service import handshake, service, watch_requests
@@ -263,11 +263,8 @@ def stamps_znodes_with_its_own_clock(
     original: Any, self: TreeStateMachine, payload: bytes, context: ApplyContext
 ) -> None:
     """Times in the tree are the log's, so that they are the same on every replica."""
-    known, context.date_ms = context.date_ms, self._handler.now_ms
-    try:
+    with overriding(context, "date_ms", self._handler.now_ms):
         original(self, payload, context)
-    finally:
-        context.date_ms = known
 
 
 # ---- watches -------------------------------------------------------------------------------------

@@ -11,7 +11,7 @@ from quorate.consensus.raft import engine, snapshots
 from quorate.consensus.raft.follower_state import IncomingSnapshot
 from quorate.consensus.raft.messages import InstallChunk
 from quorate.consensus.raft.state import RaftState
-from quorate.lab.mutants.mutant import Group
+from quorate.lab.mutants.mutant import Group, overriding
 from quorate.lab.simulation.workloads.cells import Cells
 from quorate.replication import replicated
 from quorate.replication.log_state import LogState
@@ -44,11 +44,8 @@ def takes_the_state_back_to_an_older_snapshot(
     original: Any, state: RaftState, sender: int, message: InstallChunk
 ) -> None:
     """A snapshot that covers less than what is committed here changes nothing."""
-    commit, state.commit_index = state.commit_index, 0
-    try:
+    with overriding(state, "commit_index", 0):
         original(state, sender, message)
-    finally:
-        state.commit_index = commit
 
 
 @GROUP.mutant(snapshots, "meta_at", "Raft §7")

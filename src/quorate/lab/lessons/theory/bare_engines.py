@@ -136,13 +136,6 @@ class BareCluster:
         """Whether this node believes that it leads."""
         return self.leaderships[node].leader == node
 
-    def established(self) -> int:
-        """Id of a node that leads and may propose; 0 when there is none."""
-        for node in self.engines:
-            if self.leaderships[node].established:
-                return node
-        return 0
-
     def epoch(self) -> int:
         """The highest epoch that any living node is in."""
         epochs: list[int] = [engine.statistics().epoch for engine in self.engines.values()]

@@ -77,9 +77,7 @@ class Downtime:
     epochs: int
 
 
-def crash_leader(
-    trial: ElectionTrial, seed: int, *, next_wake: NextWake | None = None, engine: str = "raft"
-) -> Downtime:
+def crash_leader(trial: ElectionTrial, seed: int, *, next_wake: NextWake | None = None) -> Downtime:
     """Run one trial.
 
     Args:
@@ -87,20 +85,17 @@ def crash_leader(
         seed: fixes every choice.
         next_wake: lets idle ticks be skipped: same outcome, a hundred times sooner. Without it
             every engine ticks at every ``resolution_us``.
-        engine: name of the engine in the registry.
 
     Raises:
         InvariantBroken: safety does not hold; the seed reproduces it.
     """
-    return _Trial(trial, seed, next_wake, engine).run()
+    return _Trial(trial, seed, next_wake).run()
 
 
 class _Trial:
     """One cluster, from its first election to its second."""
 
-    def __init__(
-        self, trial: ElectionTrial, seed: int, next_wake: NextWake | None, engine: str
-    ) -> None:
+    def __init__(self, trial: ElectionTrial, seed: int, next_wake: NextWake | None) -> None:
         self.trial = trial
         self.seed = seed
         self.next_wake = next_wake
@@ -116,7 +111,7 @@ class _Trial:
         # One stream per node, so that the outcome does not depend on the order of nodes.
         self.rng = {node: self.world.rng(f"node {node}") for node in range(1, trial.nodes + 1)}
         self.cluster = BareCluster(
-            trial.nodes, settings, draw_for=self._draw_for, post=self.posted.append, engine=engine
+            trial.nodes, settings, draw_for=self._draw_for, post=self.posted.append
         )
         self.wakes: dict[int, int] = {}  # node -> the tick for which it is scheduled
         self.leader_us: int | None = None

@@ -38,30 +38,28 @@ class Stabilised:
         seed: fixes everything.
         epochs_before: epochs started before GST: how much turmoil there was.
         lost: messages lost before GST.
-        serving_ms: from GST until some node led and took proposals.
         decided_ms: from GST until a proposal of that time was delivered on all nodes.
     """
 
     seed: int
     epochs_before: int
     lost: int
-    serving_ms: float
     decided_ms: float
 
 
-def stabilise(seed: int, *, nodes: int = 5, engine: str = "raft") -> Stabilised:
+def stabilise(seed: int, *, nodes: int = 5) -> Stabilised:
     """Run one seed through turmoil and stabilisation.
 
     Raises:
         InvariantBroken: nothing was decided within the stated bound, or safety does not hold.
     """
-    return _Run(seed, nodes, engine).run()
+    return _Run(seed, nodes).run()
 
 
 class _Run:
     """One cluster on its way to GST and beyond."""
 
-    def __init__(self, seed: int, nodes: int, engine: str) -> None:
+    def __init__(self, seed: int, nodes: int) -> None:
         self.seed = seed
         self.world = world = World(seed)
         self.loss = world.draw(90) / 100
@@ -71,9 +69,7 @@ class _Run:
         self.lost = 0
         self.proposed: set[int] = set()  # epochs that got a proposal after GST
         settings = EngineSettings(election_timeout_ms=TIMEOUT_MS, heartbeat_ms=TIMEOUT_MS // 5)
-        self.cluster = BareCluster(
-            nodes, settings, draw_for=self._draw_for, post=self._post, engine=engine
-        )
+        self.cluster = BareCluster(nodes, settings, draw_for=self._draw_for, post=self._post)
         for node in self.cluster.engines:
             self._later(partial(self._tick, node), world.between(0, TICK_US))
 
@@ -118,7 +114,6 @@ class _Run:
             world.run(min(TICK_US, self.gst_us - world.now_us))
             self._propose(b"before")
         epochs_before = cluster.epoch()
-        serving_us = 0
         limit_us = DECIDED_WITHIN * 2 * TIMEOUT_MS * 1_000
         while not self._is_decided():
             if world.now_us - self.gst_us > limit_us:
@@ -126,16 +121,8 @@ class _Run:
                     f"undecided {DECIDED_WITHIN} timeouts after stabilisation (seed {self.seed})"
                 )
             world.run(1_000)
-            leader = cluster.established()
-            serving_us = serving_us or (world.now_us if leader else 0)
             self._propose(b"after")
-        return Stabilised(
-            self.seed,
-            epochs_before,
-            self.lost,
-            (serving_us - self.gst_us) / 1_000,
-            (world.now_us - self.gst_us) / 1_000,
-        )
+        return Stabilised(self.seed, epochs_before, self.lost, (world.now_us - self.gst_us) / 1_000)
 
     def _propose(self, payload: bytes) -> None:
         """Propose through every node that takes proposals; once each epoch after GST."""

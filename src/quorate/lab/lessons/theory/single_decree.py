@@ -62,13 +62,6 @@ class Configuration(NamedTuple):
         """Values that some proposer knows to be decided: never more than one."""
         return {one.value for one in self.proposers if one.phase == DECIDED}
 
-    def chosen(self) -> set[int]:
-        """Values that a majority accepted at one ballot, even if no proposer knows it yet."""
-        ballots = [one.accepted for one in self.acceptors if one.accepted]
-        return {
-            one.value for one in self.acceptors if one.accepted and ballots.count(one.accepted) > 1
-        }
-
 
 class Move(NamedTuple):
     """One step; ``acceptor`` is -1 for a retry."""

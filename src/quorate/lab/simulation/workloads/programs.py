@@ -129,11 +129,5 @@ class ProgramWorkload(ServerWorkload):
         """Whether the replicas are equal."""
         return len({server.service.tree.digest() for server in self._cores()}) == 1
 
-    def describe(self) -> str:
-        return "\n".join(
-            f"node {host.node_id}: zxid {host.core.service.tree.zxid}, {host.replica.leadership}"
-            for host in self._cluster.members()
-        )
-
     def counters(self) -> dict[str, int]:
         return dict(self._counts)

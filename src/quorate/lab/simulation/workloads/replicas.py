@@ -120,7 +120,6 @@ class ReplicaWorkload(Workload):
     def enter(self, stage: Stage) -> None:
         super().enter(stage)
         scenario, settings = stage.scenario, stage.scenario.settings
-        self._rng = stage.world.rng("clients")
         self._clients = [
             Client(number, number % scenario.nodes + 1) for number in range(scenario.clients + 1)
         ]

@@ -95,6 +95,11 @@ class ServerWorkload(Workload):
     def on_down(self, host: Host) -> None:
         self._sockets.on_down(host)
 
+    def describe(self) -> str:
+        return "\n".join(
+            self._describe_nodes(lambda it: f"zxid {it.service.tree.zxid}, {it.replica.leadership}")
+        )
+
     def digest(self) -> int:
         return next((server.service.tree.digest() for server in self._cores()), 0)
 

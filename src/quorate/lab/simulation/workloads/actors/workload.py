@@ -67,11 +67,6 @@ class ActorsWorkload(ServerWorkload):
     def check(self) -> None:
         self._bank.checker.check_end(self._left(), self.describe)
 
-    def describe(self) -> str:
-        return "\n".join(
-            self._describe_nodes(lambda it: f"zxid {it.service.tree.zxid}, {it.replica.leadership}")
-        )
-
     def counters(self) -> dict[str, int]:
         return self._bank.counters()
 
