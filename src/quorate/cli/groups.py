@@ -18,13 +18,7 @@ from quorate.cli import regroup
 from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.columns import Cell, Painted, print_table
 from quorate.cli.drain import drain, machine_lines, read_machines
-from quorate.cli.options import (
-    EXIT_AT_RISK,
-    InOrder,
-    json_option,
-    print_json,
-    strict_option,
-)
+from quorate.cli.options import EXIT_AT_RISK, InOrder, json_option, print_json, strict_option
 from quorate.cli.status import ask_all, status_context
 from quorate.cli.summary import ClusterStatus
 from quorate.cli.tls_options import TlsFiles, tls_options

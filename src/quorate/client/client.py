@@ -7,12 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Self, TypeVar, cast, overload
 from zoneinfo import ZoneInfo
 
-from quorate.client.address import (
-    encode_path,
-    join,
-    milliseconds,
-    positive,
-)
+from quorate.client.address import encode_path, join, milliseconds, positive
 from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.draft import condition_of, conditional

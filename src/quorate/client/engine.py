@@ -29,9 +29,7 @@ from quorate.client.dialling import (
     shuffled_addresses,
 )
 from quorate.client.driver import FORKED, Driver, Link, Loop, Owner
-from quorate.client.errors import (
-    ClientClosed,
-)
+from quorate.client.errors import ClientClosed
 from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError

@@ -19,12 +19,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate.cluster.addresses import Address, cluster_text
 from quorate.cluster.steps import Task
-from quorate.errors import (
-    CorruptData,
-    DiskFailed,
-    QuorateError,
-    WrongDirectory,
-)
+from quorate.errors import CorruptData, DiskFailed, QuorateError, WrongDirectory
 from quorate.events import DIRECTORY_FOREIGN, NODE_FAILED, PROFILED, SEAT_WAITS, SET_ASIDE
 from quorate.node.admin.tokens import read_tokens
 from quorate.node.bootstrap import (
@@ -52,12 +47,7 @@ from quorate.node.service_manager import report_while_waiting
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.stop_signals import hold_stop
 from quorate.storage.disk import Disk
-from quorate.storage.identity import (
-    Identity,
-    load_identity,
-    prepare_founder,
-    refuse_foreign,
-)
+from quorate.storage.identity import Identity, load_identity, prepare_founder, refuse_foreign
 from quorate.storage.notes import REMOVED_NAME, check_not_retired, load_members
 from quorate.storage.real_disk import RealDisk
 

@@ -20,13 +20,7 @@ from quorate.protocol.four_letter import View
 from quorate.protocol.listings import Listings
 from quorate.recording.credentials import without_credentials
 from quorate.recording.image import Fields, ImageError, ImageWriter, constants, decode, encode
-from quorate.recording.objects import (
-    TRANSIENT,
-    Classes,
-    Given,
-    RecordedObjects,
-    replayed_query,
-)
+from quorate.recording.objects import TRANSIENT, Classes, Given, RecordedObjects, replayed_query
 from quorate.recording.recorded_server import RecordedServer
 from quorate.recording.tape import ANSWER, FOLD, Tape
 from quorate.service.authenticator import Credentials

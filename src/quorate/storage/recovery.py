@@ -25,13 +25,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from quorate.consensus.entry import Entry
-from quorate.errors import (
-    CorruptData,
-    InvariantBroken,
-    UnknownFormat,
-    Unreadable,
-    WrongDirectory,
-)
+from quorate.errors import CorruptData, InvariantBroken, UnknownFormat, Unreadable, WrongDirectory
 from quorate.storage.disk import Disk, read_around_holes
 from quorate.storage.marks import LogMarks
 from quorate.storage.record import (

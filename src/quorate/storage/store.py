@@ -39,12 +39,7 @@ from quorate.errors import (
 )
 from quorate.storage.disk import Disk
 from quorate.storage.gaps import EntryRange, entries_between
-from quorate.storage.identity import (
-    Identity,
-    load_identity,
-    refuse_foreign,
-    save_identity,
-)
+from quorate.storage.identity import Identity, load_identity, refuse_foreign, save_identity
 from quorate.storage.incoming import INCOMING_NAME, LIST_NAME, IncomingSnapshot
 from quorate.storage.log_reader import read_entries
 from quorate.storage.notes import retire, save_members
@@ -57,21 +52,10 @@ from quorate.storage.recovery import (
     segment_name,
     segment_numbers,
 )
-from quorate.storage.repair import (
-    Marker,
-    load_marker,
-    remove_marker,
-    save_marker,
-    set_damage_aside,
-)
+from quorate.storage.repair import Marker, load_marker, remove_marker, save_marker, set_damage_aside
 from quorate.storage.scrub import scrub_log
 from quorate.storage.settings import StorageSettings
-from quorate.storage.snapshot import (
-    TEMPORARY_SUFFIX,
-    SnapshotRange,
-    SnapshotStore,
-    SnapshotWriter,
-)
+from quorate.storage.snapshot import TEMPORARY_SUFFIX, SnapshotRange, SnapshotStore, SnapshotWriter
 from quorate.storage.snapshot_file import ADVICE
 from quorate.storage.space import MARGIN_DIVISOR, need_of
 from quorate.storage.wal import Wal

@@ -13,13 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.cuts import (
-    GAP_FACTOR,
-    GAP_MS_MIN,
-    WAIT_MS_MAX,
-    CutAnswer,
-    encode_answer,
-)
+from quorate.protocol.cuts import GAP_FACTOR, GAP_MS_MIN, WAIT_MS_MAX, CutAnswer, encode_answer
 from quorate.protocol.jute import LONG, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.log_state import LEVEL_WITH_GROUPS

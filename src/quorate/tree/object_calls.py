@@ -28,15 +28,7 @@ from quorate.objects.wire import (
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.tree import unaudited
-from quorate.tree.acl import (
-    CREATE,
-    OPEN_ACL,
-    READ,
-    WRITE,
-    Acl,
-    read_acl,
-    resolve_acl,
-)
+from quorate.tree.acl import CREATE, OPEN_ACL, READ, WRITE, Acl, read_acl, resolve_acl
 from quorate.tree.objects import (
     SEED_SHIFT,
     add_child,

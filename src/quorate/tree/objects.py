@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.objects.wire import (
-    STATE_BYTES_MAX,
-    pack_call,
-)
+from quorate.objects.wire import STATE_BYTES_MAX, pack_call
 from quorate.tree.paths import parent_of
 from quorate.tree.state import State, Transaction, count_child_change
 from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created

@@ -18,12 +18,7 @@ from typing import Final
 
 from quorate.protocol.extensions import COUNTER_MAX, RECIPE_MODE
 from quorate.protocol.groups import ABSENT_ZXID, ANY_ZXID
-from quorate.protocol.zookeeper import (
-    CONTAINER_OWNER,
-    TTL_MS_MAX,
-    TTL_OWNER,
-    ErrorCode,
-)
+from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_MS_MAX, TTL_OWNER, ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_COUNTERS, LEVEL_WITH_RECIPE_PATHS
 from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
 from quorate.tree.group.group import across_shards

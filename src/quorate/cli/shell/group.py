@@ -16,10 +16,7 @@ from io import TextIOWrapper
 
 import click
 
-from quorate.cli.client_options import (
-    auth_option,
-    servers_option,
-)
+from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.options import exit_if_unknown
 from quorate.cli.shell import objects, reading, writing
 from quorate.cli.shell.access import may_hold_password

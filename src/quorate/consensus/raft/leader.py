@@ -15,10 +15,7 @@ from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import DISK, PROBE, SNAPSHOT, Progress
 from quorate.consensus.raft import log_paging, membership, sending, snapshots, transfer
 from quorate.consensus.raft.leader_state import LeaderState
-from quorate.consensus.raft.messages import (
-    AppendReply,
-    InstallReply,
-)
+from quorate.consensus.raft.messages import AppendReply, InstallReply
 from quorate.consensus.raft.state import RaftState
 
 

@@ -29,13 +29,7 @@ from quorate.consensus.engine import (
     Message,
     RoleChange,
 )
-from quorate.consensus.entry import (
-    Entry,
-    EntryKind,
-    Persist,
-    Recovered,
-    SnapshotMeta,
-)
+from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered, SnapshotMeta
 from quorate.consensus.log import Log, agrees_with_snapshot
 from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft.codec import decode_hard_state, encode_hard_state, split_hard_state

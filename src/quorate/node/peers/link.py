@@ -38,13 +38,7 @@ from quorate.events import LINK_STANDS, LINK_TROUBLE
 from quorate.node.peers.write_now import descriptor_of, write_now
 from quorate.node.security.failures import is_about_certificate, with_names
 from quorate.node.security.security import PeerSecurity
-from quorate.protocol.peer import (
-    HELLO_CHANNEL,
-    Hello,
-    PeerConnection,
-    common_version,
-    encode_frame,
-)
+from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, common_version, encode_frame
 from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened
 from quorate.service.server import CoordinationServer
 

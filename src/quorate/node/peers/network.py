@@ -23,12 +23,7 @@ from typing import cast
 
 from quorate.cluster.addresses import Address, AddressBook
 from quorate.cluster.link_table import LinkTable, announced
-from quorate.cluster.peer_checks import (
-    CONTROL_CHANNEL,
-    PeerChecks,
-    Refusal,
-    encode_verdict,
-)
+from quorate.cluster.peer_checks import CONTROL_CHANNEL, PeerChecks, Refusal, encode_verdict
 from quorate.errors import RemoteProtocolError
 from quorate.events import LINK_DROPPED, PEER_REFUSED
 from quorate.node.peers.link import (

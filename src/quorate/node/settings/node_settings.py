@@ -50,11 +50,7 @@ from quorate.node.settings.ensemble_settings import AS_LISTEN, ENSEMBLE_SETTINGS
 from quorate.node.settings.group_settings import GROUP_SETTINGS, GroupsSecret, check_group
 from quorate.node.settings.object_settings import OBJECT_SETTINGS, check_retired, check_sources
 from quorate.node.settings.setting import OneOf, Setting
-from quorate.node.settings.units import (
-    parse_addresses,
-    parse_cluster,
-    parse_size_bytes,
-)
+from quorate.node.settings.units import parse_addresses, parse_cluster, parse_size_bytes
 from quorate.replication.log_state import LEVEL_MAX
 
 LOG_LEVELS = ("debug", "info", "warning", "error")

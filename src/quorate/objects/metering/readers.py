@@ -9,13 +9,7 @@ from collections import Counter, OrderedDict, defaultdict, deque
 from typing import TYPE_CHECKING, Any, Final
 
 from quorate.objects.metering import costs, text
-from quorate.objects.metering.kinds import (
-    ITEMS,
-    KEYS,
-    VALUES,
-    builtin_base,
-    member,
-)
+from quorate.objects.metering.kinds import ITEMS, KEYS, VALUES, builtin_base, member
 from quorate.objects.metering.rules import (
     Rule,
     consuming,

@@ -10,10 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from quorate.objects.metering import costs
-from quorate.objects.metering.kinds import (
-    builtin_base,
-    is_scalar,
-)
+from quorate.objects.metering.kinds import builtin_base, is_scalar
 
 if TYPE_CHECKING:
     from quorate.objects.metering.meter import Meter

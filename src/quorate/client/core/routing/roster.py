@@ -17,13 +17,7 @@ from quorate.client.core.routing.procedure import Context, Pause, Procedure, Rol
 from quorate.client.core.routing.siblings import nodes_in
 from quorate.client.errors import ClientClosed, Conflict, TimedOut, as_unknown
 from quorate.errors import QuorateError, Refused, UsageError
-from quorate.protocol.directory import (
-    GROUP_NUMBER_MAX,
-    NOWHERE,
-    Servers,
-    encode_directory,
-    is_fit,
-)
+from quorate.protocol.directory import GROUP_NUMBER_MAX, NOWHERE, Servers, encode_directory, is_fit
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import GROUPS_MAX, ROOT_GROUP, ShardMap, read_map, roster_path
 from quorate.protocol.zookeeper import OpCode

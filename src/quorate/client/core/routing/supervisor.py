@@ -26,12 +26,7 @@ from quorate.client.core.routing.procedure import (
     raise_if_failed,
 )
 from quorate.errors import QuorateError
-from quorate.protocol.groups import (
-    TRANSACTION_AGE_MS_MAX,
-    Pending,
-    TransactionId,
-    name_of,
-)
+from quorate.protocol.groups import TRANSACTION_AGE_MS_MAX, Pending, TransactionId, name_of
 
 LANE_TASKS_MAX: Final = 256
 """The most transactions resolved at once per *lane*: the set of groups that they need. So a group

@@ -16,11 +16,7 @@ from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.sockets import Route, Socket
 from quorate.lab.simulation.workloads.groups.namespace import SECRET, Namespace
 from quorate.lab.simulation.workloads.groups.programs import Program
-from quorate.lab.simulation.workloads.groups.steps import (
-    ALL_POINTS,
-    NODE_FAULTS,
-    group_among,
-)
+from quorate.lab.simulation.workloads.groups.steps import ALL_POINTS, NODE_FAULTS, group_among
 from quorate.lab.simulation.workloads.programs import session_settings
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.protocol.groups import SUPERVISOR_SCHEME
