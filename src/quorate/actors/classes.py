@@ -1,4 +1,4 @@
-"""An actor's class as a worker has it: its methods, and its state in the encoding of objects."""
+"""Checks an actor's class, finds its methods, and encodes its state as replicated objects do."""
 
 from __future__ import annotations
 
@@ -29,17 +29,17 @@ _EMPTY: Final = (list, dict, set, tuple, frozenset, bytearray, deque, Counter, O
 
 
 class ActorClass:
-    """One text of a class. It does not change.
+    """A user's actor class, checked once, with what a worker needs to call and store its objects.
 
     Attributes:
-        methods: by their names in calls.
-        blank: the state of every new actor; None if each may have another.
+        methods: the commands and queries, by their encoded names.
+        blank: the state of every new actor; None if defaults may differ between actors.
         has_only_fields: no dataclass in its state saves an attribute that msgspec would skip.
-        getters: the calls whose answers depend on the fields alone.
-        whole: reads and fills an instance, with the attributes that are not saved.
+        getters: the encoded calls of methods that only return fields, so answers can be cached.
+        whole: reads and sets all attributes of an object, including the unsaved ones.
 
     Raises:
-        InvalidClass: it cannot be an actor; the message says why.
+        InvalidClass: the class cannot be an actor; the message says why.
     """
 
     def __init__(self, cls: type) -> None:
@@ -76,12 +76,12 @@ class ActorClass:
         self.blank = new if is_constant and not has_code else None
 
     def method_of(self, asked: bytes) -> tuple[Method | None, bytes]:
-        """The method of a call, and its encoded arguments."""
+        """Split an encoded call into its method (None if unknown) and its encoded arguments."""
         name, _, body = asked.partition(b" ")
         return self.methods.get(name), body
 
     def awaits(self, asked: bytes) -> bool:
-        """Whether the method of this call can suspend."""
+        """Whether the method that the encoded call ``asked`` names can suspend."""
         return asked[: asked.find(b" ")] in self._awaiting
 
     def state_of(self, it: Any, kept: dict[str, bytes], size_max: int = STATE_BYTES_MAX) -> State:
@@ -95,7 +95,7 @@ class ActorClass:
         return State(base, self.layout.shape, self.version, kept)
 
     def fit(self, stored: State | None) -> State | str:
-        """A stored state, or a new one, as this class has it; or why it cannot."""
+        """Convert a stored state (None: a new actor) for this class; a string says why not."""
         try:
             if stored is None:
                 return self.blank or self.state_of(self.cls(), {})
@@ -111,7 +111,7 @@ class ActorClass:
             return f"a default or upgrade of {self.name} raised {error!r}"
 
     def next_occurrence(self, reminder: Reminder, after_ms: int) -> int | None:
-        """The first occurrence of a reminder after this date. A period counts from the last."""
+        """The first date of a reminder's schedule after ``after_ms``; None if it does not recur."""
         if reminder.cron:
             return calendar_of(reminder.cron, reminder.zone).after(after_ms)
         if reminder.every_ms:
@@ -121,12 +121,12 @@ class ActorClass:
 
 @lru_cache(maxsize=1024)
 def calendar_of(cron: str, zone: str) -> Schedule:
-    """The calendar of ``client.job``. Raises UsageError."""
+    """Parse a cron expression for a time zone, as ``client.job`` does. Raises UsageError."""
     return schedule_of(None, cron, zone)
 
 
 def suspends(function: Callable[..., Any]) -> bool:
-    """Whether the coroutine of a function can suspend."""
+    """Whether an ``async`` function may suspend: it awaits, or its bytecode cannot be inspected."""
     code = getattr(function, "__code__", None)
     if code is None or hasattr(function, "__wrapped__"):
         return True

@@ -28,10 +28,10 @@ class ThisCall(NamedTuple):
     """The call, message or reminder that a method is running for.
 
     Attributes:
-        key: of the actor.
-        id: the same in every run of it; pass it to other systems as an idempotency key.
-        fence: larger for every later activation of this actor on another hold.
-        due: of a reminder, when this occurrence was due; else None.
+        key: the actor's key.
+        id: stays the same if the method runs again; use it as an idempotency key elsewhere.
+        fence: a fencing token, which rises whenever the actor's partition is taken anew.
+        due: for a reminder, when this occurrence was due; else None.
         date: the worker's date now, which the fixture ``quorate_actors`` can advance.
     """
 
@@ -43,7 +43,7 @@ class ThisCall(NamedTuple):
 
 
 class Running:
-    """What the tasks of one run of a method share."""
+    """The context that all tasks of one run of a method share; it routes their calls to actors."""
 
     task: object = None
 
@@ -51,11 +51,11 @@ class Running:
         self.run, self.kind, self.caller = run, kind, run.caller
 
     def future(self) -> Any:
-        """Something that a task can await."""
+        """Make a future with which a task of the method can await a reply."""
         return asyncio.get_running_loop().create_future()
 
     def call(self, stub: Stub, asked: bytes, then: Callable[[Any], None]) -> Stop:
-        """Begin a call. That of a task which has outlived its method is like anybody's."""
+        """Begin a call to an actor: in the running command's transaction, or else on its own."""
         run, (_, kind, key, timeout_ms) = self.run, stub.target
         if not run.is_over and (kind, key) == (run.actor.kind, run.actor.key):
             self._refuse_in_hook()
@@ -77,7 +77,7 @@ class Running:
         return self.run.is_open
 
     def _refuse_in_hook(self) -> None:
-        """A task that ``__aenter__`` has started may wait for its end, but not the hook itself."""
+        """Refuse a call of ``__aenter__`` or ``__aexit__`` to its own actor: it would deadlock."""
         hook = self.run.job.method
         if hook == "__aexit__" or (hook == "__aenter__" and asyncio.current_task() is self.task):
             raise CallFailed(
@@ -97,7 +97,7 @@ def _running(what: str) -> Running:
 
 
 def this_call() -> ThisCall:
-    """What a method of an actor is running for."""
+    """Describe the call, message or reminder for which the current method of an actor runs."""
     run = _running("this_call").run
     reminder, date = run.job.reminder, _EPOCH + run.host.date_ms() * _MS
     due = None if reminder is None else _EPOCH + reminder.due_ms * _MS
@@ -105,7 +105,7 @@ def this_call() -> ThisCall:
 
 
 def actor(key: str, cls: type[A], *, timeout_ms: float = TIMEOUT_MS) -> A:
-    """A handle of another actor. A command that a command awaits is saved with it, or neither."""
+    """A handle of another actor. Its commands, if awaited, are saved atomically with this one."""
     return cast("A", Handle(_running("actor"), key, cls, timeout_ms))
 
 
@@ -115,10 +115,10 @@ def send(method: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.k
     Args:
         method: a command of a handle, or of ``self``.
         *args: its arguments.
-        **kwargs: the same.
+        **kwargs: its keyword arguments.
     """
     running = _running("send")
-    stub = method if isinstance(method, Stub) else _own(running, method, "send")
+    stub = method if isinstance(method, Stub) else _stub_of_own_method(running, method, "send")
     running.run.send(*message_of(stub, args, kwargs))
 
 
@@ -140,21 +140,21 @@ def remind(
     Args:
         method: a command without arguments.
         after_ms: when it first runs; by default after one period, or at the first match.
-        at: the same, as a date with a time zone.
+        at: when it first runs, as a date with a time zone.
         every_ms: the period in which it runs again.
         cron: the local times at which it runs again, as for ``client.job``.
-        zone: of ``cron``.
+        zone: the time zone of ``cron``.
         missed: after an outage, whether it runs once or for every occurrence.
     """
     running = _running("remind")
     running.run.require_open("quorate.remind")
-    name = _reminded(running, method, "remind")
+    name = _reminder_name(running, method, "remind")
     if missed not in ("once", "all"):
         raise UsageError(f'missed is "once" or "all", not {missed!r}')
     if (after_ms is not None and at is not None) or (every_ms is not None and cron is not None):
         raise UsageError("give at most one of after_ms and at, and one of every_ms and cron")
     date_ms = running.run.host.date_ms()
-    period_ms = 0 if every_ms is None else _span("every_ms", every_ms, 1)
+    period_ms = 0 if every_ms is None else _checked_ms("every_ms", every_ms, 1)
     calendar = None if cron is None else calendar_of(cron, str(zone))
     if at is not None:
         given: object = at
@@ -162,7 +162,7 @@ def remind(
             raise UsageError(f"at is a datetime with a time zone, not {at!r}")
         due_ms: int | None = max(-((_EPOCH - at) // _MS), 1)
     elif after_ms is not None:
-        due_ms = date_ms + _span("after_ms", after_ms, 0)
+        due_ms = date_ms + _checked_ms("after_ms", after_ms, 0)
     else:
         due_ms = calendar.after(date_ms) if calendar else period_ms and date_ms + period_ms
     if not due_ms:
@@ -172,22 +172,22 @@ def remind(
 
 
 def forget(method: Callable[[], Awaitable[object]] | str, /) -> None:
-    """Remove the reminder for a command of ``self``, or for the name of one that it has had."""
+    """Remove the reminder for a command of ``self``. Give a name if the method no longer exists."""
     running = _running("forget")
     running.run.require_open("quorate.forget")
-    name = method if isinstance(method, str) else _reminded(running, method, "forget")
+    name = method if isinstance(method, str) else _reminder_name(running, method, "forget")
     running.run.forget(name)
 
 
 def deactivate() -> None:
-    """End this activation after this command. The next call begins another."""
+    """Remove this actor from memory after this command. The next call loads it again."""
     run = _running("deactivate").run
     run.require_open("quorate.deactivate")
     run.wants_exit = True
 
 
-def _own(running: Running, method: Any, what: str) -> Stub:
-    """The stub for a method of ``self``."""
+def _stub_of_own_method(running: Running, method: Any, what: str) -> Stub:
+    """Turn a bound method of the running actor into a stub, or raise ``UsageError``."""
     cls, function = running.kind.cls, getattr(method, "__func__", None)
     for each in running.kind.methods.values():
         if each.function is function and isinstance(method.__self__, cls):
@@ -196,13 +196,13 @@ def _own(running: Running, method: Any, what: str) -> Stub:
     raise UsageError(f"quorate.{what} takes a command of self{handles}, uncalled; not {method!r}")
 
 
-def _reminded(running: Running, method: Any, what: str) -> str:
-    stub = _own(running, method, what)
+def _reminder_name(running: Running, method: Any, what: str) -> str:
+    stub = _stub_of_own_method(running, method, what)
     message_of(stub, (), {})  # refuses a query, and a command that needs arguments
     return stub.method.name
 
 
-def _span(name: str, value: object, least: int) -> int:
+def _checked_ms(name: str, value: object, least: int) -> int:
     is_number = isinstance(value, (int, float)) and not isinstance(value, bool)
     if not (is_number and least <= cast("float", value) <= _SPAN_MS_MAX):
         raise UsageError(f"{name} is a number of milliseconds from {least}, not {value!r}")

@@ -31,7 +31,7 @@ from quorate.objects.wire import ANSWER_BYTES_MAX, RESULT
 from quorate.protocol.actor_records import STATE_BYTES_MAX, State
 
 Ended = Callable[[Any, BaseException | None], None]
-"""Gets what a coroutine has returned, or what it has raised."""
+"""A callback for the end of a coroutine; it is given the result and the exception, if any."""
 
 _encode = msgpack.Encoder(enc_hook=lambda it: list(it) if type(it) is deque else vars(it)).encode
 
@@ -50,63 +50,63 @@ class Kind(ActorClass):
         self.tasks: set[Task[Any]] = set()
 
     def instance(self) -> Instance:
-        """For a new activation."""
+        """Make the ``Instance`` for a new activation; no user's code runs yet."""
         return Instance(self)
 
 
 class Instance:
-    """The object of one activation. It keeps its identity, and its attributes that begin with _."""
+    """A user's object. An undo restores its fields in place, and keeps attributes named ``_*``."""
 
     def __init__(self, kind: Kind) -> None:
         self._kind = kind
-        self._it: Any = None
-        self._state: State | None = None  # that its fields have, with their print
-        self._print: object = None
-        self._got: tuple[State | None, dict[bytes, Outcome]] = None, {}  # the answers of getters
-        self._copy: tuple[State, Any, object] | None = None  # for queries, with its print
+        self._object: Any = None
+        self._state: State | None = None  # the state that the object's fields hold
+        self._fingerprint: object = None
+        self._answers: tuple[State | None, dict[bytes, Outcome]] = None, {}  # cached for getters
+        self._copy: tuple[State, Any, object] | None = None  # state, copy for queries, fingerprint
 
     def enter(self, state: State, run: MethodRun, done: Done) -> Stop | None:
-        """Make the object, and run its ``__aenter__``."""
+        """Create the user's object with the fields of ``state``, and run its ``__aenter__``."""
 
         def ended(_: Any, error: BaseException | None) -> None:
-            reason = "" if error is None else f"__aenter__ {self._describe(run, error)}"
-            if not reason and self._print_of(self._it) != self._print:
-                reason = self._change_in(self._it, state, "__aenter__")
+            reason = "" if error is None else f"__aenter__ {self._report_error(run, error)}"
+            if not reason and self._fingerprint_of(self._object) != self._fingerprint:
+                reason = self._describe_change(self._object, state, "__aenter__")
             done(failure(reason) if reason else Outcome(RESULT, state))
 
         try:
-            self._it = self._kind.cls()
+            self._object = self._kind.cls()
             self._restore(state)
         except Exception as error:
             done(failure(str(error) if isinstance(error, Unfit) else repr(error)))
             return None
-        if hasattr(self._it, "__aenter__"):
-            return self._start(run, self._it.__aenter__, ended, suspends=True)
+        if hasattr(self._object, "__aenter__"):
+            return self._start(run, self._object.__aenter__, ended, suspends=True)
         done(Outcome(RESULT, state))
         return None
 
     def exit(self, run: MethodRun, done: Done) -> Stop | None:
-        """Run its ``__aexit__``."""
+        """Run the ``__aexit__`` of the user's object, if it has one. Its errors are only logged."""
 
         def ended(_: Any, error: BaseException | None) -> None:
             if error is not None:
-                self._describe(run, error)
+                self._report_error(run, error)
             done(Outcome(RESULT))
 
         self._is_changed_by_task(run)
-        if hasattr(self._it, "__aexit__"):
-            leave = partial(self._it.__aexit__, None, None, None)
+        if hasattr(self._object, "__aexit__"):
+            leave = partial(self._object.__aexit__, None, None, None)
             return self._start(run, leave, ended, suspends=True)
         done(Outcome(RESULT))
         return None
 
     def command(self, state: State, run: MethodRun, done: Done) -> Stop | None:
-        """Run the run's command on this state."""
+        """Run the command of ``run.job`` on ``state``; if it fails, undo its changes."""
 
         def finish(answer: bytes) -> Outcome:
-            size_max = max(STATE_BYTES_MAX, len(state.base))  # one that is too large may shrink
-            self._state = self._kind.state_of(self._it, state.kept, size_max)
-            self._print = self._print_of(self._it)
+            size_max = max(STATE_BYTES_MAX, len(state.base))  # an oversized state may still shrink
+            self._state = self._kind.state_of(self._object, state.kept, size_max)
+            self._fingerprint = self._fingerprint_of(self._object)
             return Outcome(answer, self._state)
 
         def end(outcome: Outcome) -> None:
@@ -116,79 +116,79 @@ class Instance:
 
         if self._is_changed_by_task(run) or (state is not self._state and state != self._state):
             self._restore(state)
-        return self._call(run, self._it, finish, end)
+        return self._call(run, self._object, finish, end)
 
     def query(self, state: State, run: MethodRun, done: Done) -> Stop | None:
-        """Run the run's query on a copy of this state."""
+        """Run the query of ``run.job`` on a copy of ``state``; it fails if it changes a field."""
         asked = run.job.asked
-        if self._got[0] is state and (got := self._got[1].get(asked)) is not None:
-            done(got)
+        if self._answers[0] is state and (cached := self._answers[1].get(asked)) is not None:
+            done(cached)
             return None
         kind, kept, self._copy = self._kind, self._copy, None
         if kept is None or kept[0] is not state:
             copy = kind.layout.load(state.base)[0]
-            kept = state, copy, self._print_of(copy)
-        copy, before, lent = kept[1], kept[2], self._private(self._it)
-        if lent:
-            kind.whole.fill(copy, lent.items())
+            kept = state, copy, self._fingerprint_of(copy)
+        copy, before, shared = kept[1], kept[2], self._private_attributes(self._object)
+        if shared:
+            kind.whole.fill(copy, shared.items())
 
         def finish(answer: bytes) -> Outcome:
-            if self._print_of(copy) == before:
+            if self._fingerprint_of(copy) == before:
                 self._copy = kept
-            elif reason := self._change_in(copy, state, "a query"):
+            elif reason := self._describe_change(copy, state, "a query"):
                 return failure(reason)
-            for name, each in self._private(copy).items():
-                if lent.get(name, lent) is not each:
-                    kind.whole.fill(self._it, [(name, each)])
+            for name, each in self._private_attributes(copy).items():
+                if shared.get(name, shared) is not each:
+                    kind.whole.fill(self._object, [(name, each)])
             if asked in kind.getters:
-                self._got = state, self._got[1] if self._got[0] is state else {}
-                self._got[1][asked] = Outcome(answer, state)
+                self._answers = state, self._answers[1] if self._answers[0] is state else {}
+                self._answers[1][asked] = Outcome(answer, state)
             return Outcome(answer, state)
 
         return self._call(run, copy, finish, done)
 
     # ---- state ---------------------------------------------------------------------------------
 
-    def _private(self, it: Any) -> dict[str, Any]:
+    def _private_attributes(self, it: Any) -> dict[str, Any]:
         whole = self._kind.whole
         state = whole.state(it) if whole.slots else it.__dict__
         if tuple(state) == self._kind.layout.record.fields:
             return {}
         return {name: each for name, each in state.items() if name[:1] == "_"}
 
-    def _print_of(self, it: Any) -> object:
-        """Differs once the fields have changed. Their exact encoding takes many times as long."""
+    def _fingerprint_of(self, it: Any) -> object:
+        """A value that changes when the object's fields do; much cheaper than their stored form."""
         if not self._kind.has_only_fields:
-            return self._exact_print_of(it)
+            return self._exact_fingerprint_of(it)
         try:
             return _encode(self._kind.layout.record.state(it))
         except Exception:  # such as for a cycle
-            return self._exact_print_of(it)
+            return self._exact_fingerprint_of(it)
 
-    def _exact_print_of(self, it: Any) -> object:
+    def _exact_fingerprint_of(self, it: Any) -> object:
         try:
             return self._kind.layout.save(it, 2 * STATE_BYTES_MAX)[0]
         except Unfit:
             return object()
 
     def _restore(self, state: State) -> None:
-        layout, it = self._kind.layout, self._it
+        layout, it = self._kind.layout, self._object
         saved = layout.record.state(layout.load(state.base)[0])
         for name in layout.record.state(it).keys() - saved.keys():
             object.__delattr__(it, name)
         layout.record.fill(it, saved.items())
-        self._state, self._print = state, self._print_of(it)
+        self._state, self._fingerprint = state, self._fingerprint_of(it)
 
     def _is_changed_by_task(self, run: MethodRun) -> bool:
-        """Whether a field has changed since the last command. Nothing would undo or save that."""
-        if self._state is None or self._print_of(self._it) == self._print:
+        """Whether a background task has changed a field since the last command; warns if so."""
+        if self._state is None or self._fingerprint_of(self._object) == self._fingerprint:
             return False
-        if reason := self._change_in(self._it, self._state, "a task"):
+        if reason := self._describe_change(self._object, self._state, "a task"):
             run.host.report(f"{run.actor}: {reason}; that change is not saved")
         return True
 
-    def _change_in(self, it: Any, state: State, who: str) -> str:
-        """What has changed that only a command may change."""
+    def _describe_change(self, it: Any, state: State, who: str) -> str:
+        """An error message if ``who`` has made the object's fields differ from ``state``, or ""."""
         layout = self._kind.layout
         with suppress(Unfit):
             if layout.save(it, len(state.base))[0] == state.base:
@@ -220,7 +220,7 @@ class Instance:
 
         def ended(value: Any, error: BaseException | None) -> None:
             while isinstance(error, ExceptionGroup) and _are_alike(error.exceptions):
-                error = error.exceptions[0]  # a group has no form on the wire
+                error = error.exceptions[0]  # an exception group cannot be sent to the caller
             if error is not None:
                 done(self._outcome_of(run, method, error))
                 return
@@ -241,7 +241,7 @@ class Instance:
         context, running = kind.context.copy(), Running(run, kind)
         context.run(RUNNING.set, running)
         if suspends:
-            kind.tasks.add(task := create_task(self._guarded(running, begin), context=context))
+            kind.tasks.add(task := create_task(self._run_in_task(running, begin), context=context))
             task.add_done_callback(partial(self._on_done, run, ended), context=kind.context.copy())
             return task.cancel
         try:
@@ -254,10 +254,10 @@ class Instance:
             ended(None, error)
         return None
 
-    async def _guarded(
+    async def _run_in_task(
         self, running: Running, begin: Callable[[], Any]
     ) -> tuple[Any, BaseException | None]:
-        """The value or the error of a method. ``sys.exit()`` in a task would end the event loop."""
+        """Run a method; return its result and its error, so ``sys.exit()`` cannot end the loop."""
         value, caught, run, running.task = None, None, running.run, current_task()
         if run.yields_to_joined_call():
             return None, CancelledError()
@@ -268,9 +268,7 @@ class Instance:
         except BaseException as error:
             caught = error
         if run.is_command and (caught is not None or run.doom or run.waiting):
-            run.has_leaked_tasks = (
-                True  # if it has given up a wait, that may have been for a thread
-            )
+            run.has_leaked_tasks = True  # a cancelled await may have left a thread running
             if run.is_conflict or not isinstance(caught, (CancelledError, TimeoutError)):
                 run.has_leaked_tasks = await self._kind.task_counter.has_leaked_tasks()
         return value, caught
@@ -287,19 +285,18 @@ class Instance:
             run.on_bug(bug)
 
     def _outcome_of(self, run: MethodRun, method: Method, error: BaseException) -> Outcome:
-        reason = "it " + self._describe(run, error)
+        reason = "it " + self._report_error(run, error)
         if not isinstance(error, (Exception, SystemExit)):
             return Outcome(b"", reason=f"{reason}; nothing changed")
-        if isinstance(
-            error, (OutcomeUnknown, SystemExit)
-        ):  # the caller must not take it for its own
+        # Raised again in the caller, these would seem to concern its own call or process.
+        if isinstance(error, (OutcomeUnknown, SystemExit)):
             return failure(f"{reason}; nothing changed")
-        # Other code may cure a CallFailed, so a message waits for that.
+        # A new deployment may cure a CallFailed, so a message is retried rather than set aside.
         is_refusal = isinstance(error, Refused) and not isinstance(error, CallFailed)
         return Outcome(raised(error, True, method), reason=reason, is_refusal=is_refusal)
 
-    def _describe(self, run: MethodRun, error: BaseException) -> str:
-        """Say what a method has raised, and log it unless the method has meant it."""
+    def _report_error(self, run: MethodRun, error: BaseException) -> str:
+        """Describe what a method has raised; log it unless it is ``Refused`` or a cancellation."""
         if not isinstance(error, (Exception, SystemExit)):
             return "was cancelled"
         try:

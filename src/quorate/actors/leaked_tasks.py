@@ -15,20 +15,20 @@ from typing import Any, Final
 
 from quorate.client.actor_handles import RUNNING
 
-_REST: Final = 10
-"""The pause between two counts, as a multiple of the time that the first has taken."""
+_INTERVAL_FACTOR: Final = 10
+"""The least interval between two scans of all tasks, as a multiple of the time that a scan took."""
 
 
 class TaskCounter:
-    """Counts the tasks of each method. That visits all tasks, so failures share one count."""
+    """Counts the tasks of each running method. That scans all tasks, so callers share one scan."""
 
     def __init__(self, now_ms: Callable[[], int]) -> None:
         self._next: asyncio.Future[dict[object, int]] | None = None
         self._now_ms, self._due_ms = now_ms, 0
 
     async def has_leaked_tasks(self) -> bool:
-        """Whether the current method has another task."""
-        await asyncio.sleep(0)  # those that were cancelled end now
+        """Whether a task that the calling actor method has started is still running."""
+        await asyncio.sleep(0)  # lets cancelled tasks end first
         if self._next is None:
             loop = asyncio.get_running_loop()
             self._next = loop.create_future()
@@ -40,7 +40,7 @@ class TaskCounter:
         for task in asyncio.all_tasks():
             running = _context_of(task).get(RUNNING)
             counts[running] = counts.get(running, 0) + 1
-        self._next, self._due_ms = None, began_ms + _REST * (self._now_ms() - began_ms)
+        self._next, self._due_ms = None, began_ms + _INTERVAL_FACTOR * (self._now_ms() - began_ms)
         result.set_result(counts)
 
 

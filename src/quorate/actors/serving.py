@@ -1,4 +1,4 @@
-"""``quorate.worker``: the port and the tasks of a worker, on its client's event loop."""
+"""``quorate.worker``: a worker's listening socket and lifecycle, on its client's event loop."""
 
 from __future__ import annotations
 
@@ -79,11 +79,11 @@ def worker(
 
 
 class Worker:
-    """A share of the partitions of some classes. Leaving ``async with`` hands them over.
+    """Runs a share of the actors of some classes. Leaving ``async with`` hands them over.
 
     Attributes:
-        address: at which callers reach it, once it is open.
-        core: what decides, once it is open.
+        address: where callers reach the worker, once it is open.
+        core: the worker's decision logic, once it is open.
     """
 
     core: WorkerCore
@@ -106,7 +106,7 @@ class Worker:
         self._was_opened = False
 
     async def open(self) -> Self:
-        """Listen, and join the group of each class. ``async with`` does this."""
+        """Listen, and register as a worker of each class. ``async with`` does this."""
         if self._was_opened:
             raise UsageError("this worker was opened before; make another one")
         self._was_opened = True
@@ -147,7 +147,7 @@ class Worker:
                 )
 
     def metrics(self) -> str:
-        """Its metrics in Prometheus' text format; none before it is open. Call it in its loop."""
+        """The worker's metrics as Prometheus text; empty until it is open. Not thread-safe."""
         return render(METRICS, self.core) if hasattr(self, "core") else ""
 
     async def wait(self) -> None:
@@ -185,7 +185,7 @@ class Worker:
 
 
 class _Port:
-    """Where a worker listens, and what it tells callers."""
+    """A worker's listening socket, and the address that it advertises to callers."""
 
     def __init__(self, listen: str, advertise: str | None, tls: ssl.SSLContext | None) -> None:
         self._host, self._port = _split("listen", listen)
@@ -204,11 +204,11 @@ class _Port:
             raise UsageError("tls is a server's ssl.SSLContext, with a certificate and its key")
 
     async def open(self, accept: Callable[[], Peer]) -> str:
-        """Bind; return the address for callers."""
+        """Bind the socket, without accepting connections yet; return the address to advertise."""
         loop, handshake = asyncio.get_running_loop(), HANDSHAKE_MS / 1000 if self._tls else None
         try:
             found = await loop.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
-            # Only one: with the port 0, each address of a name would get another port.
+            # Bind one address: with the port 0, each address of a name would get another port.
             bound = str(min(found)[4][0])
             self._server = await loop.create_server(
                 lambda: _Connection(accept),
@@ -233,13 +233,13 @@ class _Port:
         await self._server.start_serving()
 
     def close(self) -> None:
-        """Accept no more."""
+        """Stop accepting connections; those that are open stay open."""
         if self._server is not None:
             self._server.close()
 
 
 class _Connection(asyncio.Protocol):
-    """A caller's connection. One that does not read its replies is not read either."""
+    """A caller's connection. Reading pauses while the caller does not read its replies."""
 
     def __init__(self, accept: Callable[[], Peer]) -> None:
         self._accept = accept
@@ -283,7 +283,7 @@ def _ip(host: str) -> Any:
 
 
 def _split(name: str, text: object) -> tuple[str, int]:
-    """``HOST``, ``HOST:PORT`` or ``[::1]:PORT``; the port 0 if there is none."""
+    """Parse ``HOST``, ``HOST:PORT`` or ``[::1]:PORT``; a missing port is returned as 0."""
     host, colon, port = str(text).rpartition(":")
     if not colon or port.endswith("]") or _ip(str(text)) is not None:
         host, port = str(text), "0"
