@@ -295,7 +295,7 @@ class Instance:
         """
         self.refused_bytes = 0
         if self.clock_offset_ms:
-            call = self._with_clock_offset(call)
+            call = self._add_offset(call)
         meter = Meter(STEPS_MAX - steps_used if steps_used < STEPS_MAX else 0)
         answer = self._run(call, meter, False)
         if not self.has_changed:
@@ -311,14 +311,12 @@ class Instance:
     def query(self, call: bytes) -> bytes:
         """Run a query, and undo whatever it has changed."""
         meter = Meter(STEPS_MAX)
-        answer = self._run(
-            self._with_clock_offset(call) if self.clock_offset_ms else call, meter, True
-        )
+        answer = self._run(self._add_offset(call) if self.clock_offset_ms else call, meter, True)
         if self.has_changed:
             self._undo(meter)
         return failed("a query cannot wait; make it a command") if answer == PARKED else answer
 
-    def _with_clock_offset(self, call: bytes) -> bytes:
+    def _add_offset(self, call: bytes) -> bytes:
         asked, time_ms, date_ms, seed = unpack_call(call)
         return pack_call(asked, time_ms + self.clock_offset_ms, date_ms, seed)
 

@@ -71,7 +71,7 @@ def test_dead_replicas_are_forgotten_and_their_deltas_void(caller, monkeypatch):
     assert (len(stored(caller)), stored(caller)[b'sum ["n"]']) == (3, b"30")
 
 
-def ledger_of(caller):
+def replica_data_of(caller):
     data = ReplicaData(State(make_dataclass("One", [("n", Count)]), "/v"))
     data.rename(b"%016x" % 0)
     data.learn(changes(caller))
@@ -86,7 +86,7 @@ def test_a_later_delta_hides_no_restore(caller, replica, lost):
     backup, five = changes(caller).lines, b'sum ["n"]\t5\n'
     for number in range(lost):
         caller.do(exchange(ADD, 1, 1 + number, ONE))
-    data = ledger_of(caller)
+    data = replica_data_of(caller)
     if replica:
         data.learn(changes(caller)._replace(deltas=[Delta(b"%016x" % 1, 1, 20, 1, five)]))
     else:
@@ -101,7 +101,7 @@ def test_a_later_delta_hides_no_restore(caller, replica, lost):
 
 def test_a_forgotten_replica_shows_no_delta_twice(caller):
     """Its delta was applied, and its row has gone before it could learn that."""
-    data = ledger_of(caller)
+    data = replica_data_of(caller)
     data.state.value.n.add()
     data.collect()
     data.pending[0].is_sent = True

@@ -29,12 +29,12 @@ from quorate.objects.metering.kinds import is_generated, is_scalar, is_transpare
 from quorate.objects.metering.readers import mapping
 from quorate.objects.metering.rules import (
     Rule,
-    consuming,
-    formatting,
+    draining,
     free,
     linear,
     named_rules,
     priced,
+    to_text,
     unknown_code,
 )
 
@@ -52,7 +52,7 @@ def _output(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> No
         arguments = tuple(dict(each) if type(each) is defaultdict else each for each in arguments)
     elif not any(named.get("file") is file for file in (None, sys.stdout, sys.stderr)):
         meter.is_opaque = True
-        formatting(meter, function, *arguments, **named)
+        to_text(meter, function, *arguments, **named)
         return
     meter.charge(80)
     if not meter.is_replay:
@@ -234,8 +234,8 @@ def _initialize(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> 
 
 _GENERATED: Final = {
     **named_rules(linear, "_asdict _replace __eq__ __lt__ __le__ __gt__ __ge__ __hash__"),
-    **named_rules(formatting, "__repr__ __str__"),
-    "_make": consuming(0),
+    **named_rules(to_text, "__repr__ __str__"),
+    "_make": draining(0),
 }
 
 # ---- text and numbers --------------------------------------------------------------------------
@@ -334,7 +334,7 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
     **dict.fromkeys((copy.deepcopy, dataclasses.asdict, dataclasses.astuple, json.dumps), _deep),
     **dict.fromkeys((copy.copy, dataclasses.replace), _shallow),
     **dict.fromkeys((math.factorial, math.perm), priced(_choices)),
-    **dict.fromkeys((math.fsum, math.dist), consuming(1)),
+    **dict.fromkeys((math.fsum, math.dist), draining(1)),
     **dict.fromkeys(
         (math.gcd, math.lcm, math.isqrt, math.floor, math.ceil, math.trunc),
         priced(lambda *numbers: 2 * costs.square(sum(map(costs.bits, numbers)))),

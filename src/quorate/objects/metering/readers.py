@@ -12,12 +12,12 @@ from quorate.objects.metering import costs, text
 from quorate.objects.metering.kinds import ITEMS, KEYS, VALUES, builtin_base, member
 from quorate.objects.metering.rules import (
     Rule,
-    consuming,
-    formatting,
+    draining,
     free,
     linear,
     named_rules,
     priced,
+    to_text,
 )
 
 if TYPE_CHECKING:
@@ -249,7 +249,7 @@ METHODS: Final[dict[Any, dict[str, Rule]]] = {
     object: {
         **named_rules(free, "__len__ __iter__ __reversed__ __hash__ __bool__"),
         **named_rules(linear, "__eq__ __ne__ __lt__ __le__ __gt__ __ge__"),
-        **named_rules(formatting, "__repr__ __str__"),
+        **named_rules(to_text, "__repr__ __str__"),
         **named_rules(_change_attribute, "__setattr__ __delattr__"),
         **{f"__{v}__": _operator_method(k, is_reflected=False) for k, v in OPERATORS.items()},
         **{f"__r{v}__": _operator_method(k, is_reflected=True) for k, v in OPERATORS.items()},
@@ -272,8 +272,8 @@ METHODS: Final[dict[Any, dict[str, Rule]]] = {
 
 CLASS_METHODS: Final[dict[str, Rule]] = {
     "fromkeys": _from_keys,
-    "__new__": consuming(1),
-    "from_bytes": consuming(0),
+    "__new__": draining(1),
+    "from_bytes": draining(0),
     "from_iterable": lambda meter, method, items, /: method(meter.charge_lazily(items, 2)),
 }
 
@@ -284,10 +284,10 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
     **dict.fromkeys((operator.eq, operator.ne, operator.lt, operator.le), linear),
     **dict.fromkeys((operator.gt, operator.ge, operator.neg, operator.index), linear),
     **dict.fromkeys((int, float, abs), priced(_number)),
-    **dict.fromkeys((str, repr, ascii, format), formatting),
-    **dict.fromkeys((list, tuple, any, all), consuming(0)),
-    **dict.fromkeys((set, frozenset, dict), consuming(1)),
-    **dict.fromkeys((OrderedDict, Counter), consuming(2, 25)),
+    **dict.fromkeys((str, repr, ascii, format), to_text),
+    **dict.fromkeys((list, tuple, any, all), draining(0)),
+    **dict.fromkeys((set, frozenset, dict), draining(1)),
+    **dict.fromkeys((OrderedDict, Counter), draining(2, 25)),
     **dict.fromkeys((bytes, bytearray), text.make_bytes),
     **dict.fromkeys((min, max), _extreme),
     **dict.fromkeys((map, filter), mapping),
@@ -297,7 +297,7 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
         for name, word in OPERATORS.items()
         for i in ("", "i")
     },
-    deque: consuming(0, 14),
+    deque: draining(0, 14),
     defaultdict: _default_dict,
     getattr: _get_attribute,
     locals: _locals,

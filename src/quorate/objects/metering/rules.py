@@ -62,7 +62,7 @@ def priced(price: Callable[..., int]) -> Rule:
     return rule
 
 
-def consuming(weight: int, steps: int = 8) -> Rule:
+def draining(weight: int, steps: int = 8) -> Rule:
     """Make a metering rule for a function that exhausts iterables; ``weight`` is added per item."""
 
     def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
@@ -75,7 +75,7 @@ def consuming(weight: int, steps: int = 8) -> Rule:
     return rule
 
 
-def formatting(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+def to_text(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
     """Meter a function that converts its arguments to text, such as ``str`` or ``repr``."""
     meter.charge(5)
     for each in arguments or (getattr(function, "__self__", None),):

@@ -258,10 +258,8 @@ class Converter:
         it = object.__new__(record.cls) if record.kind == f.RECORD else None
         if it is not None:
             self._converted.update(dict.fromkeys(map(id, (value, *aliases)), it))
-        specs, defaults = (
-            spec.fields_of(record) or record.specs,
-            constant_defaults(record, self._catalog),
-        )
+        specs = spec.fields_of(record) or record.specs
+        defaults = constant_defaults(record, self._catalog)
         kept: dict[str, Any] = {}
         for field, each in state.items():
             default_hash, kind = old.get(field, (b"", b""))

@@ -171,9 +171,8 @@ class Layout:
     def to_plain(self, it: Any) -> bytes:
         """Encode a valid state as the plain msgpack that clients read with ``get``."""
         try:
-            return encode(
-                PlainEncoder(self.catalog, is_untyped=self.record.is_plain).to_plain(it, self.spec)
-            )
+            encoder = PlainEncoder(self.catalog, is_untyped=self.record.is_plain)
+            return encode(encoder.to_plain(it, self.spec))
         except NoPlainForm:
             return encode({EXACT: self.save(it, _BYTES_MAX)[0]})
 

@@ -255,10 +255,8 @@ class PlainDecoder:
                 raise Unfit("has a field whose name is not a str")
             if name not in record.attributes and not self._may_have(record, name):
                 raise Unfit("is not a field of the class", f".{name[:100]}")
-        specs, defaults = (
-            spec.fields_of(record) or record.specs,
-            constant_defaults(record, self._catalog),
-        )
+        specs = spec.fields_of(record) or record.specs
+        defaults = constant_defaults(record, self._catalog)
         it = object.__new__(record.cls) if record.kind == f.RECORD else None
         self._ancestors.append(it)
         state = {name: self._field(name, each, specs, defaults) for name, each in data.items()}

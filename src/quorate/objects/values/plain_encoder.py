@@ -188,7 +188,7 @@ class PlainEncoder:
             return found
         is_aware = kind is datetime and value.tzinfo is not None
         if spec.is_any:
-            is_inferable = is_aware or (
+            is_clear = is_aware or (
                 kind is type(default) and is_typed_by_default(spec, default, self._catalog)
             )
         elif (
@@ -197,12 +197,10 @@ class PlainEncoder:
             # As at feature level 1, unless the place has another type that looks the same.
             rivals = [it for it in (*spec.atoms, *spec.records) if it is not kind]
             is_named = len(rivals) < len(spec.atoms) + len(spec.records)
-            is_inferable = (
-                not is_named or is_aware or not any(_looks_like(it, found) for it in rivals)
-            )
+            is_clear = not is_named or is_aware or not any(_looks_like(it, found) for it in rivals)
         else:
-            is_inferable = only_atom(spec) in (kind, Logger) and not (spec.items or spec.positions)
-        if is_inferable:
+            is_clear = only_atom(spec) in (kind, Logger) and not (spec.items or spec.positions)
+        if is_clear:
             return found
         record = self._catalog.by_class.get(kind)
         return {TYPE: record.name if record else kind.__name__, "value": found}
@@ -244,19 +242,19 @@ class PlainEncoder:
             raise NoPlainForm
         if spec is None:
             return found
-        is_inferable = found.keys().isdisjoint((CLASS, TYPE, UP, EXACT))
+        is_clear = found.keys().isdisjoint((CLASS, TYPE, UP, EXACT))
         if kind is defaultdict:
             factory = factory_of(value, self._catalog)
             is_same = type(default) is kind and factory == factory_of(default, self._catalog)
-            if not (is_inferable and is_same):
+            if not (is_clear and is_same):
                 return {TYPE: kind.__name__, "value": found, "factory": factory}
         elif spec.is_any or spec.mapping is not dict:
             expected = type(default) if type(default) in f.MAPPINGS else spec.mapping or dict
-            is_inferable &= kind is expected or kind is dict
-            is_inferable &= not (
+            is_clear &= kind is expected or kind is dict
+            is_clear &= not (
                 kind is dict and type(default) in self._catalog.by_class and spec.is_any
             )
-        return found if is_inferable else {TYPE: kind.__name__, "value": found}
+        return found if is_clear else {TYPE: kind.__name__, "value": found}
 
     def _key(self, key: Any, spec: Spec | None) -> Any:
         if type(key) is tuple and (spec is None or spec.is_any):
@@ -289,15 +287,15 @@ class PlainEncoder:
             for name, it in state.items()
         }
         if spec.is_any:
-            is_inferable = type(default) is record.cls
+            is_clear = type(default) is record.cls
         elif record.kind == f.NAMED_TUPLE:
-            is_inferable = record.cls not in spec.records or spec.positions is not None
+            is_clear = record.cls not in spec.records or spec.positions is not None
         else:
             key = (spec, tuple(state))
             if key not in self._choices:
                 self._choices[key] = class_for_keys(spec, state, self._catalog)
-            is_inferable = is_root or self._choices[key] is record or spec.fields_of(record) is None
-        if not is_inferable:
+            is_clear = is_root or self._choices[key] is record or spec.fields_of(record) is None
+        if not is_clear:
             return {CLASS: record.name, **found}
         return list(found.values()) if record.kind == f.NAMED_TUPLE else found
 

@@ -177,11 +177,7 @@ class Tracker:
         """Fast path: bound the bytes that a new item in a container adds; -1 if not simple."""
         kind, spec = type(it), location.spec
         if kind in f.MAPPINGS:
-            if (
-                type(key) not in SCALARS
-                or spec.named
-                or not (kind is dict or _is_item_change(it, key))
-            ):
+            if type(key) not in SCALARS or spec.named or not (kind is dict or _is_item(it, key)):
                 return -1
             value = it.get(key, ABSENT)
             if value is ABSENT:
@@ -254,7 +250,7 @@ class Tracker:
                 put = [state[key]] if key in state else []
                 values += [key] if it is self._root else []
             elif type(it) in f.MAPPINGS:
-                self._needs_full_save |= not _is_item_change(it, key)
+                self._needs_full_save |= not _is_item(it, key)
                 keys.append(key)  # also if it seems to be gone: its hash may have changed
                 put = [it[key]] if key in it else []
             elif type(it) is bytearray:
@@ -437,7 +433,7 @@ def _inserted(it: Any, key: Any, put: Any, location: Location) -> list[tuple[Any
     return [(put, spec.items or ANY)]
 
 
-def _is_item_change(mapping: Any, key: Any) -> bool:
+def _is_item(mapping: Any, key: Any) -> bool:
     """Whether a journalled change of ``key`` must mean ``mapping[key]``, not an attribute."""
     if type(mapping) is defaultdict:
         return not (type(key) is str and key == "default_factory")

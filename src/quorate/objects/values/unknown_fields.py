@@ -37,9 +37,8 @@ def fit(
         for name in kept:
             if name in fields and name not in dropped:
                 raise Unfit(f"has the field {name}; add it to {previous.cls.__name__}", layout.name)
-        return layout.from_previous(previous, old), {
-            k: v for k, v in kept.items() if k not in dropped
-        }
+        kept = {k: v for k, v in kept.items() if k not in dropped}
+        return layout.from_previous(previous, old), kept
     if previous is not None and version < layout.version:
         raise Unfit(f"has version {version}, which this code cannot convert", layout.name)
     runs_upgrade = version < layout.version and hasattr(layout.cls, "upgrade")

@@ -21,7 +21,7 @@ from quorate.protocol.merging_rows import Rows
 DELTA_BYTES: Final = 32 << 10
 """A delta of this size takes no further key; a node applies it within some milliseconds."""
 
-REFRESH_ROWS_MAX: Final = 1_000
+BATCH_ROWS: Final = 1_000
 """The most rows applied at once, so that a large value does not delay lease renewals."""
 
 
@@ -136,10 +136,8 @@ class ReplicaData:
         return is_replaced
 
     def refresh(self) -> None:
-        """Update the state that the program reads, for at most ``REFRESH_ROWS_MAX`` stale keys."""
-        keys = {
-            key: self.stale_keys.pop(key) for key in list(islice(self.stale_keys, REFRESH_ROWS_MAX))
-        }
+        """Update the state that the program reads, for at most ``BATCH_ROWS`` stale keys."""
+        keys = {key: self.stale_keys.pop(key) for key in list(islice(self.stale_keys, BATCH_ROWS))}
         for key, row in self.known(keys).items():
             self.state.show({key: row}, may_shrink=keys[key])
         self.revision += bool(keys)

@@ -114,10 +114,8 @@ class Replicas:
         body = encode_deltas(given) + encode_deltas(known)
         request = replica.read(OpCode.RELAY, data.version, body)
         request.for_task(partial(self._on_answer, replica, timers))
-        timers.is_asking, timers.repeat_ms = (
-            True,
-            now_ms + REPEAT_MS if repeats else timers.repeat_ms,
-        )
+        timers.is_asking = True
+        timers.repeat_ms = now_ms + REPEAT_MS if repeats else timers.repeat_ms
         self._relays[core].submit(request, now_ms)
 
     def _on_answer(self, replica: ReplicaCore, timers: _Timers, answer: object) -> None:

@@ -132,7 +132,7 @@ class Committer:
                 raise conflict or error from None
             except OutcomeUnknown as error:
                 raise (
-                    _as_no_effect(error, caller.name) if caller.kind is Kind.READ else error
+                    _no_effect(error, caller.name) if caller.kind is Kind.READ else error
                 ) from None
             took_ms, doublings = context.now_ms - began_ms, min(doublings + 1, 8)
             pause_ms = 1 + context.rng.randrange(min((took_ms + 1) << doublings, _BACKOFF_MS_MAX))
@@ -346,7 +346,7 @@ class _Attempt:
         if isinstance(error, SessionExpired):
             return Conflict(f"transaction: its session in group {group} has expired")
         if isinstance(error, OutcomeUnknown):
-            return _as_no_effect(error, f"transaction, group {group}")
+            return _no_effect(error, f"transaction, group {group}")
         if isinstance(error, Conflict) and group == self._home and age_ms >= TRANSACTION_AGE_MS_MAX:
             return Conflict(
                 f"transaction: its commit took {age_ms:,} ms, and one that is open for over "
@@ -355,7 +355,7 @@ class _Attempt:
         return error
 
 
-def _as_no_effect(error: OutcomeUnknown, where: str) -> QuorateError:
+def _no_effect(error: OutcomeUnknown, where: str) -> QuorateError:
     """Turn an unknown outcome into "nothing happened", for a request without visible effect."""
     kind = TimedOutBefore if isinstance(error, TimedOut) else Unreachable
     return kind(f"{where}: there was no answer in time; nothing happened")

@@ -99,7 +99,7 @@ class Cutter:
         self._mark = 0  # the highest cut number that a group has reported
         self._awaited: list[Send] | SessionIn = []
         self._awaited_ms = 0
-        self._last_failure = ""  # why the last attempt has failed
+        self._failure = ""  # why the last attempt has failed
 
     def cut(self, caller: Request[Any], max_age_ms: int) -> Procedure[Cut]:
         """Return a cut that includes every write acknowledged ``max_age_ms`` before this call."""
@@ -109,7 +109,7 @@ class Cutter:
             return self._latest[0]
         self._waiters.append(waiter)
         if not self._is_working:
-            self._is_working, self._last_failure, self._mark = True, "", 0
+            self._is_working, self._failure, self._mark = True, "", 0
             context.spawn(self._work())
         yield Await(waiter.signal, end_ms_of(caller))
         if isinstance(waiter.result, Cut):
@@ -134,11 +134,9 @@ class Cutter:
             silent = [awaited.group]
         else:
             silent = [send.group for send in awaited if not send.request.is_settled]
-        if silent and (
-            self._context.now_ms - self._awaited_ms > WAIT_MS_MAX or not self._last_failure
-        ):
+        if silent and (self._context.now_ms - self._awaited_ms > WAIT_MS_MAX or not self._failure):
             return f"group {', '.join(map(str, silent))} has not answered, and all groups must"
-        return self._last_failure or "the groups rest between cuts, and other clients had the turn"
+        return self._failure or "the groups rest between cuts, and other clients had the turn"
 
     # ---- the work for all callers --------------------------------------------------------------
 
@@ -150,7 +148,7 @@ class Cutter:
                 for waiter in self._waiters:
                     waiter.end(error)
             except QuorateError as error:
-                self._last_failure = str(error).removeprefix(f"{NAME}: ")
+                self._failure = str(error).removeprefix(f"{NAME}: ")
                 yield Pause(_RETRY_MS)
         self._is_working = False
 
@@ -219,9 +217,9 @@ class Cutter:
             slowest = max(groups, key=took_ms.__getitem__)
             advice_ms = next_wait_ms(took_ms[slowest], wait_ms)
             if not all(answer.is_accepted for answer in answers):
-                self._last_failure = "the cuts of other clients were in the way"
+                self._failure = "the cuts of other clients were in the way"
             elif wait_ms and not is_in_window(took_ms[slowest], wait_ms):
-                self._last_failure = (
+                self._failure = (
                     f"group {slowest} is slow: it took {took_ms[slowest]} ms to accept a cut, and "
                     f"all must do so within {WAIT_MS_MAX * 10 // 11 - 1} ms at most"
                 )
@@ -269,7 +267,7 @@ class Cutter:
             raise
 
     def _share(self, cut: Cut, since_ms: int) -> None:
-        self._latest, self._lost, self._last_failure = (cut, since_ms), 0, ""
+        self._latest, self._lost, self._failure = (cut, since_ms), 0, ""
         for waiter in self._waiters:
             if waiter.accepts(cut.number, since_ms):
                 waiter.end(cut)

@@ -284,7 +284,7 @@ class Dispatch:
                     del self.deferred[request]
                     self._send(request, call)
 
-    def extend_reliance(self, old: SessionCore, new: SessionCore) -> None:
+    def on_moved(self, old: SessionCore, new: SessionCore) -> None:
         """Make pending writes that rely on ephemerals in ``old`` also rely on session ``new``."""
         for call in self._calls.values():
             if old in call.relies_on and new not in call.relies_on:

@@ -62,9 +62,7 @@ class Router:
         self._runner = ProcedureRunner(sessions)
         self._watches = Watches(sessions, self._runner)
         self._dispatch = Dispatch(self, sessions, self._runner, self._watches)
-        self._claims = Claims(
-            sessions, self._runner, self._dispatch.extend_reliance, self._on_lapse
-        )
+        self._claims = Claims(sessions, self._runner, self._dispatch.on_moved, self._on_lapse)
         self._deadlines: dict[SessionCore, int] = {}
         self._calls_due_ms = self._work_due_ms = 0  # of a closing client
         self._states: list[State] = []  # for callers, and of no session

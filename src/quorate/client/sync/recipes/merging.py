@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, cast
 
 from quorate.client import replica_host
 from quorate.client.core.merging.replica import ReplicaCore
-from quorate.client.core.merging.replica_data import REFRESH_ROWS_MAX
+from quorate.client.core.merging.replica_data import BATCH_ROWS
 from quorate.client.core.participant import Stage
 from quorate.client.errors import (
     ClientClosed,
@@ -264,7 +264,7 @@ class Replica(Generic[T]):
     def _copy_of(self, stored: rows.Rows) -> T:
         state, rest = State(self._cls, self.path), iter(stored.items())
         state.require_fields(stored)
-        while part := dict(islice(rest, REFRESH_ROWS_MAX)):
+        while part := dict(islice(rest, BATCH_ROWS)):
             state.show(part)
             self._engine.sleep(0)
         return state.detached(is_sealed=rows.SEALED in stored)
