@@ -138,7 +138,7 @@ class Converter:
         is_older = self._previous is not None and type(value) in self._previous.by_class
         return self._named(name) or record if is_older else record or self._named(name)
 
-    def _loss_error(self, what: str, name: str, record: Record) -> Exception:
+    def _loss(self, what: str, name: str, record: Record) -> Exception:
         dropped = getattr(record.cls, DROPS, ())
         return _Dropped(what) if name in dropped else Lost(what)
 
@@ -193,12 +193,10 @@ class Converter:
         if self._is_lenient:
             return value
         if record is None:
-            raise self._loss_error(f"the class {stored.enum}", stored.enum, self._root)
+            raise self._loss(f"the class {stored.enum}", stored.enum, self._root)
         known = record.cls.__members__ if record.kind == f.MEMBER else {}
         gone = [name for name in stored.names if name not in known] or [stored.name]
-        errors = [
-            self._loss_error(f"the member {record.name}.{name}", name, record) for name in gone
-        ]
+        errors = [self._loss(f"the member {record.name}.{name}", name, record) for name in gone]
         rest = [name for name in stored.names if name in known]
         lost = [error for error in errors if isinstance(error, Lost)]
         if lost or not rest:
@@ -223,7 +221,7 @@ class Converter:
         if is_mismatch and (self._previous is not None or is_older or (change and record)):
             record = class_for_keys(spec, state, self._catalog) or record
         if record is None:
-            raise self._loss_error(f"the class {name}", name, self._root)
+            raise self._loss(f"the class {name}", name, self._root)
         return self._instance(value, name, state, record, spec)
 
     def _can_hold(self, old_name: str, field: str, record: Record) -> bool:
@@ -266,7 +264,7 @@ class Converter:
             if not is_present and not self._can_hold(name, field, record):
                 if self._drops_fields:
                     continue
-                error = self._loss_error(f"the field {record.name}.{field}", field, record)
+                error = self._loss(f"the field {record.name}.{field}", field, record)
                 if isinstance(error, Lost) and not is_default(
                     each, default_hash, self._previous or self._catalog
                 ):
@@ -398,7 +396,7 @@ class Converter:
             return factory
         if record := self._named(name):
             return record.cls
-        error = self._loss_error(f"the class {name}", name, self._root)
+        error = self._loss(f"the class {name}", name, self._root)
         if isinstance(error, Lost) and not self._is_lenient:
             raise error
         return factory if self._is_lenient else None

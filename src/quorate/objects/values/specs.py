@@ -271,9 +271,7 @@ class Builder:
         own = self._catalog.own_classes()
         least = _version_in(suffix_of)
         own.sort(key=lambda it: (_version_in(it.__name__) < least, _version_in(it.__name__)))
-        while more := [
-            it for it in own if it not in self._catalog.by_class and self._may_occur(it)
-        ]:
+        while more := [it for it in own if it not in self._catalog.by_class and self._may_fit(it)]:
             for cls in more:
                 made = len(self._made)
                 try:
@@ -284,7 +282,7 @@ class Builder:
                     self._level, self._allows_any = 0, True
         return spec
 
-    def _may_occur(self, cls: type) -> bool:
+    def _may_fit(self, cls: type) -> bool:
         """Whether instances of ``cls`` could satisfy an annotation that does not name ``cls``."""
         if self._allows_any or kind_of(cls) != RECORD:
             return True
