@@ -156,7 +156,7 @@ class Participants:
         target.wake(participant)
 
     def wake(self, participant: Participant) -> None:
-        """End a participant's current or next sleep."""
+        """Resume a participant's generator if it sleeps; otherwise end its next sleep at once."""
         if run := self.runs.get(participant):
             run.is_woken = True
             if not run.unanswered:

@@ -107,9 +107,10 @@ class ThreadDriver(Driver):
         pass  # the calling thread has already raised its exception
 
     def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:
-        """Handle a closed connection. A reset while the socket was lent may be noticed late.
+        """Handle a closed connection. A reset may be noticed late if callers had the socket.
 
-        The node's hang-up timer may have run since then, so the lease assumes the earliest time.
+        The node's hang-up timer starts at the reset, so the lease counts from the last moment at
+        which the connection was known to work.
         """
         if link in self._core_by_link and not by_node and self._unpolled_since_ms is not None:
             self.core.lease.hung_up(self._unpolled_since_ms)

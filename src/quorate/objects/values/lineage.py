@@ -153,6 +153,8 @@ class Lineage(Struct, array_like=True):
     def runs_upgrade(self, shape: int, *, is_chained: bool) -> bool:
         """Whether the active code's ``upgrade`` must run on an object saved with ``shape``.
 
+        ``is_chained`` says that the class converts older versions with ``@quorate.upgrades``.
+
         Raises:
             Unfit: neither running nor skipping ``upgrade`` is known to be safe.
         """
