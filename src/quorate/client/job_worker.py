@@ -37,8 +37,13 @@ class JobWorker(Worker):
 
         def end(task: asyncio.Task[BaseException | None]) -> None:
             cancellation = asyncio.CancelledError() if task.cancelled() else None
-            if not self.is_inherited:
-                self._end(run, cancellation or task.exception() or task.result(), loop)
+            error = cancellation or task.exception() or task.result()
+            if self.is_inherited:
+                return
+            if task.cancelling() and isinstance(error, asyncio.CancelledError):
+                # An event loop that shuts down cancels all tasks. That is no failure of the work.
+                run.hold.contender.lose("the task of its run was cancelled")
+            self._end(run, error, loop)
 
         def start() -> None:
             self._task = loop.create_task(await_work(call(), run.hold))

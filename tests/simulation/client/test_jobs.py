@@ -24,6 +24,23 @@ def runs():
 
 
 @in_virtual_time()
+async def test_a_run_whose_task_is_cancelled_is_interrupted(client, runs, caplog):
+    """``asyncio.run`` does that at its end; the work has not failed, and the job goes on."""
+
+    async def work(run):
+        await runs.put(asyncio.current_task())
+        await asyncio.sleep(1)
+
+    async with client.job(PATH, work, every_ms=5_000):
+        (await runs.get()).cancel()
+        await asyncio.sleep(1)
+        record = job_record.decode((await client.get(f"{PATH}/__job__")).data)
+        await runs.get()
+    assert record.last.outcome == "interrupted"
+    assert "failed" not in caplog.text
+
+
+@in_virtual_time()
 async def test_a_cancelled_block_waits_for_the_run(client):
     """However often it is cancelled, the run is not, and its end is recorded."""
     began, may_end, ended = asyncio.Event(), asyncio.Event(), []

@@ -109,7 +109,7 @@ class Lease:
 
     @property
     def useful_ms(self) -> int:
-        """The earliest time at which sending a write would extend the lease; 0 on quorate."""
+        """The earliest time at which a write extends the lease: 0, except on ZooKeeper."""
         return 0 if self._reports is None else self._reports.useful_ms
 
     def is_fresh(self, now_ms: int) -> bool:
