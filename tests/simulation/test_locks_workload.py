@@ -337,6 +337,14 @@ def test_a_party_that_gives_up_is_told_all_that_can_be_known(script, outcomes):
     assert told == outcomes
 
 
+@pytest.mark.parametrize(
+    "script", ["1 0s lock /l wait=30d delay=30d", "1 0s meet /b; 2 1s meet /b parties=3"]
+)
+def test_steps_that_the_client_would_refuse_are_no_violation(script):
+    """A duration beyond the client's limit is cut to it, and a party in dispute withdraws."""
+    passed(scenario(script))
+
+
 def test_a_queue_that_never_drains_is_reported():
     """A waiter that still waits at the end of the run is a violation."""
     verdict = attempt(scenario("calm 1s; 1 0s lock /l hold=9s delay=1h; 1 1s kill"))

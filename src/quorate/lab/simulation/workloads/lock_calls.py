@@ -82,7 +82,8 @@ class LockCall:
             if not is_timeout:
                 self._locks.faults_fail_no_waiter(self.attempt, error)
         finally:
-            self.attempt.is_over = True
+            if hasattr(self, "attempt"):  # else the recipe has refused its arguments
+                self.attempt.is_over = True
 
     async def _contend(self) -> None:
         client, path, options = self.process.client, self.step.name, self.step.options

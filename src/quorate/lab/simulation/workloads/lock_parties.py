@@ -9,7 +9,7 @@ import asyncio
 
 from quorate.client import OPEN_ACL, AclEntry, Permission
 from quorate.client.core.parties import PartyCore
-from quorate.errors import DidNotHappen, OutcomeUnknown
+from quorate.errors import DidNotHappen, OutcomeUnknown, UsageError
 from quorate.lab.simulation.checks.barriers import Party
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, ClientProcess
@@ -34,7 +34,7 @@ class BarrierCall:
         wait_us = self._to.limited(self.step.options.get("wait", 1 << 62))
         try:
             await barrier.wait(timeout_ms=wait_us / MS)
-        except CALL_ERRORS as error:
+        except (*CALL_ERRORS, UsageError) as error:  # the parties may disagree on their number
             self.party.failure = error
         except asyncio.CancelledError as error:  # a note says that the others may pass
             kind = OutcomeUnknown if hasattr(error, "__notes__") else DidNotHappen

@@ -17,6 +17,10 @@ from typing import NamedTuple
 
 from quorate.lab.simulation.units import parse_duration_us
 
+_FOR_THE_CLIENT = ("wait", "delay", "idle", "patience", "timeout", "hangup", "request")
+_CLIENT_US_MAX = parse_duration_us("24d")
+"""The client refuses a duration that is much longer. No run lasts so long."""
+
 
 class ParsedStep(NamedTuple):
     """A verb, its words and its options. Durations are in microseconds, and a flag is 1."""
@@ -58,6 +62,8 @@ class Syntax:
             if name + equals in usage and name.islower():
                 parse = self._parts.get(name) or at_least("0s")
                 options[name] = parse(text) if equals and callable(parse) else 1
+                if name in _FOR_THE_CLIENT:
+                    options[name] = min(options[name], _CLIENT_US_MAX)
             else:
                 names.append(word)
         kinds = [kind for kind in usage if kind.isupper()]
