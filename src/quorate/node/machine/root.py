@@ -8,13 +8,13 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar
 
-from quorate.client.address import parse_hosts
 from quorate.client.clock import now_ms
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.routing.procedure import Procedure
 from quorate.client.core.routing.router import Router
 from quorate.client.engine import Engine
 from quorate.client.errors import AuthFailed
+from quorate.client.hosts import read_hosts
 from quorate.errors import UsageError
 from quorate.machines.rounds import credentials
 
@@ -65,7 +65,7 @@ async def root_client(
         QuorateError: no node gave a session, or the secret was refused.
     """
     settings = SessionSettings(
-        parse_hosts(servers)[0],
+        read_hosts(servers).endpoints,
         timeout_ms=_SESSION_TIMEOUT_MS,
         request_timeout_ms=_SESSION_TIMEOUT_MS,
         hangup_timeout_ms=_HANGUP_TIMEOUT_MS,
