@@ -17,6 +17,8 @@ from quorate.client.run import Run
 class JobWorker(Worker):
     """Runs a job for the asyncio client. Async work runs on the client's event loop."""
 
+    _task: asyncio.Task[BaseException | None]  # the event loop refers to it only weakly
+
     def __init__(self, engine: Engine, job: JobCore, work: Work) -> None:
         super().__init__(engine, job, work)
         self._idle = asyncio.Event()

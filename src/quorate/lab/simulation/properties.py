@@ -26,7 +26,6 @@ from typing import Any, Concatenate, NamedTuple, ParamSpec, Self, TypeVar
 
 from quorate.consensus.entry import Entry
 from quorate.errors import InvariantBroken
-from quorate.lab.simulation.model.event_loop import running_loop
 
 P = ParamSpec("P")
 J = TypeVar("J")
@@ -84,6 +83,8 @@ class Violation(InvariantBroken):
 
 
 _CATALOGUE: dict[str, Property] = {}
+LISTENERS: list[Callable[[Violation], None]] = []
+"""Are told of each violation before it is raised."""
 
 Rule = Callable[Concatenate[J, P], str | None]
 Check = Callable[Concatenate[J, P], None]
@@ -105,8 +106,8 @@ def _declare(kind: Kind, source: str) -> Callable[[Rule[J, P]], Check[J, P]]:
             if detail is not None:
                 arguments = signature(rule).bind(self, *args, **kwargs).arguments
                 violation = Violation(declared, _located(detail, arguments), self)
-                if loop := running_loop():  # the client or the program may catch the exception
-                    loop.fail(violation)
+                for listener in LISTENERS:
+                    listener(violation)
                 raise violation
 
         return check

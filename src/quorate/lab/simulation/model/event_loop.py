@@ -21,6 +21,8 @@ from contextvars import Context, copy_context
 from functools import partial
 from typing import Any, Final
 
+from quorate.errors import DidNotHappen, OutcomeUnknown
+from quorate.lab.simulation.properties import LISTENERS, Violation
 from quorate.lab.simulation.world import Rng, World
 
 CALLBACKS_MAX: Final = 1_000
@@ -99,7 +101,8 @@ class VirtualLoop(asyncio.BaseEventLoop):
             self.call_later(0, self._fail_if_unnoticed, task)
 
     def _fail_if_unnoticed(self, task: Any) -> None:
-        if task._log_traceback:
+        # A call may fail under faults, and ``gather`` asks for its error only when all have ended.
+        if task._log_traceback and not isinstance(task.exception(), DidNotHappen | OutcomeUnknown):
             self.fail(task.exception())
 
     def run_in_executor(self, *_: Any) -> Any:  # type: ignore[override]
@@ -216,3 +219,12 @@ def running_loop() -> VirtualLoop | None:
     """The loop of the simulated process whose code is running, if any."""
     loop = asyncio._get_running_loop()
     return loop if isinstance(loop, VirtualLoop) else None
+
+
+def _on_violation(violation: Violation) -> None:
+    """End the run even if the client or the program catches the exception."""
+    if loop := running_loop():
+        loop.fail(violation)
+
+
+LISTENERS.append(_on_violation)
