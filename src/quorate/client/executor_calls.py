@@ -15,8 +15,10 @@ anyio, and so FastAPI, has its own threads and no hook, so their stacks are insp
 
 This relies on details of CPython and anyio:
     * ``to_thread`` calls ``loop.run_in_executor``, which an instance attribute can override.
-    * The method ``run`` of anyio's worker thread has the caller's future and a copy of its context
-      in local variables. If anyio changes that, its threads are silently not waited for.
+    * A function of anyio's worker thread has the caller's future and a copy of its context in local
+      variables. If anyio changes that, its threads are silently not waited for.
+    * The waiting task has that context in a local variable too. Its future tells nothing of a
+      cancellation: from version 4.17 on, anyio does not cancel it.
     * ``Context.run`` raises ``RuntimeError`` while another thread runs in that context.
 
 Rejected alternatives:
@@ -37,6 +39,7 @@ from contextlib import suppress
 from contextvars import Context, ContextVar
 from functools import partial
 from traceback import walk_stack
+from types import FrameType
 from typing import Any, Final
 
 _ANYIO: Final = "anyio._backends._asyncio"
@@ -65,9 +68,8 @@ class ExecutorCalls:
         self.is_open = False
         ends = [end for end, waiter in self.waiters.copy().items() if waiter.cancelled()]
         waits: list[Awaitable[Any]] = [*map(asyncio.wrap_future, ends)]
-        waits += [
-            _until_unused(each) for each in _abandoned_in_anyio() if self in each.get(_OPEN, ())
-        ]
+        own = [each for each in _running_in_anyio() if self in each.get(_OPEN, ())]
+        waits += [_until_unused(each) for each in own if not _is_awaited(each)]
         return asyncio.gather(*waits, return_exceptions=True) if waits else None
 
     def add(self, end: Future[Any], waiter: asyncio.Future[Any]) -> None:
@@ -80,16 +82,30 @@ def _open_calls() -> list[ExecutorCalls]:
     return [calls for calls in _OPEN.get() if calls.is_open]
 
 
-def _abandoned_in_anyio() -> Iterator[Context]:
-    """The contexts of the calls that anyio's threads are running for a cancelled caller."""
+def _running_in_anyio() -> Iterator[Context]:
+    """The contexts of the calls for which anyio's threads have not delivered a result."""
     if "anyio" not in sys.modules:
         return
     for innermost in sys._current_frames().values():  # noqa: SLF001
         for frame, _ in walk_stack(innermost):
-            if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == _ANYIO:
-                values = list(frame.f_locals.values())
-                if any(asyncio.isfuture(each) and each.cancelled() for each in values):
-                    yield from (each for each in values if type(each) is Context)
+            values = _anyio_locals(frame)
+            if any(asyncio.isfuture(it) and (it.cancelled() or not it.done()) for it in values):
+                yield from (each for each in values if type(each) is Context)
+
+
+def _is_awaited(context: Context) -> bool:
+    """Whether a task that nobody has cancelled waits for the call of anyio with this context."""
+    for task in asyncio.all_tasks():
+        step: Any = None if task.cancelling() else task.get_coro()
+        while frame := getattr(step, "cr_frame", None):
+            if any(each is context for each in _anyio_locals(frame)):
+                return True
+            step = step.cr_await
+    return False
+
+
+def _anyio_locals(frame: FrameType) -> list[Any]:
+    return list(frame.f_locals.values()) if frame.f_globals.get("__name__") == _ANYIO else []
 
 
 async def _until_unused(context: Context) -> None:

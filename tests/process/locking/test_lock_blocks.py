@@ -5,6 +5,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
+import anyio
 import pytest
 from fastapi.concurrency import run_in_threadpool
 
@@ -126,7 +127,17 @@ def test_a_block_that_closes_its_client_keeps_the_lock_to_its_end(server, other,
 
 
 @pytest.mark.parametrize(
-    "how", ["cancel", "cancel twice", "close", "own pool", "anyio", "timeout", "anyio timeout"]
+    "how",
+    [
+        "cancel",
+        "cancel twice",
+        "close",
+        "own pool",
+        "timeout",
+        "anyio",
+        "anyio abandons",
+        "anyio timeout",
+    ],
 )
 def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how):
     """Cancelling ``to_thread`` does not stop the thread."""
@@ -134,13 +145,16 @@ def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how
 
     def step(hold):
         began.set()
-        wait_until(lambda: not hold.is_sure, PATIENCE, "the end of the hold")
+        if how != "anyio":  # from 4.17 on, it keeps the cancelled task in the block by itself
+            wait_until(lambda: not hold.is_sure, PATIENCE, "the end of the hold")
         assert cancelled.wait(PATIENCE)
         seen.append(stays_held(other, path))
 
     async def work(client, pool):
         async with client.lock(path) as hold:
-            if "anyio" in how:
+            if how == "anyio abandons":
+                call = anyio.to_thread.run_sync(step, hold, abandon_on_cancel=True)
+            elif "anyio" in how:
                 call = asyncio.create_task(run_in_threadpool(step, hold))
             else:
                 call = asyncio.get_running_loop().run_in_executor(pool, step, hold)
@@ -154,7 +168,7 @@ def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how
         async with patient(quorate.connect, server) as client:
             task = asyncio.create_task(work(client, pool if how == "own pool" else None))
             await asyncio.to_thread(began.wait, PATIENCE)
-            for _ in range({"cancel twice": 2, "cancel": 1, "own pool": 1, "anyio": 1}.get(how, 0)):
+            for _ in range(0 if how == "close" or "timeout" in how else 1 + ("twice" in how)):
                 task.cancel()
                 await asyncio.sleep(0.01)
             cancelled.set()
@@ -167,6 +181,23 @@ def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how
     with ThreadPoolExecutor() as pool:
         run(main(pool))
     assert becomes_free(other, path)
+
+
+def test_a_thread_of_anyio_that_a_background_task_awaits_keeps_no_lock(server, path, caplog):
+    """The program has chosen to let it outlive the block."""
+    began, may_end = threading.Event(), threading.Event()
+
+    async def main():
+        async with quorate.connect(server.hosts) as client:
+            async with client.lock(path):
+                step = lambda: began.set() or may_end.wait(PATIENCE)
+                task = asyncio.create_task(run_in_threadpool(step))
+                await asyncio.to_thread(began.wait, PATIENCE)
+            may_end.set()
+            assert await task
+
+    run(main())
+    assert "still runs" not in caplog.text
 
 
 def test_a_thread_that_never_ends_is_given_up_with_a_warning(server, path, caplog):
