@@ -112,10 +112,16 @@ class Level1Instance:
     def converted(self, active: ActiveClass) -> Instance:
         """Return a copy of this object for feature level 2; raises ``Unusable``."""
         it = self.live_object()
+        added = []
         for each in fields(it) if is_dataclass(it) and hasattr(it, "__dict__") else ():
-            if hasattr(it, each.name):  # decoding leaves a plain default on the class
-                vars(it).setdefault(each.name, getattr(it, each.name))
-        return Instance.create(active, self.path, active.since, lambda: it, BASE_BYTES_MAX)
+            if each.name not in vars(it) and hasattr(it, each.name):
+                vars(it)[each.name] = getattr(it, each.name)  # decoding leaves it on the class
+                added.append(each.name)
+        try:
+            return Instance.create(active, self.path, active.since, lambda: it, BASE_BYTES_MAX)
+        finally:  # only the leader tries a conversion, and level 1 would encode the added fields
+            for name in added:
+                del vars(it)[name]
 
     # ---- bytes ---------------------------------------------------------------------------------
 
