@@ -20,7 +20,7 @@ from quorate.errors import CallFailed, DidNotHappen, OutcomeUnknown
 from quorate.lab.simulation.checks.object_copies import ending_of
 from quorate.lab.simulation.checks.objects import DENIED, RUNS_AWAY, UNKNOWN, Call, set_fields
 from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.model.client_process import FAULTS, ClientProcess, sleep
+from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess, sleep
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.properties import liveness
 from quorate.lab.simulation.scenario import Step
@@ -124,7 +124,7 @@ class ObjectsWorkload(ProgramWorkload):
             for task in [each for each in own if self._open[each].path == path.encode()][:1]:
                 self._cancel(task)
         elif verb in ("set", "forbid", "permit"):
-            with suppress(DidNotHappen, OutcomeUnknown):
+            with suppress(*CALL_ERRORS):
                 await self._write(process, verb, path)
         elif verb in NEED_LEVEL_2 and not self._copies.reference.state.is_audited:
             return
@@ -247,7 +247,7 @@ class ObjectsWorkload(ProgramWorkload):
                 if call.verb != "hold" and not self._checker.could_run(call):
                     self._cancel(task)
             for path in self._lost_objects()[:1]:
-                with suppress(DidNotHappen, OutcomeUnknown):
+                with suppress(*CALL_ERRORS):
                     await self._write(self._processes[OPERATOR], "permit", path)
                     await self._write(self._processes[OPERATOR], "set", path)
                     self._counts["mended"] += 1

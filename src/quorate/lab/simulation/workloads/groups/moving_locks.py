@@ -20,14 +20,14 @@ from quorate.client.core.participant import Participant, Stage
 from quorate.client.errors import ClientClosed
 from quorate.lab.simulation.checks.locks import Attempt, LockChecker
 from quorate.lab.simulation.faults.draft import MS, SECOND
-from quorate.lab.simulation.model.client_process import ClientProcess, sleep
+from quorate.lab.simulation.model.client_process import CALL_ERRORS, ClientProcess, sleep
 from quorate.lab.simulation.model.sockets import Socket
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.units import parse_duration_us
 from quorate.lab.simulation.workloads.groups import steps
 from quorate.lab.simulation.workloads.groups.processes import opcodes_in
-from quorate.lab.simulation.workloads.groups.programs import CALL_ERRORS, Program
+from quorate.lab.simulation.workloads.groups.programs import Program
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage as Scene

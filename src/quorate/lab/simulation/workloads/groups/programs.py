@@ -16,11 +16,11 @@ from quorate.client.snapshot import Snapshot
 from quorate.client.transaction import Transaction
 from quorate.client.values import OPEN_ACL, EventKind, Znode
 from quorate.client.watch import Watch
-from quorate.errors import DidNotHappen, OutcomeUnknown, UsageError
+from quorate.errors import OutcomeUnknown, UsageError
 from quorate.lab.simulation.checks.group_history import ABSENT, PRESENT, Call, presence
 from quorate.lab.simulation.checks.groups import Watcher
 from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.model.client_process import ClientProcess, sleep
+from quorate.lab.simulation.model.client_process import CALL_ERRORS, ClientProcess, sleep
 from quorate.lab.simulation.model.clocks import DRIFT_PPM_MAX
 from quorate.lab.simulation.workloads.groups.namespace import Namespace, balance_in
 from quorate.lab.simulation.workloads.groups.plain_client import PlainClient
@@ -32,8 +32,6 @@ WAIT_MS: Final = 1_000
 """How long a program waits for a lock, or for the answers to a ZooKeeper client."""
 
 RETRY_US: Final = 50 * MS
-CALL_ERRORS: Final = (DidNotHappen, OutcomeUnknown)
-"""What faults and other clients can make a call raise. Any other exception fails the run."""
 
 
 class Program:
