@@ -11,39 +11,37 @@ when ``step`` ends. So the first ``async with lock`` block on an event loop wrap
     3. ``__aexit__`` finds the cancelled ``waiter``, and waits for ``end``, at most for one lease.
     4. ``step`` returns, its thread completes ``end``, and the client releases the lock.
 
-anyio, and so FastAPI, has its own threads and no hook, so their stacks are inspected instead.
+anyio, and so FastAPI, has its own threads. If it is installed, the first block imports it and wraps
+the function that submits its calls in the same way. The block itself might import it otherwise.
 
 This relies on details of CPython and anyio:
     * ``to_thread`` calls ``loop.run_in_executor``, which an instance attribute can override.
-    * A function of anyio's worker thread has the caller's future and a copy of its context in local
-      variables. If anyio changes that, its threads are silently not waited for.
-    * The waiting task has that context in a local variable too. Its future tells nothing of a
-      cancellation: from version 4.17 on, anyio does not cancel it.
-    * ``Context.run`` raises ``RuntimeError`` while another thread runs in that context.
+    * anyio looks up ``run_sync_in_worker_thread`` on its backend at every call. If a later version
+      has no such function, its threads are not waited for, and the client logs a warning.
 
 Rejected alternatives:
     * Setting a default executor would replace the program's, and miss calls to other executors.
     * Waiting for all of a pool's calls would keep the lock for the work of unrelated tasks.
     * A ``to_thread`` of our own would miss the calls that libraries make inside the block.
+    * Inspecting the stacks of anyio's threads would miss a call that is still queued, which anyio
+      4.17 runs even after a cancellation.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
-import sys
 import weakref
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor, Future
-from contextlib import suppress
-from contextvars import Context, ContextVar
-from functools import partial
-from traceback import walk_stack
-from types import FrameType
+from contextvars import ContextVar
+from functools import cache, partial
+from importlib import import_module
+from importlib.util import find_spec
 from typing import Any, Final
 
-_ANYIO: Final = "anyio._backends._asyncio"
-_POLL_SECONDS: Final = 0.01
+from quorate.client.log import work_logger
+
 _OPEN: Final[ContextVar[tuple[ExecutorCalls, ...]]] = ContextVar("quorate_calls", default=())
 _WRAPPED: Final[weakref.WeakSet[asyncio.AbstractEventLoop]] = weakref.WeakSet()
 
@@ -53,11 +51,12 @@ class ExecutorCalls:
 
     def __init__(self) -> None:
         self.is_open = True
-        self.waiters: dict[Future[Any], asyncio.Future[Any]] = {}  # {end: waiter}; see ``add``
+        self._calls: dict[Future[Any], Callable[[], bool]] = {}  # the arguments of ``add``
         loop: Any = asyncio.get_running_loop()
         if loop not in _WRAPPED:
             _WRAPPED.add(loop)
             loop.run_in_executor = partial(_run_in_executor, loop, loop.run_in_executor)
+            _wrap_anyio()
         _OPEN.set((*_open_calls(), self))
 
     def end(self) -> asyncio.Future[Any] | None:
@@ -66,55 +65,48 @@ class ExecutorCalls:
         A call is abandoned if the wait for it was cancelled but the executor still runs it.
         """
         self.is_open = False
-        ends = [end for end, waiter in self.waiters.copy().items() if waiter.cancelled()]
-        waits: list[Awaitable[Any]] = [*map(asyncio.wrap_future, ends)]
-        own = [each for each in _running_in_anyio() if self in each.get(_OPEN, ())]
-        waits += [_until_unused(each) for each in own if not _is_awaited(each)]
-        return asyncio.gather(*waits, return_exceptions=True) if waits else None
+        ends = [end for end, is_abandoned in self._calls.copy().items() if is_abandoned()]
+        if not ends:
+            return None
+        return asyncio.gather(*map(asyncio.wrap_future, ends), return_exceptions=True)
 
-    def add(self, end: Future[Any], waiter: asyncio.Future[Any]) -> None:
-        """Track one call: the executor completes ``end``, and the task awaits ``waiter``."""
-        self.waiters[end] = waiter
-        end.add_done_callback(self.waiters.pop)
+    def add(self, end: Future[Any], is_abandoned: Callable[[], bool]) -> None:
+        """Track one call until ``end`` is done: it has returned, or will never start."""
+        self._calls[end] = is_abandoned
+        end.add_done_callback(self._calls.pop)
 
 
 def _open_calls() -> list[ExecutorCalls]:
     return [calls for calls in _OPEN.get() if calls.is_open]
 
 
-def _running_in_anyio() -> Iterator[Context]:
-    """The contexts of the calls for which anyio's threads have not delivered a result."""
-    if "anyio" not in sys.modules:
-        return
-    for innermost in sys._current_frames().values():  # noqa: SLF001
-        for frame, _ in walk_stack(innermost):
-            values = _anyio_locals(frame)
-            if any(asyncio.isfuture(it) and (it.cancelled() or not it.done()) for it in values):
-                yield from (each for each in values if type(each) is Context)
+@cache
+def _wrap_anyio() -> None:
+    try:
+        if find_spec("anyio") is not None:
+            module = import_module("anyio._backends._asyncio")
+            backend: Any = getattr(module, "backend_class", module)  # anyio 3 has no class
+            wrapper = partial(_run_in_anyio, backend.run_sync_in_worker_thread)
+            backend.run_sync_in_worker_thread = staticmethod(wrapper)
+    except Exception as error:  # the program may not use anyio at all
+        work_logger.warning("locks will not wait for cancelled calls in anyio's threads: %r", error)
 
 
-def _is_awaited(context: Context) -> bool:
-    """Whether a task that nobody has cancelled waits for the call of anyio with this context."""
-    for task in asyncio.all_tasks():
-        step: Any = None if task.cancelling() else task.get_coro()
-        while frame := getattr(step, "cr_frame", None):
-            if any(each is context for each in _anyio_locals(frame)):
-                return True
-            step = step.cr_await
-    return False
-
-
-def _anyio_locals(frame: FrameType) -> list[Any]:
-    return list(frame.f_locals.values()) if frame.f_globals.get("__name__") == _ANYIO else []
-
-
-async def _until_unused(context: Context) -> None:
-    """Poll until no thread runs in ``context``, which means that anyio's call has returned."""
-    while True:
-        await asyncio.sleep(_POLL_SECONDS)  # first, since a thread may be about to enter
-        with suppress(RuntimeError):  # a context cannot be entered twice
-            context.run(int)
-            return
+async def _run_in_anyio(
+    original: Callable[..., Awaitable[object]], func: Callable[..., Any], *args: Any, **options: Any
+) -> object:
+    blocks, task = _open_calls(), asyncio.current_task()
+    if not blocks or task is None:
+        return await original(func, *args, **options)
+    end: Future[Any] = Future()
+    has_left, cancellations = False, task.cancelling()
+    for calls in blocks:  # a cancelled task leaves later: with anyio 4.17, after the call's end
+        calls.add(end, lambda: has_left or task.cancelling() > cancellations)
+    try:
+        return await original(partial(_call, end, func), *args, **options)
+    finally:
+        has_left = True
+        end.cancel()  # succeeds only if it has not started
 
 
 def _run_in_executor(
@@ -135,7 +127,7 @@ def _run_in_executor(
         end = executor.submit(func, *args)
         waiter = asyncio.wrap_future(end, loop=loop)
     for calls in blocks:
-        calls.add(end, waiter)
+        calls.add(end, waiter.cancelled)
     return waiter
 
 
