@@ -25,7 +25,17 @@ class JobWorker(Worker):
         self._idle.set()
 
     def _complete(self, awaiting: Awaiting, loop: asyncio.AbstractEventLoop) -> object:
-        return asyncio.run_coroutine_threadsafe(awaiting, loop).result()
+        async def complete() -> BaseException | None:
+            self._interrupt_if_cancelled(asyncio.current_task(), error := await awaiting)
+            return error
+
+        return asyncio.run_coroutine_threadsafe(complete(), loop).result()
+
+    def _interrupt_if_cancelled(self, task: asyncio.Task[Any] | None, error: object) -> None:
+        """An event loop that shuts down cancels all tasks. That is no failure of the work."""
+        assert task is not None and self._run is not None
+        if task.cancelling() and isinstance(error, asyncio.CancelledError):
+            self._run.hold.contender.lose("the task of its run was cancelled")
 
     def _start(self, run: Run, context: Context) -> None:
         self._idle.clear()
@@ -40,12 +50,9 @@ class JobWorker(Worker):
         def end(task: asyncio.Task[BaseException | None]) -> None:
             cancellation = asyncio.CancelledError() if task.cancelled() else None
             error = cancellation or task.exception() or task.result()
-            if self.is_inherited:
-                return
-            if task.cancelling() and isinstance(error, asyncio.CancelledError):
-                # An event loop that shuts down cancels all tasks. That is no failure of the work.
-                run.hold.contender.lose("the task of its run was cancelled")
-            self._end(run, error, loop)
+            if not self.is_inherited:
+                self._interrupt_if_cancelled(task, error)
+                self._end(run, error, loop)
 
         def start() -> None:
             self._task = loop.create_task(await_work(call(), run.hold))

@@ -124,6 +124,26 @@ def test_closing_the_client_first_waits_for_the_run(server, client, path):
         job.open()
 
 
+def test_a_cancelled_coroutine_behind_a_lambda_is_interrupted(server, path, caplog):
+    """Like a visible ``async def``: the work has not failed."""
+    began = asyncio.Event()
+
+    async def work():
+        began.set()
+        asyncio.current_task().cancel()
+        await asyncio.sleep(PATIENCE)
+
+    async def program(client):
+        async with client.job(path, lambda _: work(), every_ms=20):
+            await began.wait()
+            began.clear()
+            await began.wait()
+
+    on_loop(server, program)
+    assert "was interrupted" in caplog.text
+    assert "failed" not in caplog.text
+
+
 def test_the_work_can_close_its_own_job(client, path):
     """That does not wait for itself."""
     runs = []
