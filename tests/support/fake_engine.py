@@ -30,6 +30,9 @@ class FakeEngine:
     def is_quiet(self):
         return contents(self.effects) == contents(Effects())
 
+    def is_established(self):
+        return True
+
     def encode(self, message):
         return repr(message).encode()
 

@@ -10,7 +10,8 @@ randomness of its own (draws are handed in), the same events give the same effec
 and then carries out the effects. What an engine promises is *primary-order atomic broadcast* (the
 six properties of ZAB, Junqueira et al. 2011 §II): integrity, total order, agreement, local and
 global primary order, primary integrity. In particular ``leadership.established`` becomes true only
-after everything of earlier epochs was delivered, and nothing may be proposed before.
+after everything of earlier epochs was delivered, and nothing may be proposed before. Any event may
+make it false again, so the driver asks ``is_established`` right before it proposes.
 
 Nothing here names Raft. An *epoch* is a leadership's number (Raft: term).
 
@@ -446,6 +447,9 @@ class Engine(Protocol):
 
     def is_quiet(self) -> bool:
         """Whether ``take`` would be empty. A hint that saves work; False is always right."""
+
+    def is_established(self) -> bool:
+        """Whether leadership is established now, after the events since the last ``take``."""
 
     def encode(self, message: Message) -> bytes:
         """Turn one of this engine's messages into bytes for the wire."""

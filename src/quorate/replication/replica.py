@@ -14,6 +14,8 @@ Invariants:
     * ``applied_index`` rises by one per entry; an entry is applied only after the engine
       delivered it as committed
     * entry times never decrease
+    * the engine accepts every proposal. ``leadership`` does not show a transfer that began in this
+      turn, and if that transfer failed, the proposer would wait for a dropped entry for ever
     * messages that must wait for the disk leave only after ``persisted``
     * committed entries are applied within two turns, and before a leadership change is reported;
       only a follower's backlog takes longer, and it shrinks with every slice
@@ -303,7 +305,8 @@ class Replica(Replicated):
         turn = self._out
         while True:
             self._ship(turn)
-            self._maybe_propose()
+            if self._may_propose() and self.engine.is_established():
+                self._propose()
             self._stepped_again = False
             self._carry_out(self.engine.take(), turn)
             if self._may_propose():
@@ -409,13 +412,12 @@ class Replica(Replicated):
     def _needs_timer(self) -> bool:
         return self._takes_batches and self._proposer.needs_timer
 
-    def _maybe_propose(self) -> None:
-        if self._may_propose():
-            if self._is_floor_due:
-                self._queue_floor()
-            for payload in self._proposer.entries(self.timekeeper.clock.time_ms):
-                self.engine.step(Propose(payload))
-            self._out.departed = self._outbox.number_last
+    def _propose(self) -> None:
+        if self._is_floor_due:
+            self._queue_floor()
+        for payload in self._proposer.entries(self.timekeeper.clock.time_ms):
+            self.engine.step(Propose(payload))
+        self._out.departed = self._outbox.number_last
 
     def _queue_floor(self) -> None:
         clock = self.timekeeper.clock
@@ -427,8 +429,8 @@ class Replica(Replicated):
         keeper, configuration = self.timekeeper, self.engine.configuration()
         messages = keeper.messages(configuration)
         self._out.sends += [(peer, Channel.NOTICE, data) for peer, data in messages]
-        note = keeper.note(self.log_state, configuration) if self._takes_batches else b""
-        if note:
+        may_propose = self._takes_batches and self.engine.is_established()
+        if may_propose and (note := keeper.note(self.log_state, configuration)):
             self.engine.step(Propose(self._proposer.note(keeper.clock.time_ms, note)))
 
     # ---- effects -------------------------------------------------------------------------------

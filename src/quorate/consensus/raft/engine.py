@@ -159,6 +159,10 @@ class RaftEngine(Engine):
             state.following.is_ack_due or state.forwarded.unsent or state.repair is not None
         )
 
+    def is_established(self) -> bool:
+        """Whether leadership is established now, after the events since the last ``take``."""
+        return self.state.is_established
+
     def encode(self, message: Message) -> bytes:
         """Turn one of this engine's messages into bytes for the wire."""
         return codec.encode(message)

@@ -575,6 +575,10 @@ class StudyEngine(ABC):
         """False, which is always right."""
         return False
 
+    def is_established(self) -> bool:
+        """Whether leadership is established now, after the events since the last ``take``."""
+        return self.state.is_established
+
     def snapshot_meta(self, index: int) -> SnapshotMeta:
         """Metadata for a snapshot of the state machine at the applied ``index``."""
         return snapshots.meta_at(self.state, index)

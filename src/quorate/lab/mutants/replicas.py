@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.consensus.entry import Entry
+from quorate.consensus.raft.engine import RaftEngine
 from quorate.lab.mutants.mutant import Group, overriding, replacing
 from quorate.lab.simulation.workloads.cells import Cells
 from quorate.replication.digests import DigestAgreement
@@ -122,7 +123,13 @@ def applies_differently_and_compares_no_digests(*_: Any) -> None:
     """Replicas tell each other a digest of their state, so that a divergence is found early."""
 
 
-@GROUP.mutant(Replica, "_maybe_propose", "sessions of ZooKeeper count on it")
+@GROUP.mutant(RaftEngine, "is_established", "dissertation §3.10", faults=("transfer",))
+def proposes_as_a_transfer_begins(_: RaftEngine) -> bool:
+    """Writes that arrive in the same turn as a request for a transfer wait for its outcome."""
+    return True
+
+
+@GROUP.mutant(Replica, "_propose", "sessions of ZooKeeper count on it")
 def lets_time_fall(original: Any, self: Replica) -> None:
     """The time of entries never falls, whatever the clocks of leaders say."""
     clock = self.timekeeper.clock

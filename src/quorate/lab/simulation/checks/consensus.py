@@ -62,7 +62,6 @@ class _Broadcast:
     def __init__(self, start: int) -> None:
         self.start = start  # what its node had delivered when it began
         self.asked: list[int] = []
-        self.used = 0  # of what was asked: an engine may ignore some, never reorder
         self.sent: list[int] = []
         self.delivered = 0  # of what was sent
 
@@ -355,14 +354,15 @@ class EngineChecker:
 
     @safety(ZAB)
     def integrity(self, node_id: int, entry: Entry, checksum: int) -> str | None:
-        """Every entry was proposed to the primary of its epoch and broadcast by it once."""
+        """A primary broadcasts what was proposed to it: each proposal once, and none left out."""
         broadcast = self._broadcasts.get(entry.epoch)
         if broadcast is None or self.leaders.get(entry.epoch) != node_id:
             return f"node {node_id} has entry {entry.index} of epoch {entry.epoch} from no primary"
-        try:
-            broadcast.used = broadcast.asked.index(checksum, broadcast.used) + 1
-        except ValueError:
+        position = len(broadcast.sent)
+        if checksum not in broadcast.asked[position:]:
             return f"node {node_id} broadcasts entry {entry.index} that it was not asked for"
+        if checksum != broadcast.asked[position]:
+            return f"node {node_id} has dropped the proposal before entry {entry.index}"
         broadcast.sent.append(checksum)
         return None
 

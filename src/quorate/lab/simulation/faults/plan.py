@@ -232,6 +232,11 @@ def _distance(draft: Draft, at_us: int) -> None:
 
 
 def _transfer(draft: Draft, at_us: int) -> None:
+    if draft.rng.chance(0.3):  # the request shares a turn with writes, and its target is cut off
+        pause_us = draft.span(5 * MS, 100 * MS)
+        draft.add(at_us, "strike-leader", "pause", pause_us)
+        at_us += pause_us - MS
+        draft.add(at_us, "strike-leader", "isolate-outbound", 10 * MS)
     for node in draft.nodes:
         draft.add(at_us, "transfer", node)
 
@@ -306,7 +311,7 @@ _KINDS: dict[str, tuple[Callable[[Draft, int], None], str]] = {
     "clogging": (_clogging, "links that hold messages and release them in a burst"),
     "links": (_bad_links, "loss, duplication, delay, reordering, damage; slow nodes"),
     "distance": (_distance, "high network and disk latency on all nodes"),
-    "transfer": (_transfer, "leadership transfers"),
+    "transfer": (_transfer, "leadership transfers, some of which fail"),
     "disk": (_failing_disk, "failed syncs, unreadable files, no space"),
     "slow-disk": (_slow_disk, "slow and stalled disks"),
     "damage": (

@@ -562,15 +562,18 @@ class Host:
                 observer.on_pause(self.node_id, is_paused=True)
 
     def resume(self) -> None:
-        """Continue, and handle all queued events."""
+        """Continue, and handle all queued events before the next turn, as a real node does."""
         if not self.paused:
             return
         self.paused = False
         for observer in self._observers:
             observer.on_pause(self.node_id, is_paused=False)
+        was_driving, self._driving = self._driving, True
         self.runner.resume()
         self._catch_up()
         self._tick_once()
+        self._driving = was_driving
+        self.drive()
 
     def _catch_up(self) -> None:
         """Handle queued events until the host is busy, paused or down."""

@@ -1,0 +1,66 @@
+"""A leader whose transfer fails goes on as before, whatever shared the transfer's first turn."""
+
+import pytest
+
+from quorate.consensus.engine import TransferLeadership
+from quorate.consensus.registry import ENGINES
+from quorate.protocol.zookeeper_client import create
+from quorate.replication.log_state import LEVEL_MAX
+from quorate.service.server import ServerSettings
+from support.ensemble import SimulatedEnsemble
+from support.mutants import catches, must_fail
+from support.virtual_client import Client
+
+MUTANT = "proposes-as-a-transfer-begins"
+SECOND = 1_000_000
+
+
+def started(engine):
+    ensemble = SimulatedEnsemble(1, nodes=3, settings=ServerSettings(engine_name=engine))
+    ensemble.start()
+    ensemble.run_until(ensemble.leader)
+    return ensemble, ensemble.leader()
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_a_write_that_arrives_with_the_request_is_committed(engine):
+    """The target has just died, and the leader still counts it as active."""
+    ensemble, leader = started(engine)
+    host, target = ensemble.hosts[leader], leader % 3 + 1
+    client = Client(ensemble, leader, timeout_ms=30_000)
+    client.ready()
+    ensemble.crash(target)
+    ensemble.world.run(SECOND // 50)
+    host.pause()
+    first = client.send(create(b"/first"))
+    host.control(TransferLeadership(target))
+    ensemble.world.run(SECOND // 50)
+    host.resume()
+    assert not host.replica.leadership.established
+    assert client.wait(first).error == client.wait(client.send(create(b"/second"))).error == 0
+    assert ensemble.leader() == leader
+
+
+def test_the_write_is_lost_without_the_rule():
+    """The engine drops it, and the proposer takes each resend for a duplicate."""
+    must_fail(MUTANT, lambda: test_a_write_that_arrives_with_the_request_is_committed("raft"))
+
+
+@catches(MUTANT)
+def test_a_note_that_is_due_with_the_request_is_committed():
+    """The first note raises the feature level; here each tick shares a turn with a transfer."""
+    ensemble, leader = started("raft")
+    replica, target = ensemble.hosts[leader].replica, leader % 3 + 1
+    tick, state = replica.tick, replica.engine.state
+
+    def tick_in_a_transfer(*times):
+        state.leading.transfer.target = target
+        state.leading.transfer.deadline_ms = times[0] + 1
+        tick(*times)
+        state.leading.transfer.target = 0
+
+    replica.tick = tick_in_a_transfer
+    ensemble.world.run(2 * SECOND)
+    assert replica.log_state.level == 0
+    replica.tick = tick
+    ensemble.run_until(lambda: replica.log_state.level == LEVEL_MAX)
