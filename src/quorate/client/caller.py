@@ -53,7 +53,7 @@ class Interruption:
     def __init__(self, hold: Hold) -> None:
         self._task = asyncio.current_task()
         self._cancelling = self._task.cancelling() if self._task is not None else 0
-        self._has_cancelled = self.was_sure_at_exit = False
+        self._has_cancelled = self._has_failed = self.was_sure_at_exit = False
         self._hold, self._calls = hold, ExecutorCalls()
         # Always from the event loop: Python 3.11 cannot take back a task's cancellation of itself.
         hold.on_lost(self._cancel)
@@ -64,7 +64,7 @@ class Interruption:
 
     def end(self, error: BaseException | None) -> bool:
         """Stop watching the hold; return whether ``error`` is a cancellation by its loss alone."""
-        task, self._task = self._task, None
+        task, self._task, self._has_failed = self._task, None, error is not None
         if task is None or not self._has_cancelled:
             return False
         return task.uncancel() <= self._cancelling and isinstance(error, asyncio.CancelledError)
@@ -73,14 +73,14 @@ class Interruption:
         """After a cancelled exit: release in the background, once the block's threads end."""
         if self._calls.is_open:
             hold = self._hold
-            if (running := self._calls.end()) is None:
+            if (running := self._calls.end(has_failed=True)) is None:
                 hold.engine.abandon(hold.contender)
             else:
                 running.add_done_callback(lambda _: hold.engine.abandon(hold.contender))
 
     async def wait_for_threads(self) -> None:
-        """Delay the release, by at most a lease, while cancelled executor calls still run."""
-        running = self._calls.end()
+        """Delay the release, by at most a lease, while abandoned executor calls still run."""
+        running = self._calls.end(has_failed=self._has_failed)
         hold = self._hold
         if running is None or hold.engine.is_forked:
             return

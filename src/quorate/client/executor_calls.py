@@ -42,6 +42,8 @@ from typing import Any, Final
 
 from quorate.client.log import work_logger
 
+_CANCELLATION_ROUNDS: Final = 16
+"""Iterations of the event loop for a cancellation to reach a call; each nested task takes one."""
 _OPEN: Final[ContextVar[tuple[ExecutorCalls, ...]]] = ContextVar("quorate_calls", default=())
 _WRAPPED: Final[weakref.WeakSet[asyncio.AbstractEventLoop]] = weakref.WeakSet()
 
@@ -52,23 +54,36 @@ class ExecutorCalls:
     def __init__(self) -> None:
         self.is_open = True
         self._calls: dict[Future[Any], Callable[[], bool]] = {}  # the arguments of ``add``
-        loop: Any = asyncio.get_running_loop()
+        self._loop = asyncio.get_running_loop()
+        loop: Any = self._loop
         if loop not in _WRAPPED:
             _WRAPPED.add(loop)
             loop.run_in_executor = partial(_run_in_executor, loop, loop.run_in_executor)
             _wrap_anyio()
         _OPEN.set((*_open_calls(), self))
 
-    def end(self) -> asyncio.Future[Any] | None:
-        """Stop recording; return a future for the end of all abandoned calls, or None if none.
+    def end(self, *, has_failed: bool = False) -> asyncio.Future[None] | None:
+        """Stop recording; return a future for the end of all abandoned calls; None if none runs.
 
-        A call is abandoned if the wait for it was cancelled but the executor still runs it.
+        A call is abandoned if the wait for it was cancelled but the executor still runs it. After a
+        failure every call counts, because a ``gather`` that raises does not cancel its other calls.
         """
         self.is_open = False
-        ends = [end for end, is_abandoned in self._calls.copy().items() if is_abandoned()]
-        if not ends:
+        if not self._calls or self._loop.is_closed():
             return None
-        return asyncio.gather(*map(asyncio.wrap_future, ends), return_exceptions=True)
+        ended = self._loop.create_future()
+
+        def collect(rounds: int) -> None:  # no task: a loop that shuts down would cancel it
+            if rounds:
+                self._loop.call_soon(collect, rounds - 1)
+                return
+            calls = self._calls.copy().items()
+            ends = [end for end, is_abandoned in calls if has_failed or is_abandoned()]
+            waits = asyncio.gather(*map(asyncio.wrap_future, ends), return_exceptions=True)
+            waits.add_done_callback(lambda _: ended.set_result(None))
+
+        collect(_CANCELLATION_ROUNDS)
+        return ended
 
     def add(self, end: Future[Any], is_abandoned: Callable[[], bool]) -> None:
         """Track one call until ``end`` is done: it has returned, or will never start."""

@@ -14,6 +14,7 @@ import threading
 import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from contextvars import Context, copy_context
 from datetime import timedelta, timezone
 from functools import partial
@@ -153,9 +154,18 @@ async def await_work(result: Awaitable[object], hold: RunHold) -> BaseException 
         raise
     except BaseException as error:
         failure = error
-    if (running := calls.end()) is not None:
-        if not (await asyncio.wait([running], timeout=_QUIET_SECONDS))[0]:
-            text = "job %s: the next run waits for a thread that this one has left running"
-            work_logger.warning(text, hold.contender.parent)
-        await running
+    if failure is not None:  # limited, since a background task may use its thread for ever
+        await _outlast(calls.end(has_failed=True), hold.contender.core.session.timeout_ms / 1000)
+    if not await _outlast(running := calls.end(), _QUIET_SECONDS):
+        text = "job %s: the next run waits for a thread that this one has left running"
+        work_logger.warning(text, hold.contender.parent)
+        await _outlast(running, None)
     return failure
+
+
+async def _outlast(running: asyncio.Future[None] | None, seconds: float | None) -> bool:
+    """Whether the threads end in time. A cancellation cannot stop them, so the wait goes on."""
+    while running is not None:
+        with suppress(asyncio.CancelledError):
+            return bool((await asyncio.wait([running], timeout=seconds))[0])
+    return True

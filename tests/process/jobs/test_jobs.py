@@ -102,6 +102,31 @@ def test_a_lost_hold_cancels_a_coroutine_but_waits_for_its_thread(server, client
     assert "its znode was deleted" in record_of(client, path).error.text
 
 
+@pytest.mark.parametrize("how", ["gather", "cancelled twice"])
+def test_a_run_that_raises_waits_for_its_thread(server, path, how):
+    """Also if nobody has cancelled the call, or if the event loop cancels that wait."""
+    gate, tasks = Gate(), []
+
+    async def work(run):
+        tasks.append(asyncio.current_task())
+        other = asyncio.to_thread(divmod, 1, how != "gather")
+        await asyncio.gather(asyncio.to_thread(gate, run), other)
+
+    async def program(client):
+        async with client.job(path, work, every_ms=20):
+            await asyncio.to_thread(gate.next)
+            for _ in range(2):
+                if how != "gather":
+                    tasks[0].cancel()
+                await asyncio.sleep(0.2)
+            runs = len(tasks)
+            gate.may_end.set()
+            await asyncio.to_thread(gate.next)
+        return runs
+
+    assert on_loop(server, program) == 1
+
+
 def test_closing_the_client_first_waits_for_the_run(server, client, path):
     """The thread is told, no other run begins before its end, and the end is recorded."""
     gate, later = Gate(), Gate()

@@ -183,6 +183,35 @@ def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how
     assert becomes_free(other, path)
 
 
+@pytest.mark.parametrize("how", ["gather", "nested tasks"])
+def test_a_thread_that_is_abandoned_indirectly_keeps_the_lock(server, other, path, how):
+    """Its own wait is not cancelled, or not yet, when the block ends."""
+    began, seen = threading.Event(), []
+
+    def step():
+        began.set()
+        seen.append(stays_held(other, path))
+
+    async def nested():
+        async with asyncio.TaskGroup() as group:
+            group.create_task(asyncio.wait_for(asyncio.to_thread(step), PATIENCE))
+
+    async def main():
+        async with patient(quorate.connect, server) as client:
+            with suppress(ZeroDivisionError):
+                async with client.lock(path):
+                    if how == "gather":
+                        await asyncio.gather(
+                            run_in_threadpool(step), asyncio.to_thread(divmod, 1, 0)
+                        )
+                    task = asyncio.create_task(nested())
+                    await asyncio.to_thread(began.wait, PATIENCE)
+                    task.cancel()
+            assert seen == [True]
+
+    run(main())
+
+
 def test_a_thread_of_anyio_that_a_background_task_awaits_keeps_no_lock(server, path, caplog):
     """The program has chosen to let it outlive the block."""
     began, may_end = threading.Event(), threading.Event()
@@ -193,6 +222,7 @@ def test_a_thread_of_anyio_that_a_background_task_awaits_keeps_no_lock(server, p
                 step = lambda: began.set() or may_end.wait(PATIENCE)
                 task = asyncio.create_task(run_in_threadpool(step))
                 await asyncio.to_thread(began.wait, PATIENCE)
+            assert not await client.lock(path).contenders()
             may_end.set()
             assert await task
 

@@ -11,6 +11,8 @@ import pytest
 
 from quorate.client.executor_calls import ExecutorCalls
 
+pytestmark = [pytest.mark.process, pytest.mark.short]
+
 WAYS = {
     "asyncio": asyncio.to_thread,
     "anyio": anyio.to_thread.run_sync,
