@@ -309,7 +309,7 @@ class Replica(Replicated):
                 self._propose()
             self._stepped_again = False
             self._carry_out(self.engine.take(), turn)
-            if self._may_propose():
+            if self._may_propose() and self.engine.is_established():
                 continue
             if self._committed and not self._stepped_again and not self._may_apply_later(turn):
                 self._apply_committed(turn, self._slice(self.leadership.leader))

@@ -113,10 +113,14 @@ class MembershipChecker:
     def _on_delivered(self, node_id: int, entries: list[Entry]) -> None:
         proposed = self._new.get(node_id)
         before = proposed[0].index if proposed else entries[-1].index + (1 << 62)
-        acted_on = next(each for index, each in reversed(self._logs[node_id]) if index < before)
+        since, acted_on = next(each for each in reversed(self._logs[node_id]) if each[0] < before)
         for entry in entries:
             if entry.index > self._delivered:
                 self._delivered = entry.index
+                if proposed and entry.index > since and self._shortfall(node_id, entry, acted_on):
+                    # One event of this turn put the next configuration in force, and a later one
+                    # committed with it.
+                    since, acted_on = before, Configuration.decode(proposed[0].payload)
                 self.deliveries_have_a_quorum(node_id, entry, acted_on)
                 if entry.kind == EntryKind.CONFIGURATION:
                     self._on_committed(entry.index, Configuration.decode(entry.payload))
@@ -202,6 +206,9 @@ class MembershipChecker:
         self, node_id: int, entry: Entry, configuration: Configuration
     ) -> str | None:
         """A delivered entry is durable on a majority of each voter set in force."""
+        return self._shortfall(node_id, entry, configuration)
+
+    def _shortfall(self, node_id: int, entry: Entry, configuration: Configuration) -> str | None:
         for half in (configuration.voters, configuration.outgoing):
             holders = [node for node in half if self._durability.may_count_on(node, entry, node_id)]
             if half and len(holders) <= len(half) // 2:

@@ -34,7 +34,9 @@ class BarrierCall:
         wait_us = self._to.limited(self.step.options.get("wait", 1 << 62))
         try:
             await barrier.wait(timeout_ms=wait_us / MS)
-        except (*CALL_ERRORS, UsageError) as error:  # the parties may disagree on their number
+        except (*CALL_ERRORS, UsageError) as error:
+            if not isinstance(error, CALL_ERRORS) and "is in use with parties=" not in str(error):
+                raise
             self.party.failure = error
         except asyncio.CancelledError as error:  # a note says that the others may pass
             kind = OutcomeUnknown if hasattr(error, "__notes__") else DidNotHappen
