@@ -2,7 +2,8 @@
 
 import pytest
 
-from quorate.consensus.engine import TransferLeadership
+from quorate.consensus.configuration import Configuration
+from quorate.consensus.engine import DiskSpace, TransferLeadership
 from quorate.consensus.registry import ENGINES
 from quorate.protocol.zookeeper_client import create
 from quorate.replication.log_state import LEVEL_MAX
@@ -64,3 +65,19 @@ def test_a_note_that_is_due_with_the_request_is_committed():
     assert replica.log_state.level == 0
     replica.tick = tick
     ensemble.run_until(lambda: replica.log_state.level == LEVEL_MAX)
+
+
+def test_sessions_expire_although_the_preferred_member_declines_every_transfer():
+    """Its disk is full. With space again, it leads."""
+    ensemble = SimulatedEnsemble(1)
+    ensemble._configuration = Configuration(voters=(1, 2, 3), priorities=((1, 10),))
+    ensemble.start()
+    ensemble.run_until(lambda: ensemble.leader() == 1)
+    ensemble.hosts[1].control(DiskSpace(True))
+    ensemble.run_until(lambda: ensemble.leader() > 1)
+    tree = ensemble.hosts[ensemble.leader()].core.service.tree
+    Client(ensemble, ensemble.leader(), 8_000).ready().connection.close()
+    assert tree.sessions
+    ensemble.run_until(lambda: not tree.sessions, 24 * SECOND)
+    ensemble.hosts[1].control(DiskSpace(False))
+    ensemble.run_until(lambda: ensemble.leader() == 1, 24 * SECOND)

@@ -28,6 +28,11 @@ from quorate.consensus.raft.state import RaftState
 RETRY_TIMEOUTS = 10
 """Election timeouts between a failed transfer and the next automatic one."""
 
+DOUBLINGS_MAX = 7
+"""Of that time, for transfers by priority. Each attempt pauses writes and restarts the sessions'
+timeouts, so at a fixed rate a preferred member with a full disk would keep dead sessions alive.
+"""
+
 
 def on_transfer(state: RaftState, to: int) -> None:
     """Start a transfer; proposals are refused until it completes or is aborted."""
@@ -182,9 +187,11 @@ def _prefer(state: RaftState, leading: LeaderState) -> None:
     if node != known:
         leading.transfer.preferred = (node, state.now_ms)
         return
-    able_ms = state.now_ms - since_ms
-    is_time = able_ms >= state.settings.election_timeout_ms
-    if node and is_time and state.now_ms >= leading.transfer.not_before_ms:
+    count, due_ms = leading.transfer.attempts.get(node, (0, 0))
+    timeout_ms = state.settings.election_timeout_ms
+    if node and state.now_ms >= max(since_ms + timeout_ms, leading.transfer.not_before_ms, due_ms):
+        pause_ms = RETRY_TIMEOUTS * timeout_ms << min(count, DOUBLINGS_MAX)
+        leading.transfer.attempts[node] = (count + 1, state.now_ms + pause_ms)
         on_transfer(state, node)
 
 
