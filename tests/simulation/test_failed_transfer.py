@@ -6,6 +6,7 @@ from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import DiskSpace, TransferLeadership
 from quorate.consensus.registry import ENGINES
 from quorate.protocol.zookeeper_client import create
+from quorate.replication.controls import LinkClosed, LinkOpened
 from quorate.replication.log_state import LEVEL_MAX
 from quorate.service.server import ServerSettings
 from support.ensemble import SimulatedEnsemble
@@ -25,12 +26,12 @@ def started(engine):
 
 @pytest.mark.parametrize("engine", ENGINES)
 def test_a_write_that_arrives_with_the_request_is_committed(engine):
-    """The target has just died, and the leader still counts it as active."""
+    """The target has just stopped, and the leader still counts it as active."""
     ensemble, leader = started(engine)
     host, target = ensemble.hosts[leader], leader % 3 + 1
     client = Client(ensemble, leader, timeout_ms=30_000)
     client.ready()
-    ensemble.crash(target)
+    ensemble.hosts[target].pause()
     ensemble.world.run(SECOND // 50)
     host.pause()
     first = client.send(create(b"/first"))
@@ -40,6 +41,19 @@ def test_a_write_that_arrives_with_the_request_is_committed(engine):
     assert not host.replica.leadership.established
     assert client.wait(first).error == client.wait(client.send(create(b"/second"))).error == 0
     assert ensemble.leader() == leader
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_no_transfer_begins_while_the_targets_connection_is_closed(engine):
+    """Its clients need the leader at once, to keep their locks."""
+    ensemble, leader = started(engine)
+    host, target = ensemble.hosts[leader], leader % 3 + 1
+    host.control(LinkClosed(target))
+    host.control(TransferLeadership(target))
+    assert host.replica.leadership.established
+    host.control(LinkOpened(target))
+    host.control(TransferLeadership(target))
+    ensemble.run_until(lambda: ensemble.leader() == target, SECOND)
 
 
 def test_the_write_is_lost_without_the_rule():

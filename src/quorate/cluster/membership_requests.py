@@ -172,8 +172,8 @@ class MembershipRequests:
         local.control(TransferLeadership(to))
         seconds = max(_TRANSFER_SECONDS_MIN, local.election_timeout_ms * 4 / 1000)
         if not (yield from poll(lambda: local.engine().leader not in (NO_LEADER, own), seconds)):
-            reason = "transfer failed: no other voter is up to date and reachable"
-            return response(409, reason, retry=True)
+            who = f"node {to} is not" if to else "no other voter is"
+            return response(409, f"transfer failed: {who} up to date and reachable", retry=True)
         leader = local.engine().leader
         return response(200, f"node {leader} leads now", leader=leader)
 

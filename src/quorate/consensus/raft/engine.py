@@ -303,8 +303,7 @@ def _on_peer_opened(state: RaftState, event: PeerOpened) -> None:
 def _on_peer_closed(state: RaftState, event: PeerClosed) -> None:
     leading = state.leading
     if leading is not None:
-        if event.peer == leading.transfer.target:
-            transfer.abort_transfer(state, leading)
+        transfer.on_peer_closed(state, leading, event.peer)
     elif event.peer == state.leader:
         election.on_leader_closed(state)
 

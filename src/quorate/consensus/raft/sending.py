@@ -306,6 +306,7 @@ def on_lease_promise(state: RaftState, sender: int, message: LeasePromise) -> No
 
 def on_peer_opened(state: RaftState, leading: LeaderState, member: int) -> None:
     """Probe a reconnected member now: messages on the old connection may be lost."""
+    leading.transfer.unlinked.discard(member)
     peer = leading.progress.get(member)
     if peer is not None:
         peer.reconnected(state.log.last_index)

@@ -189,8 +189,8 @@ class StudyEngine(ABC):
                 leading.is_announce_due = True
             case events.PeerOpened():
                 self._on_peer_opened(event.peer)
-            case events.PeerClosed() if leading and event.peer == leading.transfer.target:
-                transfer.abort_transfer(state, leading)
+            case events.PeerClosed() if leading:
+                transfer.on_peer_closed(state, leading, event.peer)
             case events.PeerClosed() if not leading and event.peer == state.leader:
                 state.timer.is_leader_gone = True
                 timers.begin_fast_retries(state, "connection of the leader closed")
