@@ -14,7 +14,6 @@ import threading
 import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
 from contextvars import Context, copy_context
 from datetime import timedelta, timezone
 from functools import partial
@@ -134,7 +133,7 @@ class Worker(ABC):
         text = ""
         try:
             run.hold.end()
-            is_cancelled = bool(run.hold.lost) and isinstance(error, asyncio.CancelledError)
+            is_cancelled = run.hold.contender.lost and isinstance(error, asyncio.CancelledError)
             if error is not None and not is_cancelled:
                 where = (self.job.parent, run.due.isoformat())
                 text = "".join(traceback.format_exception_only(error))
@@ -154,18 +153,20 @@ async def await_work(result: Awaitable[object], hold: RunHold) -> BaseException 
         raise
     except BaseException as error:
         failure = error
-    if failure is not None:  # limited, since a background task may use its thread for ever
-        await _outlast(calls.end(has_failed=True), hold.contender.core.session.timeout_ms / 1000)
-    if not await _outlast(running := calls.end(), _QUIET_SECONDS):
+    if failure is not None and (running := calls.end(has_failed=True)):
+        hold.end()  # tells the threads to stop; one of a background task may never do so
+        await _outlast(running, hold, hold.contender.core.session.timeout_ms / 1000)
+    if (running := calls.end()) and not await _outlast(running, hold, _QUIET_SECONDS):
         text = "job %s: the next run waits for a thread that this one has left running"
         work_logger.warning(text, hold.contender.parent)
-        await _outlast(running, None)
+        await _outlast(running, hold, None)
     return failure
 
 
-async def _outlast(running: asyncio.Future[None] | None, seconds: float | None) -> bool:
-    """Whether the threads end in time. A cancellation cannot stop them, so the wait goes on."""
-    while running is not None:
-        with suppress(asyncio.CancelledError):
+async def _outlast(running: asyncio.Future[None], hold: RunHold, seconds: float | None) -> bool:
+    """Whether the threads end in time. A cancellation tells them to stop, and the wait goes on."""
+    while True:
+        try:
             return bool((await asyncio.wait([running], timeout=seconds))[0])
-    return True
+        except asyncio.CancelledError:
+            hold.end()

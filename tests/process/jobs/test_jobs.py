@@ -127,6 +127,34 @@ def test_a_run_that_raises_waits_for_its_thread(server, path, how):
     assert on_loop(server, program) == 1
 
 
+@pytest.mark.parametrize("how", ["raises", "is cancelled", "is cancelled afterwards"])
+def test_the_thread_that_a_run_waits_for_is_told_to_stop(server, path, how, caplog):
+    """Otherwise each would wait for the other, and the program could not exit."""
+    began, told = threading.Event(), queue.Queue()
+
+    def step(run):
+        began.set()
+        told.put(run.hold.wait_over(timeout_ms=5_000))
+
+    async def work(run):
+        loop = asyncio.get_running_loop()
+        call = loop.run_in_executor(None, step, run)
+        await asyncio.to_thread(began.wait, PATIENCE)
+        if how == "raises":
+            raise ValueError
+        loop.call_soon(asyncio.current_task().cancel)
+        if how == "is cancelled":
+            await call
+        call.cancel()
+
+    async def program(client):
+        async with client.job(path, work, every_ms=200):
+            return await asyncio.to_thread(told.get, timeout=PATIENCE)
+
+    assert on_loop(server, program)
+    assert ("failed" in caplog.text) == (how == "raises")
+
+
 def test_closing_the_client_first_waits_for_the_run(server, client, path):
     """The thread is told, no other run begins before its end, and the end is recorded."""
     gate, later = Gate(), Gate()
