@@ -56,6 +56,24 @@ def test_no_transfer_begins_while_the_targets_connection_is_closed(engine):
     ensemble.run_until(lambda: ensemble.leader() == target, SECOND)
 
 
+@pytest.mark.parametrize("engine", ENGINES)
+def test_a_new_leader_begins_no_transfer_to_its_dead_predecessor(engine):
+    """It saw the connection close as a follower. An answer counts as a new connection."""
+    ensemble, old = started(engine)
+    ensemble.hosts[old].pause()
+    others = [host for node, host in ensemble.hosts.items() if node != old]
+    for host in others:
+        host.control(LinkClosed(old))
+    ensemble.run_until(lambda: any(host.replica.leadership.established for host in others))
+    (host,) = [host for host in others if host.replica.leadership.established]
+    host.control(TransferLeadership(old))
+    assert host.replica.leadership.established
+    ensemble.hosts[old].resume()
+    ensemble.world.run(SECOND)
+    host.control(TransferLeadership(old))
+    ensemble.run_until(lambda: ensemble.leader() == old, SECOND)
+
+
 def test_the_write_is_lost_without_the_rule():
     """The engine drops it, and the proposer takes each resend for a duplicate."""
     must_fail(MUTANT, lambda: test_a_write_that_arrives_with_the_request_is_committed("raft"))

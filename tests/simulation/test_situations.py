@@ -24,7 +24,8 @@ _COMPACTING = f"{_CELLS}set snapshot_bytes_min 1; set log_keep_entries 0; "
 SCRIPTS = {
     "late-election": (
         f"{_CELLS}at 2s slow-disk 1 50; at 2s slow-disk 2 50; at 2s slow-disk 3 50; "
-        "at 2s strike-when promised 2,3 pause 0s 2s; at 2s transfer 1"
+        "at 2s strike-when promised 2,3 pause 0s 2s; at 2s transfer 1; "
+        "at 2.25s isolate 2; at 4.5s heal"
     ),
     "paged-log-compacted": (
         f"{_COMPACTING}set snapshot_bytes_min 500; set log_memory_bytes 1; at 2s slow-disk 1 20; "

@@ -291,6 +291,7 @@ def _on_clock(state: RaftState, event: Clock) -> None:
 
 
 def _on_peer_opened(state: RaftState, event: PeerOpened) -> None:
+    state.unlinked.discard(event.peer)
     leading = state.leading
     if leading is not None:
         sending.on_peer_opened(state, leading, event.peer)
@@ -301,10 +302,8 @@ def _on_peer_opened(state: RaftState, event: PeerOpened) -> None:
 
 
 def _on_peer_closed(state: RaftState, event: PeerClosed) -> None:
-    leading = state.leading
-    if leading is not None:
-        transfer.on_peer_closed(state, leading, event.peer)
-    elif event.peer == state.leader:
+    transfer.on_peer_closed(state, event.peer)
+    if state.leading is None and event.peer == state.leader:
         election.on_leader_closed(state)
 
 

@@ -79,7 +79,6 @@ class TransferState:
         durable_mark: our durable index when it last moved, and when that was.
         preferred: the higher-priority member, and since when it has been eligible.
         attempts: by preferred member, how many transfers to it began, and when the next may.
-        unlinked: members whose connection has closed; they still count as active for a while.
         declined: voters that did not take over from this leader while its disk was full.
         not_before_ms: earliest time of the next automatic transfer after a failed one.
     """
@@ -92,7 +91,6 @@ class TransferState:
     durable_mark: tuple[int, int] = (0, 0)
     preferred: tuple[int, int] = (0, 0)
     attempts: dict[int, tuple[int, int]] = field(default_factory=dict)
-    unlinked: set[int] = field(default_factory=set)
     declined: set[int] = field(default_factory=set)
     not_before_ms: int = 0
 

@@ -282,6 +282,8 @@ def on_heartbeat_reply(state: RaftState, sender: int, message: HeartbeatReply) -
     leading = state.leading
     if mark_active(state, sender) is None or leading is None:
         return
+    if state.unlinked:  # a driver may report a closed connection late
+        state.unlinked.discard(sender)
     if leading.rounds[sender] < message.round <= state.round:
         leading.rounds[sender] = message.round
         reads.release_confirmed(state, leading)
@@ -306,7 +308,6 @@ def on_lease_promise(state: RaftState, sender: int, message: LeasePromise) -> No
 
 def on_peer_opened(state: RaftState, leading: LeaderState, member: int) -> None:
     """Probe a reconnected member now: messages on the old connection may be lost."""
-    leading.transfer.unlinked.discard(member)
     peer = leading.progress.get(member)
     if peer is not None:
         peer.reconnected(state.log.last_index)

@@ -58,7 +58,7 @@ def _begin(state: RaftState, leading: LeaderState, target: int) -> None:
 
 def _may_take_over(state: RaftState, node: int) -> bool:
     """Whether this member is connected, and can lead now and after any change in progress."""
-    if state.leading is not None and node in state.leading.transfer.unlinked:
+    if node in state.unlinked:
         return False
     configuration = state.configuration
     return node in configuration.voters and configuration.may_lead(node)
@@ -91,11 +91,11 @@ def transfer_if_ready(state: RaftState, leading: LeaderState) -> None:
         _resign_after_this_turn(leading)
 
 
-def on_peer_closed(state: RaftState, leading: LeaderState, member: int) -> None:
+def on_peer_closed(state: RaftState, member: int) -> None:
     """Make no transfer to this member until it is back: that would pause writes for a timeout."""
-    leading.transfer.unlinked.add(member)
-    if member == leading.transfer.target:
-        abort_transfer(state, leading)
+    state.unlinked.add(member)
+    if state.leading is not None and member == state.leading.transfer.target:
+        abort_transfer(state, state.leading)
 
 
 def abort_transfer(state: RaftState, leading: LeaderState) -> None:

@@ -189,11 +189,11 @@ class StudyEngine(ABC):
                 leading.is_announce_due = True
             case events.PeerOpened():
                 self._on_peer_opened(event.peer)
-            case events.PeerClosed() if leading:
-                transfer.on_peer_closed(state, leading, event.peer)
-            case events.PeerClosed() if not leading and event.peer == state.leader:
-                state.timer.is_leader_gone = True
-                timers.begin_fast_retries(state, "connection of the leader closed")
+            case events.PeerClosed():
+                transfer.on_peer_closed(state, event.peer)
+                if not leading and event.peer == state.leader:
+                    state.timer.is_leader_gone = True
+                    timers.begin_fast_retries(state, "connection of the leader closed")
             case events.TransferLeadership():
                 transfer.on_transfer(state, event.to)
             case events.ChangeMembership():
@@ -247,6 +247,7 @@ class StudyEngine(ABC):
 
     def _on_peer_opened(self, peer: int) -> None:
         state, leading = self.state, self.state.leading
+        state.unlinked.discard(peer)
         if leading is not None:
             sending.on_peer_opened(state, leading, peer)
         elif peer == state.leader:
