@@ -14,7 +14,8 @@ from contextlib import contextmanager
 @contextmanager
 def leaving_no_cycles() -> Iterator[None]:
     """Fail if something of quorate that died in the block is part of a cycle."""
-    gc.collect()
+    while gc.collect():  # a finalizer may release more garbage of earlier tests
+        pass
     gc.disable()
     try:
         yield

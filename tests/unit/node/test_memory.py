@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import platform
+import weakref
 from collections.abc import Iterator
 
 import pytest
@@ -109,6 +110,17 @@ def test_a_connection_that_ends_leaves_no_cycle(library: str) -> None:
 
     with asyncio.Runner(loop_factory=loops.new_event_loop) as runner:
         runner.run(story())
+
+
+@pytest.mark.long
+def test_a_cycle_that_an_earlier_finalizer_releases_does_not_count() -> None:
+    """The cache of another test keeps its client in this way."""
+    owner, kept = (ClientListener(FakeServer(), lambda: None, BOUNDS) for _ in range(2))
+    owner.wake, kept.wake = owner.connect, kept.connect
+    finalizer = weakref.finalize(owner.wake, id, kept)
+    del owner, kept
+    with leaving_no_cycles():
+        assert not finalizer.alive
 
 
 @pytest.mark.long
