@@ -10,6 +10,7 @@ from quorate.replication.controls import LinkClosed, LinkOpened
 from quorate.replication.log_state import LEVEL_MAX
 from quorate.service.server import ServerSettings
 from support.ensemble import SimulatedEnsemble
+from support.ensemble_stories import started
 from support.mutants import catches, must_fail
 from support.virtual_client import Client
 
@@ -17,17 +18,15 @@ MUTANT = "proposes-as-a-transfer-begins"
 SECOND = 1_000_000
 
 
-def started(engine):
-    ensemble = SimulatedEnsemble(1, nodes=3, settings=ServerSettings(engine_name=engine))
-    ensemble.start()
-    ensemble.run_until(ensemble.leader)
+def with_leader(engine):
+    ensemble = started(1, settings=ServerSettings(engine_name=engine))
     return ensemble, ensemble.leader()
 
 
 @pytest.mark.parametrize("engine", ENGINES)
 def test_a_write_that_arrives_with_the_request_is_committed(engine):
     """The target has just stopped, and the leader still counts it as active."""
-    ensemble, leader = started(engine)
+    ensemble, leader = with_leader(engine)
     host, target = ensemble.hosts[leader], leader % 3 + 1
     client = Client(ensemble, leader, timeout_ms=30_000)
     client.ready()
@@ -46,7 +45,7 @@ def test_a_write_that_arrives_with_the_request_is_committed(engine):
 @pytest.mark.parametrize("engine", ENGINES)
 def test_no_transfer_begins_while_the_targets_connection_is_closed(engine):
     """Its clients need the leader at once, to keep their locks."""
-    ensemble, leader = started(engine)
+    ensemble, leader = with_leader(engine)
     host, target = ensemble.hosts[leader], leader % 3 + 1
     host.control(LinkClosed(target))
     host.control(TransferLeadership(target))
@@ -59,7 +58,7 @@ def test_no_transfer_begins_while_the_targets_connection_is_closed(engine):
 @pytest.mark.parametrize("engine", ENGINES)
 def test_a_new_leader_begins_no_transfer_to_its_dead_predecessor(engine):
     """It saw the connection close as a follower. An answer counts as a new connection."""
-    ensemble, old = started(engine)
+    ensemble, old = with_leader(engine)
     ensemble.hosts[old].pause()
     others = [host for node, host in ensemble.hosts.items() if node != old]
     for host in others:
@@ -82,7 +81,7 @@ def test_the_write_is_lost_without_the_rule():
 @catches(MUTANT)
 def test_a_note_that_is_due_with_the_request_is_committed():
     """The first note raises the feature level; here each tick shares a turn with a transfer."""
-    ensemble, leader = started("raft")
+    ensemble, leader = with_leader("raft")
     replica, target = ensemble.hosts[leader].replica, leader % 3 + 1
     tick, state = replica.tick, replica.engine.state
 
