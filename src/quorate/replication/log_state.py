@@ -29,7 +29,7 @@ from quorate.consensus.entry import Entry, EntryKind
 from quorate.errors import InvariantBroken, ReleaseTooOld, RemoteProtocolError
 from quorate.replication.batch import note_in
 
-LEVEL_MAX: Final = 2
+LEVEL_MAX: Final = 3
 """The highest level that this release can apply; docs/compatibility.md lists the levels."""
 
 LEVEL_WITH_DATES: Final = 1
