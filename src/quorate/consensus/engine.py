@@ -156,15 +156,6 @@ class PeerClosed(NamedTuple):
     peer: int
 
 
-class Announce(NamedTuple):
-    """Tell the members now what is committed.
-
-    With ``EngineSettings.announce_at_once`` off a leader leaves that to its next message or tick,
-    because a message that carries nothing else costs as much as one that carries a batch.
-    The driver sends this event when a client is waiting for the commit.
-    """
-
-
 class TransferLeadership(NamedTuple):
     """Transfer leadership to ``to`` (0: the most up-to-date voter). Ignored when not leading.
 
@@ -243,7 +234,6 @@ Event: TypeAlias = (
     | ReadBarrier
     | PeerOpened
     | PeerClosed
-    | Announce
     | TransferLeadership
     | ChangeMembership
     | DiskSpace

@@ -52,8 +52,6 @@ class EngineSettings:
             (docs/reads.md).
         catch_up_patience_ms: a membership change is aborted if a new member makes no progress for
             this long.
-        announce_at_once: a leader with nothing else to send tells the members of each commit at
-            once. Off: on ``Announce``, with its next message, or with the next tick.
     """
 
     election_timeout_ms: int = 500
@@ -69,7 +67,6 @@ class EngineSettings:
     log_keep_entries: int = 1000
     log_keep_bytes: int = 16 << 20
     catch_up_patience_ms: int = 30_000
-    announce_at_once: bool = True
     lease_reads: bool = False
     clock_drift_percent: int = 110
 

@@ -191,7 +191,6 @@ def _server_settings(settings: NodeSettings, code: KeptCode | None) -> ServerSet
         engine=EngineSettings(
             election_timeout_ms=settings.election_timeout_ms,
             heartbeat_ms=settings.heartbeat_ms,
-            announce_at_once=False,
             log_memory_bytes=settings.log_memory_bytes,
             snapshot_send_bytes_per_second=settings.snapshot_bytes_per_second,
             lease_reads=settings.reads == "lease",

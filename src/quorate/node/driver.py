@@ -7,9 +7,8 @@ A turn handles everything that arrived since the previous one:
     call_soon                ->  take()  ->  carry out      (once)
     peer bytes, "durable"    ->  server  ->  wake_if_due()  (a turn at once, if one is due)
 
-Effects run in the fastest order that ``consensus/engine.py`` allows. With something to persist:
-peers first, so that their disks work in parallel with ours; then our disk; then clients, or clients
-before the disk if the loop may block on it. With nothing to persist: clients, then peers.
+Peers come first: their disks then work in parallel with ours, and they hear of a commit before any
+client does. Our disk is next, then clients; clients go before the disk if the loop may block on it.
 
 Invariants:
     * at most one turn is scheduled
@@ -112,9 +111,6 @@ class Driver:
         self._scheduled = False
         self._is_turning = False
         self._stopped = False
-        self._announce_due = False
-        self._announce_armed = False
-        self._announce_since_seconds = 0.0
         self._ticker: asyncio.TimerHandle | None = None
         self._clients: ClientListener
         self._peers: Peers
@@ -241,26 +237,20 @@ class Driver:
         if turn.configuration is not None:  # says where ``sends`` go
             self._membership.configured(turn.configuration)
         is_durable = False
+        if turn.sends:
+            self._peers.send(turn.sends)
         if not turn.persists:
             self._answer(turn)
-            if turn.sends:
-                self._peers.send(turn.sends)
+        elif turn.may_wait_for_disk:
+            self._answer(turn)
+            is_durable = self._persist_now(turn)
+        elif not turn.writes:
+            is_durable = self._persist_now(turn)
         else:
-            self._announce_due = False
-            if turn.sends:
-                self._peers.send(turn.sends)
-            if turn.may_wait_for_disk:
-                self._answer(turn)
-                is_durable = self._persist_now(turn)
-            elif not turn.writes:
-                is_durable = self._persist_now(turn)
-            else:
-                self._submit(turn)
-                self._answer(turn)
+            self._submit(turn)
+            self._answer(turn)
         self._carry_out_rare_effects(turn)
         self._clients.end_turn()
-        if turn.announce_soon:
-            self._announce_soon()
         if turn.propose_soon:
             # Clients of other nodes come back within about the time that a round takes.
             round_seconds = self._measures.stages.round_seconds
@@ -291,26 +281,6 @@ class Driver:
             return not self._server.is_quiet()
         self._submit(turn)
         return False
-
-    def _announce_soon(self) -> None:
-        if not self._announce_due:
-            self._announce_due = True
-            self._announce_since_seconds = self._turn_started_seconds
-        if not self._announce_armed:
-            self._announce_armed = True
-            self._loop.call_later(MOMENT_SECONDS, self._announce)
-
-    def _announce(self) -> None:
-        self._announce_armed = False
-        if not self._announce_due or self._stopped:
-            return
-        if monotonic() - self._announce_since_seconds < MOMENT_SECONDS / 2:
-            # The timer was set for an earlier commit. The next entry will most likely carry this.
-            self._announce_soon()
-        else:
-            self._announce_due = False
-            self._server.announce()
-            self.wake()
 
     def _end_commit_delay(self, wait: int) -> None:
         if not self._stopped:

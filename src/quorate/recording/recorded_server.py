@@ -103,10 +103,6 @@ class RecordedServer(CoordinationServer):
         self._call("ask_read_barrier")
         return super().ask_read_barrier()
 
-    def announce(self) -> None:
-        self._tape.add(tape.ANNOUNCE)
-        super().announce()
-
     def end_commit_delay(self, wait: int) -> None:
         self._tape.add(tape.END_DELAY, wait)
         super().end_commit_delay(wait)

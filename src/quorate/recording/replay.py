@@ -29,7 +29,6 @@ _METHODS = {
     tape.CLOCK: ("observe_clock", 1),
     tape.PEER: ("peer_received", 3),
     tape.PERSISTED: ("persisted", 1),
-    tape.ANNOUNCE: ("announce", 0),
     tape.END_DELAY: ("end_commit_delay", 1),
     tape.TAKE: ("take", 0),
     tape.PULL: ("pull_snapshot", 0),

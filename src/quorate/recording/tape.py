@@ -26,7 +26,6 @@ CLOCK: Final = 2  # monotonic time
 CLIENT: Final = 3  # connection; bytes
 PEER: Final = 4  # peer, channel; message
 PERSISTED: Final = 5  # sequence
-ANNOUNCE: Final = 6
 END_DELAY: Final = 7  # number of the wait
 CALL: Final = 8  # any other method: an image of its name and arguments
 INSTALL: Final = 9  # an image of the snapshot's metadata; its chunks follow as answers

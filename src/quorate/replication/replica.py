@@ -30,7 +30,6 @@ from typing import Final
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     NO_LEADER,
-    Announce,
     Clock,
     DiskSpace,
     Effects,
@@ -139,7 +138,6 @@ class Replica(Replicated):
         self._backlog = 0  # how many of them the last slice left
         self._deferrals = 0  # how many turns they have waited
         self._counters = ReplicaCounters()
-        self._is_awaited = False  # another node's clients wait for what was just committed
         self._stepped_again = False  # the engine got events while its effects were carried out
         self._fatal: str | None = None
         self._is_disk_full = self._is_witness = False  # a witness keeps no state
@@ -262,10 +260,6 @@ class Replica(Replicated):
         while waiting and waiting[0][0] <= sequence:
             _, peer, data = waiting.popleft()
             self._out.sends.append((peer, Channel.ENGINE, data))
-
-    def announce(self) -> None:
-        """Broadcast the commit index; called shortly after ``Turn.announce_soon``."""
-        self.engine.step(Announce())
 
     def end_commit_delay(self, wait: int) -> None:
         """End the group commit delay whose number ``Turn.propose_soon`` gave."""
@@ -558,7 +552,6 @@ class Replica(Replicated):
         else:
             entries, self._committed = self._committed, []
         self._backlog = len(self._committed)
-        self._is_awaited = False
         for entry in entries:
             if entry.index != self.applied_index + 1:
                 raise InvariantBroken(
@@ -576,8 +569,6 @@ class Replica(Replicated):
                 self._report_digest(entry.index)
         if self._is_witness:
             self._check_role()
-        if self.leadership.leader == self.node_id:
-            self._announce_commit(turn)
         self._release_barriers(turn)
         if self._outbox.has_unsent:  # the resend window has opened
             turn.again = True
@@ -607,7 +598,6 @@ class Replica(Replicated):
             context.incarnation = incarnation
             context.number = number
             local = node == self.node_id and incarnation == self.incarnation
-            self._is_awaited |= not local
             context.local = local
             result = self.state_machine.apply(payload, context) if payload else None
             if local:
@@ -632,14 +622,6 @@ class Replica(Replicated):
                 f"node {self.node_id} was a witness and holds no data, but is now a member that "
                 "keeps data; remove it from the cluster and add it with an empty directory"
             )
-
-    def _announce_commit(self, turn: Turn) -> None:
-        """Announce a commit: now if clients of other nodes wait for it, else soon."""
-        if self._is_awaited:
-            self.engine.step(Announce())
-            self._stepped_again = True
-        else:
-            turn.announce_soon = True
 
     def _report_digest(self, index: int) -> None:
         report = self._digests.report(index, self.digest())

@@ -56,8 +56,6 @@ class Turn:
         may_wait_for_disk: nothing else happens to these entries before they are durable here, so
             the driver may as well wait. False on a leader with peers: their disks write in
             parallel, and its heartbeats must not wait.
-        announce_soon: call ``announce`` in about a millisecond, unless a turn with ``persists``
-            comes first (its messages carry the commit index). Speeds up remote reads and watches.
         propose_soon: if not 0, call ``end_commit_delay`` with it in about a millisecond: an entry
             waits for clients that are likely to ask again at once. Ticks end the wait, too.
         results: (batch number, result) of local batches applied this turn.
@@ -84,7 +82,6 @@ class Turn:
     sends: list[tuple[int, int, bytes]]
     persists: list[Persist]
     may_wait_for_disk: bool = False
-    announce_soon: bool = False
     propose_soon: int = 0
     results: list[tuple[int, Any]]
     released: list[Hashable]

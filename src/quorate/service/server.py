@@ -414,10 +414,6 @@ class CoordinationServer:
         """Load the snapshot that ``Turn.install`` named."""
         self.replica.install(meta, chunks)
 
-    def announce(self) -> None:
-        """Send the commit index to the peers, as ``Turn.announce_soon`` requested."""
-        self.replica.announce()
-
     def end_commit_delay(self, wait: int) -> None:
         """End the group commit delay that ``Turn.propose_soon`` requested."""
         self.replica.end_commit_delay(wait)

@@ -35,7 +35,6 @@ class FakeTurn:
     abandon_snapshot: bool = False
     install: SnapshotMeta | None = None
     may_wait_for_disk: bool = False
-    announce_soon: bool = False
     propose_soon: int = 0
     commit_wait_ms: int = 0
     submitted: int = 0

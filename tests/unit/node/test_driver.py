@@ -261,32 +261,15 @@ def test_step_that_the_disk_declines_goes_to_the_thread() -> None:
     run(story)
 
 
-def test_news_of_a_commit_travels_alone_only_when_nothing_else_does(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """Asked for soon, the announcement comes by itself once, and not when entries carry it."""
-    now = [100.0]
-    monkeypatch.setattr("quorate.node.driver.monotonic", lambda: now[0])
+def test_peers_hear_of_a_commit_before_clients() -> None:
+    """A client that is answered may at once ask another node."""
 
     async def story() -> None:
-        server, timers = FakeServer(), []
-        driver, _ = build(server, [])
-        driver._loop = SimpleNamespace(  # type: ignore[assignment]
-            call_later=lambda _, callback: timers.append(callback), call_soon=lambda _: None
-        )
-
-        def announcements_after(*turns: FakeTurn) -> int:
-            for turn in turns:
-                server.turns.append(turn)
-                driver._turn()
-            while timers:
-                now[0] += 1
-                timers.pop()()
-            return len(server.named("announce"))
-
-        soon = FakeTurn(announce_soon=True)
-        assert announcements_after(soon, FakeTurn(persists=[Persist(1)])) == 0
-        assert announcements_after(soon, soon) == 1
+        server = FakeServer()
+        server.turns.append(FakeTurn(sends=[(2, 1, b"commit")], writes=[(5, b"done")]))
+        driver, recorder = build(server, [])
+        driver.wake_now()
+        assert [each[:2] for each in recorder.done[:2]] == [("peers", "send"), ("clients", "write")]
 
     run(story)
 
@@ -360,27 +343,6 @@ def test_a_turn_at_once_never_starts_inside_another() -> None:
         driver.wake_now()
         assert server.takes == 1
         await eventually(lambda: server.takes == 2)
-
-    run(story)
-
-
-def test_the_timer_of_an_earlier_commit_announces_no_fresh_one(monkeypatch) -> None:
-    """The next entry gets time to carry the commit index; without one it is announced."""
-    now = [0.0]
-    monkeypatch.setattr("quorate.node.driver.monotonic", lambda: now[0])
-
-    async def story() -> None:
-        server = FakeServer()
-        driver, _ = build(server, [])
-        commit, entry = FakeTurn(announce_soon=True), FakeTurn(persists=[Persist(1)])
-        for turn in (commit, entry, commit):
-            now[0] += 0.0004
-            server.turns.append(turn)
-            driver.wake_now()
-        driver._announce()
-        assert server.named("announce") == []
-        now[0] += 0.001
-        await eventually(lambda: server.named("announce"))
 
     run(story)
 

@@ -56,7 +56,6 @@ class Replicas:
             heartbeat_ms=40,
             log_memory_bytes=self.rng.choice((0, 60)),
             log_keep_entries=self.rng.randrange(4),
-            announce_at_once=self.rng.random() < 0.5,
         )
         self.state_machines = {node: Ledger() for node in NODES}
         self.replicas = {

@@ -36,7 +36,6 @@ def floor_of(wall_ms: int, date_ms: int) -> int | None:
 def connect(trio: Trio, clients: int) -> None:
     """Open sessions, and let all nodes apply that."""
     trio.connect(clients)
-    trio.servers[trio.leader()].announce()
     trio.settle()
 
 

@@ -29,7 +29,6 @@ class Servers(Trio):
             self.now_ms += 20
             for server in self.servers.values():
                 server.tick(self.now_ms, WALL_MS + self.now_ms)
-                server.announce()
             self.settle()
 
     def prepare(self, *parts, number=9):

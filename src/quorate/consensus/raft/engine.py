@@ -23,7 +23,6 @@ from typing import Any, Final
 
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
-    Announce,
     ChangeMembership,
     Clock,
     DiskSpace,
@@ -311,12 +310,6 @@ def _on_transfer(state: RaftState, event: TransferLeadership) -> None:
     transfer.on_transfer(state, event.to)
 
 
-def _on_announce(state: RaftState, event: Announce) -> None:
-    del event
-    if state.leading is not None:
-        state.leading.is_announce_due = True
-
-
 def _on_change_membership(state: RaftState, event: ChangeMembership) -> None:
     membership.on_change(state, event)
 
@@ -356,7 +349,6 @@ _ON_EVENT: Final[dict[type[Any], Callable[[RaftState, Any], None]]] = {
     ReadBarrier: _on_read_barrier,
     PeerOpened: _on_peer_opened,
     PeerClosed: _on_peer_closed,
-    Announce: _on_announce,
     TransferLeadership: _on_transfer,
     ChangeMembership: _on_change_membership,
     DiskSpace: _on_disk_space,

@@ -111,7 +111,6 @@ class LeaderState:
 
         self.heartbeat_deadline_ms = heartbeat_deadline_ms
         self.is_heartbeat_due = True
-        self.is_announce_due = False
 
         self.reads_waiting: list[Reader] = []  # for the next round
         self.read_rounds: deque[tuple[int, int, list[Reader]]] = deque()  # round, index, readers

@@ -177,8 +177,6 @@ def _finish(state: RaftState, leading: LeaderState) -> None:
     until_ms = state.now_ms + LEAVING_TIMEOUTS * state.settings.election_timeout_ms
     for node in leading.change.leaving:
         leading.change.leaving[node] = until_ms
-    if leading.change.leaving:
-        leading.is_announce_due = True  # notify removed members now, not with the next message
     if not configuration.is_voter(state.node_id):
         transfer.begin_resigning(state, leading)
 

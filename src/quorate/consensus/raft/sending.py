@@ -40,9 +40,8 @@ def add_member(state: RaftState, leading: LeaderState, node: int, next_index: in
 
 
 def schedule_heartbeat(state: RaftState, leading: LeaderState) -> None:
-    """Once per tick: note whether a heartbeat or the commit index is due."""
+    """Once per tick: note whether a heartbeat is due."""
     now = state.now_ms
-    leading.is_announce_due = any(peer.sent_commit < state.commit_index for peer in leading.peers)
     if now >= leading.heartbeat_deadline_ms:
         leading.heartbeat_deadline_ms = now + state.settings.heartbeat_ms
         leading.is_heartbeat_due = True
@@ -98,9 +97,6 @@ def flush(state: RaftState, leading: LeaderState) -> None:
         if leading.transfer.is_resigned:
             transfer.resign(state, leading)
         return
-    if not (leading.is_announce_due or state.settings.announce_at_once):
-        return
-    leading.is_announce_due = False
     for peer in leading.peers:
         if peer.sent_commit < commit and peer.state is REPLICATE:
             peer.sent_commit = commit
@@ -109,12 +105,11 @@ def flush(state: RaftState, leading: LeaderState) -> None:
 
 def is_quiet(state: RaftState, leading: LeaderState) -> bool:
     """Whether nothing is due to any member."""
-    if leading.is_heartbeat_due or leading.is_announce_due or leading.reads_waiting:
+    if leading.is_heartbeat_due or leading.reads_waiting:
         return False
-    last = state.log.last_index
-    told = state.commit_index if state.settings.announce_at_once else 0
+    last, commit = state.log.last_index, state.commit_index
     return not any(
-        peer.state is not REPLICATE or peer.next_index <= last or peer.sent_commit < told
+        peer.state is not REPLICATE or peer.next_index <= last or peer.sent_commit < commit
         for peer in leading.peers
     )
 

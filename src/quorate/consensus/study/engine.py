@@ -185,8 +185,6 @@ class StudyEngine(ABC):
                 reads.on_read_barrier(state, event.token)
             case events.Clock() if leading:
                 reads.answer_by_lease(state, leading, event.now_ms)
-            case events.Announce() if leading:
-                leading.is_announce_due = True
             case events.PeerOpened():
                 self._on_peer_opened(event.peer)
             case events.PeerClosed():

@@ -68,7 +68,7 @@ class RunSettings:
         heartbeat_ms: see EngineSettings.
         log_keep_entries: entries kept behind a snapshot.
         append_bytes_max: see EngineSettings; 1: every entry travels alone.
-        announce_at_once: 1: commits are announced at once.
+        announce_at_once: has no effect; scenario files of earlier releases set it.
         snapshot_bytes_min: log bytes after which a snapshot is due.
         hints: 1: closed connections are noticed at once.
         fresh_reads: 1: all reads of a tree's clients are linearizable; of cells they always are.

@@ -414,7 +414,6 @@ def draw_scenario(
         heartbeat_ms=50,
         log_keep_entries=rng.pick((0, rng.draw(30))),
         append_bytes_max=options.append_bytes_max or rng.pick((1, 300, 2_000, 2_000)),
-        announce_at_once=rng.draw(2),
         snapshot_bytes_min=rng.pick((500, 2_000, 8_000, 30_000)),
         hints=0 if rng.chance(0.3) else 1,
         checked=1 if seed % CHECKED_EVERY == 0 else 0,

@@ -715,8 +715,6 @@ class Host:
             self.checkers.durability.on_asked(self.node_id, turn.persists)
             self._queue += turn.persists
             self._pump_disk()
-        if turn.announce_soon:
-            self._soon(MOMENT_US, self._announce)
         if turn.propose_soon:
             self._soon(MOMENT_US, partial(self._end_commit_delay, turn.propose_soon))
         if wait_ms := getattr(turn, "commit_wait_ms", 0):
@@ -737,10 +735,6 @@ class Host:
 
     def _install(self, core: Core, store: Store, meta: SnapshotMeta) -> None:
         core.install(meta, store.open_snapshot(meta))
-
-    def _announce(self) -> None:
-        self.core.announce()
-        self.drive()
 
     def _end_commit_wait(self) -> None:
         core: Any = self.core
