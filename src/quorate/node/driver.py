@@ -79,7 +79,6 @@ class Driver:
         server: the pure server.
         clock: monotonic and wall time.
         stop: called with the reason after a fatal error.
-        observes_clock: give the server the time before each turn, for leases.
         measures: records turns, batches and late ticks.
         log_turn: called with turns that have events to log.
         is_unused: whether no client depends on this node's time, so that it may tick rarely.
@@ -91,7 +90,6 @@ class Driver:
         clock: Clock,
         stop: Callable[[str], None],
         *,
-        observes_clock: bool = False,
         measures: Measures | None = None,
         log_turn: Callable[[ServerTurn], None] = lambda _: None,
         is_unused: Callable[[], bool] | None = None,
@@ -106,7 +104,6 @@ class Driver:
         self._is_unused = is_unused
         self._due_seconds = self._turn_started_seconds = 0.0
         self._idle_ticks = 0  # in a row, without a turn
-        self._observes_clock = observes_clock
         self._loop = asyncio.get_running_loop()
         self._scheduled = False
         self._is_turning = False
@@ -209,7 +206,8 @@ class Driver:
             self._clients.deliver_pings()
         may_go_on = False
         while not self._stopped:
-            turn = self._take()
+            self._server.observe_clock(self._clock.now_ms())
+            turn = self._server.take()
             if self._carry_out(turn):
                 may_go_on = True  # persisted inline: the next turn sends what waited for it
             elif not turn.again:
@@ -219,11 +217,6 @@ class Driver:
             else:
                 self.wake()
                 return
-
-    def _take(self) -> ServerTurn:
-        if self._observes_clock:  # after all input, or a lease could be checked at a stale time
-            self._server.observe_clock(self._clock.now_ms())
-        return self._server.take()
 
     def _carry_out(self, turn: ServerTurn) -> bool:
         """Carry one turn out; True when its persistence is done already."""

@@ -142,7 +142,6 @@ class Node:
             server,
             clock,
             self._broken,
-            observes_clock=settings.reads == "lease",
             measures=measures,
             log_turn=self._turn_logger.log,
             is_unused=self._is_unused if _may_tick_rarely(settings) else None,

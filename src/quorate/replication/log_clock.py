@@ -1,9 +1,10 @@
 """The log's monotonic clock, and majority agreement on wall-clock time.
 
 An entry's *time* is the previous entry's plus what elapsed on the leader's monotonic clock. So no
-wall clock can shorten or extend a duration, and a leader change shifts the time by at most one
-message delay. The *date* follows the wall clocks of a majority of voters (``agreed_clock``). It is
-corrected only after a sustained error (``Correction``), so a brief clock jump has no effect.
+wall clock can shorten or extend a duration. A follower's estimate is never ahead of its leader's
+time, so a leader change can only lose time, usually one message delay. The *date* follows the wall
+clocks of a majority of voters (``agreed_clock``). It is corrected only after a sustained error
+(``Correction``), so a brief clock jump has no effect.
 
 The caller supplies clock readings; ``timekeeper.py`` collects those of other members.
 
@@ -29,8 +30,8 @@ class LogClock:
     """This node's estimate of the current log time.
 
     Attributes:
-        now_ms: this node's monotonic clock at the last tick.
-        wall_ms: its wall clock at the last tick.
+        now_ms: this node's monotonic clock at the last reading.
+        wall_ms: its wall clock then.
         time_ms: the log time.
         is_slow: whether the log time is slewed to 90 % speed.
     """
@@ -51,8 +52,18 @@ class LogClock:
             passed_ms -= left_out_ms
         self.set(self.time_ms + passed_ms, applied_ms)
 
+    def observe(self, now_ms: int) -> None:
+        """Advance the clock between ticks: the process may have been paused since the last one."""
+        if now_ms > self.now_ms:
+            self.tick(now_ms, self.wall_ms + now_ms - self.now_ms, 0)
+
+    def follow(self, time_ms: int, applied_ms: int) -> None:
+        """Adopt the leader's time. It runs from the next reading: the last may be long past."""
+        self._is_running = False
+        self.set(time_ms, applied_ms)
+
     def set(self, time_ms: int, applied_ms: int) -> None:
-        """Set the log time to the leader's value, but not below ``applied_ms``."""
+        """Set the log time, but not below ``applied_ms``."""
         self.time_ms = max(time_ms, applied_ms)
 
 

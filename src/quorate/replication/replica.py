@@ -118,6 +118,7 @@ class Replica(Replicated):
         self.engine = engine
         self.settings = settings
         self.applied_index = 0
+        self.observed_ms = 0  # the clock after this turn's input; see ``observe_clock``
         self.leadership = Leadership(0, NO_LEADER, established=False)
         self._outbox = Outbox(node_id, incarnation, settings.resend_ms)
         self._proposer = Proposer(settings.queued_bytes_max, settings.entry_bytes_max)
@@ -179,7 +180,8 @@ class Replica(Replicated):
             self._retry_barriers()
 
     def observe_clock(self, now_ms: int) -> None:
-        """Pass on a clock reading taken after all earlier events; leases depend on it."""
+        """Pass on a clock reading taken after all earlier events, for entries and leases."""
+        self.observed_ms = now_ms
         self.engine.step(Clock(now_ms))
 
     def submit(self, payload: bytes) -> int:
@@ -211,7 +213,7 @@ class Replica(Replicated):
         elif channel == Channel.NOTICE and payload.startswith(REPORT):
             self.reporter.receive(peer, payload, self._now_ms)
         elif channel == Channel.NOTICE:
-            self.timekeeper.receive(peer, payload, self.leadership.leader, self.log_state)
+            self.timekeeper.receive(peer, payload, self.leadership, self.log_state)
         else:
             raise RemoteProtocolError(f"unknown channel {channel}")
 
@@ -407,6 +409,7 @@ class Replica(Replicated):
         return self._takes_batches and self._proposer.needs_timer
 
     def _propose(self) -> None:
+        self.timekeeper.clock.observe(self.observed_ms)
         if self._is_floor_due:
             self._queue_floor()
         for payload in self._proposer.entries(self.timekeeper.clock.time_ms):
@@ -489,7 +492,8 @@ class Replica(Replicated):
             self._is_floor_due = self._raise_zxid is not None and is_floor_due(
                 self.incarnation, self._applied.newest_incarnation()
             )
-            self.timekeeper.lead(self.log_state)
+            self.timekeeper.clock.observe(self.observed_ms)
+            self.timekeeper.lead(self.log_state, leadership.epoch, self._context.epoch)
         if leadership.leader != NO_LEADER and self._barriers.unanswered:
             self._retry_barriers()
         self._ship(turn)
@@ -662,4 +666,5 @@ class Replica(Replicated):
         self._is_witness, chunks = split_withheld(self._snapshots.loading(chunks))
         if not self._is_witness:
             self._replace(chunks)
+        self._context.epoch = meta.epoch
         self.applied_index = meta.index

@@ -30,6 +30,7 @@ from struct import Struct
 from typing import Final, NamedTuple
 
 from quorate.consensus.configuration import Configuration
+from quorate.consensus.engine import Leadership
 from quorate.errors import RemoteProtocolError
 from quorate.replication.log_clock import TOLERANCE_MS, Correction, LogClock, agreed_clock
 from quorate.replication.log_state import LEVEL_WITH_DATES, LogState, date_note, level_note
@@ -94,6 +95,7 @@ class Timekeeper:
         self._ask_due_ms = self._note_due_ms = 0
         self._asked: tuple[int, int] | None = None  # unanswered poll: leader and its timestamp
         self._heard_ms = -FRESH_MS  # when a leader last sent the log time
+        self._time_epoch = 0  # of that leader, or in which this node led
         self._replies: dict[int, _Reply] = {}
 
     def set_limits(self, level_offered: int, data_bytes_max: int) -> None:
@@ -115,9 +117,18 @@ class Timekeeper:
             self._is_leading and (now_ms >= self._note_due_ms or now_ms >= self._ask_due_ms)
         )
 
-    def lead(self, state: LogState) -> None:
-        """Start leading; all earlier entries must have been applied."""
+    def lead(self, state: LogState, epoch: int, applied_epoch: int) -> None:
+        """Start leading; all earlier entries must have been applied.
+
+        Args:
+            state: after these entries.
+            epoch: the new one.
+            applied_epoch: of the last one with a time.
+        """
         clock = self.clock
+        if self._time_epoch < applied_epoch:  # its leader may have been behind the one we heard
+            clock.set(state.time_ms, 0)
+        self._time_epoch = epoch
         self._is_leading, self._is_noted = True, False
         self._ask_due_ms = self._note_due_ms = clock.now_ms
         self._correction.begin(clock.now_ms)
@@ -158,7 +169,7 @@ class Timekeeper:
             sends += [(node, question) for node in configuration.members if node != self._node_id]
         return sends
 
-    def receive(self, peer: int, notice: bytes, leader: int, state: LogState) -> None:
+    def receive(self, peer: int, notice: bytes, leadership: Leadership, state: LogState) -> None:
         """Handle a poll or a reply.
 
         Raises:
@@ -169,10 +180,10 @@ class Timekeeper:
             raise RemoteProtocolError(f"a notice of {size} bytes is not a list of 64-bit integers")
         (kind,) = _KIND.unpack_from(notice)
         clock = self.clock
-        if kind == _ASKED and size >= _QUESTION.size and peer == leader:
+        if kind == _ASKED and size >= _QUESTION.size and peer == leadership.leader:
             _, stamp, time = _QUESTION.unpack_from(notice)
-            clock.set(~time, state.time_ms)
-            self._heard_ms = clock.now_ms
+            clock.follow(~time, state.time_ms)
+            self._heard_ms, self._time_epoch = clock.now_ms, leadership.epoch
             self._asked = (peer, stamp)
             cap_bytes, member = _limits_at(notice, _QUESTION.size)
             self.caps.announced(member, cap_bytes)

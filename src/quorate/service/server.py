@@ -303,8 +303,8 @@ class CoordinationServer:
     def observe_clock(self, now_ms: int) -> None:
         """Report the time right before ``take``, after all input.
 
-        Only lease reads need this, and no lease is held without it: a leader that was paused must
-        not check its lease against the time of its last tick.
+        A leader that was paused must neither stamp an entry with the time of its last tick, nor
+        check its lease against it. No lease is held without this call.
         """
         self._observed_ms = now_ms
 
@@ -452,6 +452,8 @@ class CoordinationServer:
         if self._observed_ms is not None:
             if self.settings.engine.lease_reads:
                 replica.observe_clock(self._observed_ms)
+            else:
+                replica.observed_ms = self._observed_ms
             self._observed_ms = None  # stale for later input
         turn = replica.take()
         assert isinstance(turn, ServerTurn)

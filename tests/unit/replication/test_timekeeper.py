@@ -11,6 +11,7 @@ from struct import pack
 import pytest
 
 from quorate.consensus.configuration import Configuration
+from quorate.consensus.engine import Leadership
 from quorate.errors import RemoteProtocolError
 from quorate.replication.log_clock import HOLD_MS, TOLERANCE_MS
 from quorate.replication.log_state import LogState
@@ -19,6 +20,10 @@ from quorate.replication.timekeeper import ASK_EVERY_MS, Timekeeper, is_for_time
 DAY_MS = 86_400_000
 STEP_MS = 20
 TRUE_MS = 1_700_000_000_000
+
+
+def led_by(leader):
+    return Leadership(1, leader, established=False)
 
 
 class Nodes:
@@ -60,7 +65,7 @@ class Nodes:
             self.keepers[self.leader].follow()
         self.leader = node
         if node:
-            self.keepers[node].lead(self.state)
+            self.keepers[node].lead(self.state, 1, 1)
 
     def pass_ms(self, duration_ms):
         for _ in range(duration_ms // STEP_MS):
@@ -72,7 +77,7 @@ class Nodes:
     def work(self, node, keeper):
         for peer, message in keeper.messages(self.configuration):
             if self.levels[peer] is not None:
-                self.keepers[peer].receive(node, message, self.leader, self.state)
+                self.keepers[peer].receive(node, message, led_by(self.leader), self.state)
         note = keeper.note(self.state, self.configuration)
         if note:
             self.notes += 1
@@ -305,7 +310,7 @@ def test_releases_without_levels_take_the_messages_for_sessions_that_do_not_exis
     nodes = started(2)
     nodes.tick(1)
     ((_, question),) = nodes.keepers[1].messages(nodes.configuration)
-    nodes.keepers[2].receive(1, question, 1, nodes.state)
+    nodes.keepers[2].receive(1, question, led_by(1), nodes.state)
     ((_, answer),) = nodes.keepers[2].messages(nodes.configuration)
     for message in (question, answer):
         assert is_for_timekeeper(message)
@@ -321,16 +326,16 @@ def test_late_answers_and_unknown_messages_are_passed_over():
     nodes.tick(1)
     keeper, state = nodes.keepers[1], nodes.state
     question = dict(keeper.messages(nodes.configuration))[2]
-    nodes.keepers[2].receive(1, question, 1, state)
+    nodes.keepers[2].receive(1, question, led_by(1), state)
     ((_, answer),) = nodes.keepers[2].messages(nodes.configuration)
     nodes.now_ms += 600
     nodes.tick(1)
-    keeper.receive(2, answer, 1, state)
+    keeper.receive(2, answer, led_by(1), state)
     assert list(keeper.errors_ms(state)) == [1]
-    keeper.receive(2, pack(">qq", ~77, ~1), 1, state)
-    keeper.receive(2, pack(">q", ~2), 1, state)
+    keeper.receive(2, pack(">qq", ~77, ~1), led_by(1), state)
+    keeper.receive(2, pack(">q", ~2), led_by(1), state)
     with pytest.raises(RemoteProtocolError):
-        keeper.receive(2, b"\xff" * 9, 1, state)
+        keeper.receive(2, b"\xff" * 9, led_by(1), state)
 
 
 def test_only_the_leader_says_what_time_it_is():
@@ -339,7 +344,7 @@ def test_only_the_leader_says_what_time_it_is():
     nodes.tick(1)
     question = dict(nodes.keepers[1].messages(nodes.configuration))[2]
     before_ms = nodes.keepers[2].clock.time_ms
-    nodes.keepers[2].receive(1, question, 3, nodes.state)
+    nodes.keepers[2].receive(1, question, led_by(3), nodes.state)
     assert nodes.keepers[2].clock.time_ms == before_ms
     assert nodes.keepers[2].messages(nodes.configuration) == []
     assert nodes.keepers[2].errors_ms(nodes.state) == {}

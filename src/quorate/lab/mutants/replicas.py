@@ -9,11 +9,13 @@ from quorate.consensus.raft.engine import RaftEngine
 from quorate.lab.mutants.mutant import Group, overriding, replacing
 from quorate.lab.simulation.workloads.cells import Cells
 from quorate.replication.digests import DigestAgreement
+from quorate.replication.log_clock import LogClock
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.outbox import Outbox
 from quorate.replication.proposer import Proposer
 from quorate.replication.replica import Replica
 from quorate.replication.state_machine import ApplyContext
+from quorate.replication.timekeeper import Timekeeper
 
 GROUP = Group("replicas")
 
@@ -149,3 +151,20 @@ def sends_before_the_disk(original: Any, self: Replica, effects: Any, turn: Any)
     effects.messages += effects.messages_after_persist
     effects.messages_after_persist = []
     original(self, effects, turn)
+
+
+@GROUP.mutant(LogClock, "observe", "docs/guarantees.md")
+def stamps_entries_with_the_last_tick(_self: LogClock, _now_ms: int) -> None:
+    """A leader reads its clock when it makes an entry: it may have been paused."""
+
+
+@GROUP.mutant(LogClock, "follow", "docs/guarantees.md")
+def counts_the_leaders_time_from_the_last_tick(self: LogClock, *times_ms: int) -> None:
+    """A follower's estimate of the log's time is never ahead of its leader's."""
+    self.set(*times_ms)
+
+
+@GROUP.mutant(Timekeeper, "lead", "docs/guarantees.md")
+def keeps_the_time_of_an_earlier_leader(original: Any, *given: Any) -> None:
+    """A new leader that has not heard its predecessor's time continues from the last entry."""
+    original(*given[:-1], 0)

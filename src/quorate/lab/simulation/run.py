@@ -22,6 +22,7 @@ from quorate.consensus.engine import Engine
 from quorate.consensus.registry import check_steps
 from quorate.errors import BadInput
 from quorate.lab.simulation.checks.checkers import Checkers
+from quorate.lab.simulation.checks.log_time import LogTimeChecker
 from quorate.lab.simulation.faults.actions import Action, format_action, method_name
 from quorate.lab.simulation.model.cluster import Costs, VirtualCluster
 from quorate.lab.simulation.model.dialled_links import DialledLinks
@@ -149,6 +150,7 @@ class Run:
             ),
             group=group,
         )
+        cluster.checkers.engine.log_time = LogTimeChecker(lambda: self.world.now_us)
         cluster.on_down = self.workload.on_down
         for host in cluster.hosts.values():
             host.on_turn = self.workload.on_turn

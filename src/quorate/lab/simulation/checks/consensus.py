@@ -32,6 +32,7 @@ from quorate.consensus.engine import (
 )
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered
 from quorate.consensus.settings import EngineSettings
+from quorate.lab.simulation.checks.log_time import LogTimeChecker
 from quorate.lab.simulation.checks.membership import MembershipChecker
 from quorate.lab.simulation.checks.shadow_log import (
     UNKNOWN_EPOCH,
@@ -72,11 +73,13 @@ class EngineChecker:
     Attributes:
         on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
         news: how often any node learned who leads, or that a link is new.
+        log_time: None if entries have no times.
         signs: of rare situations; see ``situations.py``.
     """
 
     def __init__(self, membership: MembershipChecker | None = None) -> None:
         self.membership = membership
+        self.log_time: LogTimeChecker | None = None
         self.signs: set[str] = set() if membership is None else membership.signs
         self.on_moment: Callable[[str, int], None] = lambda _moment, _node: None
         self.leaders: dict[int, int] = {}  # epoch -> node
@@ -164,6 +167,8 @@ class EngineChecker:
             self._broadcasts = _with_epoch(self._broadcasts, epoch, broadcast)
             self.primary_integrity(epoch, delivered, node_id)
         broadcast.asked.append(crc32(payload))
+        if self.log_time is not None:
+            self.log_time.on_propose(epoch, payload)
 
     def on_committed(self, node_id: int, entries: list[Entry], previous: int, epoch: int) -> int:
         """A node in this epoch delivers entries; returns the last index."""
@@ -189,6 +194,8 @@ class EngineChecker:
         self.deliveries_precede_later_primaries(entry)
         if entry.kind == EntryKind.BATCH:
             self.local_primary_order(entry)
+            if self.log_time is not None:
+                self.log_time.on_delivered(entry)
 
     def on_down(self, node_id: int) -> None:
         """A node is down, and answers no reads."""
