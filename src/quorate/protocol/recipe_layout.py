@@ -104,6 +104,11 @@ def marker_of(name: str, delay_ms: int) -> str:
     return f"{name}.delay{delay_ms}"
 
 
+def timer_of(marker: str) -> str:
+    """The name of the znode whose TTL measures a marker's delay. It is no place in the queue."""
+    return f"{marker}.timer"
+
+
 def queue(names: Iterable[str], *labels: str) -> list[Place]:
     """The names with one of these labels, oldest first unless ``has_spent_number``."""
     places: list[Place] = []

@@ -77,7 +77,7 @@ class ServiceSettings:
     handshake_timeout_ms: int = 10_000
     notice_interval_ms: int = 100
     reap_interval_ms: int = 60_000
-    ttl_interval_ms: int = 5_000
+    ttl_interval_ms: int = 100
     frame_bytes_max: int = FRAME_SIZE_MAX
     path_bytes_max: int = 64 << 10
     reply_bytes_max: int = 64 << 20

@@ -5,7 +5,7 @@ import logging
 
 import pytest
 
-from support.virtual_time import in_virtual_time
+from support.virtual_time import in_virtual_time, until
 
 
 @in_virtual_time()
@@ -47,3 +47,20 @@ async def test_a_stray_child_does_not_change_a_contenders_name(client):
     await client.create("/l/row-lock-", sequential=True, make_parents=True)
     async with client.lock("/l") as hold:
         assert "__lock__" in hold.path
+
+
+@in_virtual_time(nodes=3)
+async def test_a_jump_of_the_date_shortens_no_lock_delay(cluster, ann, bob):
+    """A caller that never waits gets the lock after the delay, on the log's time."""
+    hold = await ann.lock("/l", delay_ms=40_000).acquire()
+    with cluster.cut(ann):
+        await until(lambda: hold.lost)
+        while await bob.exists(hold.path):
+            await asyncio.sleep(0.1)
+        began = asyncio.get_running_loop().time()
+        assert await bob.lock("/l").try_acquire() is None
+        for host in cluster.groups[1].hosts.values():
+            host.clock.jump(3_600_000)
+        while not await bob.lock("/l").try_acquire():
+            await asyncio.sleep(0.1)
+        assert 40 <= asyncio.get_running_loop().time() - began < 40.5

@@ -38,7 +38,14 @@ from quorate.client.core.participant import (
     ask,
 )
 from quorate.client.core.session_state import SessionState
-from quorate.client.errors import BadVersion, NodeExists, NoNode, Refused, Unreachable
+from quorate.client.errors import (
+    BadVersion,
+    NodeExists,
+    NoNode,
+    QuotaExceeded,
+    Refused,
+    Unreachable,
+)
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import Overloaded, QuorateError
 from quorate.protocol import recipe_layout as layout
@@ -391,20 +398,34 @@ class ContenderCore(Participant):
     def _end_of_delay(self, marker: Place, stat: Stat) -> Steps[int]:
         """Return when the lock delay of a lost hold ends, on this client's clock.
 
-        The first contender to find the marker stamps it. Later ones deduct the time from that stamp
-        to their own arrival; otherwise callers that never wait so long would never get the lock.
-        The service's date can jump forward, for example after a restart, so they deduct nothing
-        while an earlier contender is timing the delay.
+        The first contender to find the marker stamps it. Later ones need not wait the whole delay;
+        otherwise callers that never wait so long would never get the lock. They wait for the
+        marker's timer. ZooKeeper and earlier releases leave none: then they deduct the time from
+        the stamp to their own arrival, unless an earlier contender is timing the delay, because
+        the service's date can jump.
         """
         end_ms = self._delay_ends_ms.setdefault(marker.name, self.core.now_ms + marker.delay_ms)
         if not stat.version:
             with suppress(NoNode, BadVersion):
-                yield from ask(requests.set_data(*self._at(marker.name), b"", 0))
-        elif (
-            marker.name in self._adjacent_markers and self.fence > stat.mzxid
-        ):  # dates can also go back
-            end_ms -= max(self._created_date_ms - stat.mtime, 0)
+                yield from self._stamp(marker)
+        elif self.fence > stat.mzxid and stat.data_length:
+            if (yield from self._stats([layout.timer_of(marker.name)], watch=self.wait)) == [None]:
+                return self.core.now_ms
+        elif self.fence > stat.mzxid and marker.name in self._adjacent_markers:
+            end_ms -= max(self._created_date_ms - stat.mtime, 0)  # dates can also go back
         return end_ms
+
+    def _stamp(self, marker: Place) -> Steps[None]:
+        """Start a marker's delay, with a timer if possible: a TTL runs on the log's time."""
+        at = self._at(marker.name)
+        if not self.core.is_foreign:
+            wire_path, path = self._at(layout.timer_of(marker.name))
+            part = requests.create_part(wire_path, b"", self._acl, ttl_ms=marker.delay_ms)
+            writes = [requests.set_data(*at, b"timed", 0), requests.create(part, wire_path, path)]
+            with suppress(QuotaExceeded):
+                yield from ask(requests.Multi(writes))
+                return
+        yield from ask(requests.set_data(*at, b"", 0))
 
     def _confirm(self) -> Steps[bool]:
         """Write any delay marker and make the lease fresh; return whether the hold may begin."""

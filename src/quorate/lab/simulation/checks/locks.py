@@ -18,8 +18,10 @@ from quorate.client.core.contender import ContenderCore
 from quorate.client.errors import ClientClosed, Unreachable
 from quorate.errors import Overloaded
 from quorate.lab.simulation.model.client_process import ClientProcess
+from quorate.lab.simulation.model.clocks import DRIFT_PPM_MAX
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.world import World
+from quorate.protocol.recipe_layout import timer_of
 from quorate.tree.tree import Tree
 
 _ROUNDING_US: Final = 12_000
@@ -133,6 +135,8 @@ class LockChecker:
         queue = []
         for wire_path in sorted(znode.children or ()):
             path = wire_path.decode()
+            if path.endswith(timer_of("")):
+                continue
             if path not in self._seen:
                 child, marked = tree.znodes[wire_path], self._seen.get(path.partition(".")[0])
                 attempt = marked.attempt if marked else self.attempts.get(child.data or b"")
@@ -144,13 +148,7 @@ class LockChecker:
             queue.append(self._seen[path])
         return sorted(queue)
 
-    def on_grant(
-        self,
-        attempt: Attempt,
-        is_disturbed: Callable[[ClientProcess], bool],
-        *,
-        are_dates_right: bool,
-    ) -> None:
+    def on_grant(self, attempt: Attempt, is_disturbed: Callable[[ClientProcess], bool]) -> None:
         """Check a hold that has just started."""
         if not self.is_exempt(attempt):
             earlier = [other for other in self._granted if attempt.conflicts_with(other)]
@@ -158,7 +156,7 @@ class LockChecker:
             self.holders_wait_for_earlier_work(attempt, earlier, is_disturbed)
             self.sure_holders_have_their_znode(attempt)
             self.fences_only_rise(attempt, earlier)
-            self.lost_locks_are_withheld(attempt, earlier, are_dates_right=are_dates_right)
+            self.lost_locks_are_withheld(attempt, earlier)
         self._granted.append(attempt)
 
     def on_store(self, attempt: Attempt) -> None:
@@ -259,12 +257,10 @@ class LockChecker:
         return f"{attempt} wrote after its znode was gone" if is_late else None
 
     @safety("Chubby §2.4")
-    def lost_locks_are_withheld(
-        self, attempt: Attempt, earlier: list[Attempt], *, are_dates_right: bool
-    ) -> str | None:
+    def lost_locks_are_withheld(self, attempt: Attempt, earlier: list[Attempt]) -> str | None:
         """After a holder loses a lock, the next one waits for that holder's delay.
 
-        A contender that arrives during the delay may rely on the service's date.
+        A contender that arrives during the delay relies on the leader's clock, which may drift.
         """
         for other in earlier:
             gone_us, delay_ms = self._gone_us.get(other.contender.path), other.contender.delay_ms
@@ -272,7 +268,8 @@ class LockChecker:
                 continue
             passed_us = self._world.now_us - gone_us
             was_waiting = self._seen[attempt.contender.path].created_us <= gone_us
-            if passed_us + _ROUNDING_US < delay_ms * 1_000 and (are_dates_right or was_waiting):
+            drift_us = 0 if was_waiting else passed_us * DRIFT_PPM_MAX // 1_000_000
+            if passed_us + drift_us + _ROUNDING_US < delay_ms * 1_000:
                 return f"{attempt} holds {passed_us // 1_000} ms after {other}, not {delay_ms} ms"
         return None
 

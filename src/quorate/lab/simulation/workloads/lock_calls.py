@@ -40,7 +40,6 @@ class Audience(NamedTuple):
     counts: Counter[str]
     report: Callable[[str, str], None]
     limited: Callable[[int], int]
-    are_dates_right: bool
 
 
 class _Thread(Executor):
@@ -179,7 +178,7 @@ class LockCall:
             attempt.is_granted, attempt.session_id = True, core.session.id
             self._counts["grants"] += 1
             self._report(f"holds {contender.parent} with fence {contender.fence}")
-            to.locks.on_grant(attempt, to.progress.is_disturbed, are_dates_right=to.are_dates_right)
+            to.locks.on_grant(attempt, to.progress.is_disturbed)
         self._locks.faults_fail_no_waiter(attempt)
         if attempt.is_over or contender.stage not in (Stage.LEAVING, Stage.OUT):
             return
