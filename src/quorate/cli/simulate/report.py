@@ -17,11 +17,12 @@ from zlib import crc32
 import quorate
 from quorate.cli.columns import print_table
 from quorate.cli.live import bar
-from quorate.cli.simulate import situations
+from quorate.cli.simulate import exemptions, situations
 from quorate.lab.campaigns.trial import Failure, Verdict
 from quorate.lab.simulation.run import Outcome
 from quorate.lab.simulation.scenario import Scenario
 from quorate.lab.simulation.units import format_duration
+from quorate.lab.simulation.workloads.catalogue import workload_names
 
 _GIT_SECONDS = 5.0
 CLUSTER_COUNTERS = {
@@ -188,6 +189,7 @@ class Tally:
             "totals": self.totals(),
             "figures": self.figures(),
             **situations.as_dict(self.outcomes),
+            "exemptions": exemptions.seeds_by_exemption(self.outcomes),
             "violations": [failure.as_dict() for failure in by_seed(self.failures)],
             "runs": [asdict(outcome) for outcome in sorted(self.outcomes, key=lambda o: o.seed)],
         }
@@ -224,6 +226,8 @@ def show_totals(tally: Tally) -> None:
         figures = {name: figures[name] for name in _COMMON_COUNTERS if name in figures}
     counts += [(f"{count:,}", WORKLOAD_COUNTERS.get(name, name)) for name, count in figures.items()]
     print_table(("total", "of"), counts, right=("total",))
+    if len(tally.outcomes) > 1 and tally.outcomes[0].workload in workload_names():
+        exemptions.show(tally.outcomes)
     situations.show(tally.outcomes)
 
 

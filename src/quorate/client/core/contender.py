@@ -421,9 +421,9 @@ class ContenderCore(Participant):
         if not self.core.is_foreign:
             wire_path, path = self._at(layout.timer_of(marker.name))
             part = requests.create_part(wire_path, b"", self._acl, ttl_ms=marker.delay_ms)
-            writes = [requests.set_data(*at, b"timed", 0), requests.create(part, wire_path, path)]
+            timer = requests.create(part, wire_path, path)
             with suppress(QuotaExceeded):
-                yield from ask(requests.Multi(writes))
+                yield from ask(requests.Multi([requests.set_data(*at, b"timed", 0), timer]))
                 return
         yield from ask(requests.set_data(*at, b"", 0))
 

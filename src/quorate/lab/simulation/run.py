@@ -23,6 +23,7 @@ from quorate.consensus.registry import check_steps
 from quorate.errors import BadInput
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.checks.log_time import LogTimeChecker
+from quorate.lab.simulation.exemptions import Exemption, count_in, labels
 from quorate.lab.simulation.faults.actions import Action, format_action, method_name
 from quorate.lab.simulation.model.cluster import Costs, VirtualCluster
 from quorate.lab.simulation.model.dialled_links import DialledLinks
@@ -64,6 +65,7 @@ class Outcome:
         retired: nodes that could not be started again.
         figures: the workload's counters.
         situations: the rare ones that it reached; see ``situations.py``.
+        exemptions: those that applied; see ``exemptions.py``.
     """
 
     seed: int
@@ -83,6 +85,7 @@ class Outcome:
     workload: str = ""
     engine: str = ""
     situations: list[str] = field(default_factory=list)
+    exemptions: list[str] = field(default_factory=list)
 
     def as_dict(self) -> dict[str, Any]:
         """The outcome as a JSON object."""
@@ -111,6 +114,8 @@ class Run:
     ) -> None:
         self.scenario = scenario
         self.world = World(scenario.seed)
+        self._exemptions: set[Exemption] = set()
+        count_in(self._exemptions)
         self.workload = workload_named(scenario.workload) if workload is None else workload
         for step in scenario.steps:
             try:
@@ -150,7 +155,7 @@ class Run:
             ),
             group=group,
         )
-        cluster.checkers.engine.log_time = LogTimeChecker(lambda: self.world.now_us)
+        cluster.checkers.engine.log_time = LogTimeChecker(cluster.world)
         cluster.on_down = self.workload.on_down
         for host in cluster.hosts.values():
             host.on_turn = self.workload.on_turn
@@ -193,6 +198,7 @@ class Run:
 
     def _run(self) -> None:
         scenario, world = self.scenario, self.world
+        count_in(self._exemptions)  # another run may have been made since
         for action in scenario.actions:
             world.at(action.at_us, partial(self._act, action))
         for step in scenario.steps:
@@ -241,9 +247,11 @@ class Run:
         end_us = max(started_us, links.noticed_us, *stalls_us) + LEADER_US
         while self.cluster.leaderless() and self.world.now_us < end_us:
             self.world.run(CALM_STEP_US)
-        if self.cluster.is_whole:
+        if self.cluster.is_whole or not Exemption.DAMAGED_CLUSTER.excuses(
+            self.cluster.leaderless()
+        ):
             waited_us = self.world.now_us - started_us
-            self.checkers.identity.clusters_serve_soon(self.cluster.leaderless(), waited_us)
+            self.checkers.identity.clusters_serve_soon(leaderless, waited_us)
 
     def _is_settled(self) -> bool:
         if self._acting or any(host.is_being_repaired for host in self._members()):
@@ -323,6 +331,7 @@ class Run:
             workload=scenario.workload,
             engine=scenario.engine,
             situations=self.situations(),
+            exemptions=labels(self._exemptions),
         )
 
 

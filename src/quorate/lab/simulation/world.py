@@ -75,6 +75,7 @@ class World:
         trace: checksum over everything that was marked so far: equal runs, equal traces.
         observers: are told what happens; usually none.
         closers: what ``close`` calls.
+        drift_ppm: the most that a clock of its nodes has drifted so far.
     """
 
     def __init__(self, seed: int) -> None:
@@ -82,7 +83,7 @@ class World:
         self.now_us = 0
         self.events = 0
         self.events_max = EVENTS_MAX
-        self.trace = 0
+        self.trace = self.drift_ppm = 0
         self.observers: list[Observer] = []
         self.closers: list[Callable[[], None]] = []
         self._queue: list[tuple[int, int, Callable[[], object]]] = []
@@ -152,7 +153,7 @@ class GroupWorld(World):
     def __init__(self, world: World, group: int) -> None:
         self._world, self._prefix = world, f"group {group}/"
         self.seed, self.closers = world.seed, world.closers
-        self.observers = []
+        self.observers, self.drift_ppm = [], 0
         rng = self.rng("world")
         self.draw, self.chance = rng.draw, rng.chance
         self.between, self.bytes = rng.between, rng.bytes

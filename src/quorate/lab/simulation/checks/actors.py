@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.actors.classes import ActorClass
 from quorate.errors import DidNotHappen
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.properties import liveness, safety
 from quorate.lab.simulation.world import World
 from quorate.protocol import actor_records as records
@@ -134,7 +135,8 @@ class ActorChecker:
             entries, fence = outcome
             self._shown.append((order, entries))
             # The worker of a deleted hold cannot know that in time.
-            if (self.actors[order.key].partition, fence) not in self.deposed:
+            is_deposed = (self.actors[order.key].partition, fence) in self.deposed
+            if not Exemption.DELETED_HOLDER.excuses(is_deposed):
                 self.no_query_is_stale(order, entries)
             for entry in entries:
                 self._learn(self._order_of(entry), entry)

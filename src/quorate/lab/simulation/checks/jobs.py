@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from quorate.client.core.job import Claim, JobCore, Term
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.lab.simulation.properties import safety
@@ -90,14 +91,14 @@ class JobChecker:
         self._last = new.last if new else self._last
         if new is None or new.schedule not in self.periods_ms:  # an operator's work
             self._is_tampered = True
-            if new is not None:
+            if Exemption.DESTROYED_RECORD.excuses(new is not None):
                 self._done.clear()
         elif old is not None and old.schedule in self.periods_ms:
             is_claim = new.last is not None and new.last.outcome == RUNNING
             is_claim &= _key(new.last) != _key(old.last)
             if new.settled_ms >= old.settled_ms:
                 self.occurrences_are_accounted_for(old, new, is_claim=is_claim)
-            elif not self.are_dates_right:
+            elif Exemption.WRONG_DATES.excuses(not self.are_dates_right):
                 self._done.clear()
             if is_claim:
                 self.only_holders_claim(new, fences)
@@ -149,7 +150,10 @@ class JobChecker:
     def no_occurrence_runs_twice(self, work: Work) -> str | None:
         """No occurrence runs twice. If the record is destroyed, at least not under one leader."""
         earlier = self._done.get(work.claim.occurrence.due_ms)
-        if earlier is None or (self._is_tampered and earlier.claim.term is not work.claim.term):
+        if earlier is None:
+            return None
+        is_forgotten = self._is_tampered and earlier.claim.term is not work.claim.term
+        if Exemption.DESTROYED_RECORD.excuses(is_forgotten):
             return None
         return f"{work} repeats {earlier}"
 
@@ -163,7 +167,8 @@ class JobChecker:
         for other in self.works:
             if other.has_failed is not None or other.process.died_us is not None:
                 continue
-            if other.session in self._sessions and other.claim.term.path not in self.deposed:
+            is_deposed = Exemption.DELETED_HOLDER.excuses(other.claim.term.path in self.deposed)
+            if other.session in self._sessions and not is_deposed:
                 return f"{work} begins beside {other}, whose session lives"
             lasted_ms = self._world.now_ms + WALL_ORIGIN_MS - other.claim.occurrence.started_ms
             if other is self.works[-1] and self.are_clocks_equal and lasted_ms < usual_ms:
@@ -174,8 +179,9 @@ class JobChecker:
     def one_wrong_clock_runs_nothing_early(self, work: Work) -> str | None:
         """While the nodes' clocks are right, no run begins minutes before it is due."""
         early_ms = work.claim.occurrence.due_ms - WALL_ORIGIN_MS - self._world.now_ms
-        is_early = self.are_dates_right and early_ms > EARLY_MAX_MS
-        return f"{work} begins {early_ms} ms early" if is_early else None
+        if early_ms <= EARLY_MAX_MS or Exemption.WRONG_DATES.excuses(not self.are_dates_right):
+            return None
+        return f"{work} begins {early_ms} ms early"
 
     @safety("documentation: jobs")
     def only_holders_claim(self, record: JobRecord, fences: list[int]) -> str | None:

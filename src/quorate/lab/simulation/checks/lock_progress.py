@@ -19,6 +19,7 @@ from quorate.client.values import State
 from quorate.errors import OutcomeUnknown
 from quorate.lab.simulation.checks.barriers import BarrierChecker, Party
 from quorate.lab.simulation.checks.locks import Attempt, Child, LockChecker
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.cluster import VirtualCluster
 from quorate.lab.simulation.model.host import Host
@@ -115,8 +116,10 @@ class LockProgressChecker:
             (who, who.name) if isinstance(who, ClientProcess) else (who.process, str(who))
         )
         since_us = self._pending[key] = self._since_us.get(key, now_us)
-        due_us = max(since_us + SLACK_US, self._recovered_us(process)) + stated_ms * 1_000
-        if now_us <= due_us:
+        at_us = now_us - stated_ms * 1_000
+        if at_us <= since_us + SLACK_US:
+            return None
+        if Exemption.EXTENDED_DEADLINES.excuses(at_us <= self._recovered_us(process)):
             return None
         return f"{name} {what} for {(now_us - since_us) // 1_000} ms"
 

@@ -17,8 +17,8 @@ from quorate.client import Hold
 from quorate.client.core.contender import ContenderCore
 from quorate.client.errors import ClientClosed, Unreachable
 from quorate.errors import Overloaded
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.client_process import ClientProcess
-from quorate.lab.simulation.model.clocks import DRIFT_PPM_MAX
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.world import World
 from quorate.protocol.recipe_layout import timer_of
@@ -173,7 +173,7 @@ class LockChecker:
     def is_exempt(self, attempt: Attempt) -> bool:
         """Whether another client has deleted its znode."""
         path = attempt.contender.path
-        return path in self.deleted and path in self._gone_us
+        return Exemption.DELETED_HOLDER.excuses(path in self.deleted and path in self._gone_us)
 
     # ---- properties ----------------------------------------------------------------------------
 
@@ -268,8 +268,9 @@ class LockChecker:
                 continue
             passed_us = self._world.now_us - gone_us
             was_waiting = self._seen[attempt.contender.path].created_us <= gone_us
-            drift_us = 0 if was_waiting else passed_us * DRIFT_PPM_MAX // 1_000_000
-            if passed_us + drift_us + _ROUNDING_US < delay_ms * 1_000:
+            drift_us = 0 if was_waiting else passed_us * self._world.drift_ppm // 1_000_000
+            early_us = delay_ms * 1_000 - passed_us - _ROUNDING_US
+            if early_us > 0 and not Exemption.DRIFTING_CLOCKS.excuses(early_us <= drift_us):
                 return f"{attempt} holds {passed_us // 1_000} ms after {other}, not {delay_ms} ms"
         return None
 

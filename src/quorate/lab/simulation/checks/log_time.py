@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from quorate.consensus.entry import Entry
-from quorate.lab.simulation.model.clocks import DRIFT_PPM_MAX
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.properties import safety
+from quorate.lab.simulation.world import World
 from quorate.replication.batch import decode_entry, note_in
 from quorate.replication.log_state import LEVEL_WITH_DATES, LogState
 
@@ -16,15 +15,16 @@ _ROUNDING_US = 2_000
 class LogTimeChecker:
     """Compares the times of consecutive entries with the true times of their proposals."""
 
-    def __init__(self, now_us: Callable[[], int]) -> None:
-        self._now_us = now_us
+    def __init__(self, world: World) -> None:
+        self._world = world
         self._proposed_us: dict[tuple[int, int], int] = {}  # by epoch and entry time
         self._state = LogState()
         self._last_us: int | None = None
+        self._last_epoch = self._epoch_began_us = 0
 
     def on_propose(self, epoch: int, payload: bytes) -> None:
         """A leader makes an entry."""
-        self._proposed_us.setdefault((epoch, decode_entry(payload)[0]), self._now_us())
+        self._proposed_us.setdefault((epoch, decode_entry(payload)[0]), self._world.now_us)
 
     def on_delivered(self, entry: Entry) -> None:
         """An entry with a time is delivered for the first time."""
@@ -32,13 +32,19 @@ class LogTimeChecker:
         true_us = self._proposed_us.get((entry.epoch, time_ms))
         if state.level >= LEVEL_WITH_DATES and true_us is not None and self._last_us is not None:
             self.log_time_never_runs_ahead(entry, time_ms - state.time_ms, true_us - self._last_us)
-        state.time_ms, self._last_us = time_ms, true_us
+        if entry.epoch != self._last_epoch:
+            self._epoch_began_us = self._world.now_us
+        state.time_ms, self._last_us, self._last_epoch = time_ms, true_us, entry.epoch
         if note := note_in(entry.payload):
             state.take(note)
 
     @safety("docs/guarantees.md")
     def log_time_never_runs_ahead(self, entry: Entry, logged_ms: int, true_us: int) -> str | None:
-        """No more log time passes between two entries than a clock can have counted."""
-        if logged_ms * 1_000 <= true_us + true_us * DRIFT_PPM_MAX // 1_000_000 + _ROUNDING_US:
+        """Between two entries, the log's time advances by no more than the true time."""
+        ahead_us, drifting_us = logged_ms * 1_000 - true_us - _ROUNDING_US, true_us
+        if entry.epoch != self._last_epoch:  # since the new leader last heard the old one's time
+            drifting_us += 2 * (self._world.now_us - self._epoch_began_us)
+        drift_us = drifting_us * self._world.drift_ppm // 1_000_000
+        if ahead_us <= 0 or Exemption.DRIFTING_CLOCKS.excuses(ahead_us <= drift_us):
             return None
         return f"entry {entry.index} is {logged_ms} ms after the one before, not {true_us // 1_000}"

@@ -7,6 +7,7 @@ from typing import Final
 
 from quorate import merging
 from quorate.client.core.merging.replica import ReplicaCore
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.properties import safety
 from quorate.merging.state import copy_of
@@ -90,7 +91,8 @@ class MergingChecker:
         now = {"total": state.total.so_far(), "highest": state.highest.so_far() or 0}
         now |= {"size": len(state.seen), "own": state.shares.so_far().get(use.number, 0)}
         # The state hides a forgotten delta, but would then lag by as much.
-        if not use.core.is_over and not use.process.core.is_closing:
+        is_ending = use.core.is_over or use.process.core.is_closing
+        if not Exemption.UNFLUSHED_UPDATES.excuses(is_ending):
             now["sum of deltas"] = int(data.known([_TOTAL])[_TOTAL] or 0)
         before, use.shown = {**use.shown, "own": len(use.made)}, now
         fallen = [name for name in now if now[name] < before.get(name, 0)]
@@ -145,6 +147,7 @@ class MergingChecker:
         for use in self.uses:
             data = use.core.data
             found = shares.get(use.number, 0) + int(data.unsaved.get(_TOTAL, 0))
-            if use.core.is_over and not data.is_in_doubt and found != len(use.made):
+            is_wrong = use.core.is_over and found != len(use.made)
+            if is_wrong and not Exemption.UNFLUSHED_UPDATES.excuses(data.is_in_doubt):
                 return f"{use} made {len(use.made)} updates, and accounts for {found}"
         return None

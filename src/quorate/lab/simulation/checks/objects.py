@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from quorate.client.core.calls import ParkedCall
 from quorate.errors import NotYet, Refused
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.properties import safety
 from quorate.objects.context import HERE
 from quorate.objects.declare import version_of
@@ -61,6 +62,11 @@ class Call:
     session_id: int = 0
     is_denied: bool = False
     is_suspect: bool = False
+
+    @property
+    def is_exempt(self) -> bool:
+        """Whether what its caller is told goes unchecked."""
+        return Exemption.DIFFERING_COPIES.excuses(self.is_suspect)
 
     def __str__(self) -> str:
         arguments = ", ".join(map(repr, self.arguments))
@@ -294,8 +300,9 @@ class ObjectChecker:
         """A parked call ends with its session, and before that only if its caller withdraws it."""
         if call.session_id not in self._state.sessions:
             return f"{call} has outlived its session" if exists else None
-        is_excused = call.number in self.abandoned or call.is_suspect
-        return None if exists or is_excused else f"{call} is lost"
+        return (
+            None if exists or call.number in self.abandoned or call.is_exempt else f"{call} is lost"
+        )
 
     # ---- callers -------------------------------------------------------------------------------
 
@@ -305,25 +312,25 @@ class ObjectChecker:
         if told == call.outcome:
             self.seen[call.path] = max(call.position, self.seen[call.path])
             return None
-        return None if call.is_suspect else f"{call} was told {told}, not {call.outcome}"
+        return None if call.is_exempt else f"{call} was told {told}, not {call.outcome}"
 
     @safety(DOCS)
     def denied_calls_never_happen(self, call: Call) -> str | None:
         """A call that was withdrawn or reported as not done has no effect, before or after."""
-        has_happened = isinstance(call.outcome, int) and not call.is_suspect
-        return f"{call} returned {call.outcome}" if call.is_denied and has_happened else None
+        has_happened = call.is_denied and isinstance(call.outcome, int)
+        return f"{call} returned {call.outcome}" if has_happened and not call.is_exempt else None
 
     @safety(DOCS)
     def sound_objects_are_served(self, call: Call, reason: str) -> str | None:
         """A call fails unrun only if its own object is frozen, forbidden or cannot be converted."""
         if call.is_early and "is not active" in reason:
             return None
-        return None if call.path in self.unusable or call.is_suspect else f"{call}: {reason}"
+        return None if call.path in self.unusable or call.is_exempt else f"{call}: {reason}"
 
     @safety("Herlihy & Wing 1990")
     def queries_are_current(self, call: Call, told: object, least: int) -> str | None:
         """A query sees a state that existed, and none older than any caller knew when it began."""
-        if call.is_suspect or (call.verb, told) == ("stare", RUNS_AWAY):
+        if call.is_exempt or (call.verb, told) == ("stare", RUNS_AWAY):
             return None
         first, last = self._looks.get((call.path, told), (0, -1))
         if told in [text().look() for text in TEXTS]:  # also before the object exists

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterator
 from typing import Any
 
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.properties import safety
 from quorate.replication.batch import iterate_sub_batches
 from quorate.replication.turn import Channel
@@ -56,7 +57,9 @@ class TrafficChecker:
         if account is None:
             account = self._accounts[key] = _Account(now_us)
         message = _decode(core, payload) if channel == Channel.ENGINE else None
-        if getattr(message, "entries", ()) and _is_paging(core, peer):  # its probe is a whole chunk
+        if getattr(message, "entries", ()) and Exemption.REPEATED_PAGES.excuses(
+            _is_paging(core, peer)
+        ):
             account.largest = max(account.largest, sum(size for _, size in _items(message)))
         for item, size in _batches(payload) if channel == Channel.FORWARD else _items(message):
             account.largest = max(account.largest, size)

@@ -63,6 +63,7 @@ class VirtualClock:
         assert -DRIFT_PPM_MAX <= ppm <= DRIFT_PPM_MAX
         self._local_us, self._since_us = self.now_us(), self._world.now_us
         self.drift_ppm = ppm
+        self._world.drift_ppm = max(self._world.drift_ppm, abs(ppm))
 
     def jump(self, ms: int, duration_us: int = 0) -> None:
         """Step the wall clock, back if negative; a duration makes the step temporary."""

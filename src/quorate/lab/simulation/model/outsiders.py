@@ -24,6 +24,7 @@ from quorate.cluster.incarnations import before_era_after
 from quorate.consensus.configuration import Configuration
 from quorate.errors import UsageError
 from quorate.lab.simulation.checks.checkers import Checkers, OutsideCheckers
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.dialled_links import DialledLinks
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Build, Host, HostSettings
@@ -102,7 +103,7 @@ class Outsiders:
             is_known = self._is_expected(host)
         else:
             is_known = self.has_other_founder(host)
-        if not (host.is_founded and is_known):
+        if not host.is_founded or Exemption.EMPTY_FOUNDERS.excuses(not is_known):
             return False
         self._displace(host, VirtualDisk(), "an empty directory")
         return True

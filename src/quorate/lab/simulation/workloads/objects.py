@@ -19,6 +19,7 @@ from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.errors import CallFailed, DidNotHappen, OutcomeUnknown
 from quorate.lab.simulation.checks.object_copies import ending_of
 from quorate.lab.simulation.checks.objects import DENIED, RUNS_AWAY, UNKNOWN, Call, set_fields
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess, sleep
 from quorate.lab.simulation.model.host import Host
@@ -129,6 +130,7 @@ class ObjectsWorkload(ProgramWorkload):
         elif verb in NEED_LEVEL_2 and not self._copies.reference.state.is_audited:
             return
         elif verb in ("shaky", "split") and self._may_split_a_creation(path, arguments):
+            Exemption.FIRST_COMMAND.excuses()
             return  # ``first`` is for that
         elif len(self._open) < OPEN_CALLS_MAX or verb == "put":
             await self._call(process, self._new_call(verb, path, arguments))
@@ -151,6 +153,7 @@ class ObjectsWorkload(ProgramWorkload):
         self._counts["calls"] += 1
         call = Call(self._counts["calls"], path.encode(), verb, arguments, not self._checker.text)
         if verb in ("shaky", "first"):
+            Exemption.FIRST_COMMAND.excuses(verb == "first")
             call.verb, call.arguments = "shaky", [*arguments[:2], call.number]
             self._nodes.spoil(call, *arguments[2:])
         elif verb == "split":

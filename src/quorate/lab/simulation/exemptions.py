@@ -1,0 +1,56 @@
+"""Everything that the simulator lets pass, and which of it a run has made use of.
+
+An *exemption* is a case in which a check is skipped or loosened, a fault is not injected, or a part
+of the system is not modelled. A campaign without a violation says nothing about these cases, so its
+report counts them. docs/guarantees.md names each one beside the exception that it stands for.
+
+Invariant: counting changes nothing in a run, its digest included.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextvars import ContextVar
+from enum import Enum
+
+_USED: ContextVar[set[Exemption]] = ContextVar("exemptions")
+
+
+class Exemption(Enum):
+    """The values say what passes."""
+
+    EMPTY_FOUNDERS = "no disk is emptied if no other node could tell that the cluster exists"
+    DAMAGED_CLUSTER = "no leader is due in time after a disk was damaged"
+    DELETED_HOLDER = "a holder whose znode another client deletes may overlap with the next"
+    DRIFTING_CLOCKS = "a duration on the log's time may be short by the drift of a clock"
+    WRONG_DATES = "a job may run early or twice while the nodes' clocks are set wrong"
+    DESTROYED_RECORD = "a job may run twice after an operator has changed its record"
+    UNFLUSHED_UPDATES = "the last updates of a merging value that closes or is in doubt may be lost"
+    DIFFERING_COPIES = "callers of an object are not checked while a node has a wrong copy of it"
+    FIRST_COMMAND = "no node differs on whether the first command of an object succeeds"
+    EXTENDED_DEADLINES = "a fault extends the time in which a lock must pass on"
+    REPEATED_PAGES = "a leader that reads its log from disk may repeat a chunk with each probe"
+    INSTANT_COMPUTING = "a call of a class, and applying an entry, take no time"
+    OPERATING_SYSTEM = "threads, signals, forks, TLS and real files are not modelled"
+
+    @property
+    def label(self) -> str:
+        """The name in reports and in the manual."""
+        return self.name.lower().replace("_", "-")
+
+    def excuses(self, applies: object = True) -> bool:
+        """Whether the exemption applies; if so, it counts for the current run."""
+        if applies:
+            _USED.get(set()).add(self)
+        return bool(applies)
+
+
+def count_in(used: set[Exemption]) -> None:
+    """From now on, collect the exemptions that apply in ``used``."""
+    used |= {Exemption.INSTANT_COMPUTING, Exemption.OPERATING_SYSTEM}
+    _USED.set(used)
+
+
+def labels(used: Collection[Exemption]) -> list[str]:
+    """The names of these exemptions, in the order of their declaration."""
+    return [each.label for each in Exemption if each in used]
