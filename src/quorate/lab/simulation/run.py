@@ -247,9 +247,8 @@ class Run:
         end_us = max(started_us, links.noticed_us, *stalls_us) + LEADER_US
         while self.cluster.leaderless() and self.world.now_us < end_us:
             self.world.run(CALM_STEP_US)
-        if self.cluster.is_whole or not Exemption.DAMAGED_CLUSTER.excuses(
-            self.cluster.leaderless()
-        ):
+        leaderless = self.cluster.leaderless()
+        if not Exemption.DAMAGED_CLUSTER.excuses(leaderless and not self.cluster.is_whole):
             waited_us = self.world.now_us - started_us
             self.checkers.identity.clusters_serve_soon(leaderless, waited_us)
 

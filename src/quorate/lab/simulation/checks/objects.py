@@ -300,9 +300,8 @@ class ObjectChecker:
         """A parked call ends with its session, and before that only if its caller withdraws it."""
         if call.session_id not in self._state.sessions:
             return f"{call} has outlived its session" if exists else None
-        return (
-            None if exists or call.number in self.abandoned or call.is_exempt else f"{call} is lost"
-        )
+        is_lost = not exists and call.number not in self.abandoned
+        return f"{call} is lost" if is_lost and not call.is_exempt else None
 
     # ---- callers -------------------------------------------------------------------------------
 

@@ -57,9 +57,8 @@ class TrafficChecker:
         if account is None:
             account = self._accounts[key] = _Account(now_us)
         message = _decode(core, payload) if channel == Channel.ENGINE else None
-        if getattr(message, "entries", ()) and Exemption.REPEATED_PAGES.excuses(
-            _is_paging(core, peer)
-        ):
+        is_page = getattr(message, "entries", ()) and _is_paging(core, peer)
+        if Exemption.REPEATED_PAGES.excuses(is_page):
             account.largest = max(account.largest, sum(size for _, size in _items(message)))
         for item, size in _batches(payload) if channel == Channel.FORWARD else _items(message):
             account.largest = max(account.largest, size)
