@@ -67,15 +67,16 @@ groups:
           summary: Node {{ $labels.member }} of {{ $labels.cluster }} does not answer its leader
           action: Check its process, its machine and its network path to the leader.
 
-      - alert: QuorateMemberLags
-        expr: max by (cluster, member) (quorate_member_lag_entries) > 1000
+      - alert: QuorateNodeUnhealthy
+        expr: max by (cluster, instance) (quorate_unhealthy) == 1
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: Node {{ $labels.member }} of {{ $labels.cluster }} is {{ $value }} entries behind
+          summary: "{{ $labels.instance }} is not durable, not current, or makes no progress"
           action: >-
-            Its disk is slow (quorate_disk_write_duration_seconds), its process starved
-            (quorate_loop_delay_seconds), or it is loading a snapshot.
+            quorate cluster status says why. If the node is behind, its disk is slow
+            (quorate_disk_write_duration_seconds), its process starved (quorate_loop_delay_seconds),
+            or it is receiving a snapshot.
 
       - alert: QuorateLeaderChanges
         expr: max by (cluster) (increase(quorate_leader_changes_total[10m])) > 3

@@ -50,14 +50,14 @@ tests:
       - {series: 'quorate_failures_tolerated_when_whole{cluster="c",instance="b"}', values: '1x200'}
       - {series: 'quorate_member_active{cluster="c",instance="a",member="2"}', values: '1x200'}
       - {series: 'quorate_member_active{cluster="c",instance="a",member="3"}', values: '0x200'}
-      - {series: 'quorate_member_lag_entries{cluster="c",instance="a",member="3"}', values: '0+40x200'}
+      - {series: 'quorate_unhealthy{cluster="c",instance="c",kind="lagging"}', values: '1x200'}
     promql_expr_test:
       - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         eval_time: 5m
         exp_samples:
           - {labels: '{alertname="QuorateToleratesNoFailure",severity="page"}', value: 1}
           - {labels: '{alertname="QuorateMemberSilent",severity="ticket"}', value: 1}
-          - {labels: '{alertname="QuorateMemberLags",severity="ticket"}', value: 1}
+          - {labels: '{alertname="QuorateNodeUnhealthy",severity="ticket"}', value: 1}
           - {labels: '{alertname="QuorateGone",severity="page"}', value: 1}
 
   - name: disks that stall, snapshots that do not come, loops that stand still

@@ -191,7 +191,7 @@ MEMBER_LAGGING = Event(
     "member_lagging",
     WARNING,
     "node {member} lags behind: {lag_entries} entries, {state}",
-    "on the leader: a member is unresponsive or far behind",
+    "on the leader: a member is unresponsive or not healthy",
     key="member",
 )
 MEMBER_CAUGHT_UP = Event(

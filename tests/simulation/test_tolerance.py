@@ -192,7 +192,7 @@ def test_a_voter_that_trails_the_leader_does_not_count():
     ensemble, leader, (one, _) = started()
     quiet = ensemble.hosts[one].core.replica.reporter
     check = quiet.check
-    quiet.check = lambda engine, now_ms, *_: check(engine, now_ms, 0, 0)
+    quiet.check = lambda engine, now_ms, at: check(engine, now_ms, at._replace(issued=at.durable))
     ensemble.cluster.stall_disk(one, 3_000_000)
     ensemble.hosts[leader].call(lambda server: server.control(NoteIncarnation(9, 1)))  # any entry
     assert told(ensemble, 500_000) == (1, [])

@@ -26,10 +26,11 @@ from quorate.lab.simulation.model.cluster import VirtualCluster
 from quorate.lab.simulation.model.host import Host, MakeEngine
 from quorate.lab.simulation.model.links import LinkQuality
 from quorate.lab.simulation.world import World
+from quorate.replication.health import UNREPORTED
 from quorate.replication.replica import Replica
 from quorate.replication.reporter import FRESH_INTERVALS
 from quorate.replication.state_machine import ApplyContext
-from quorate.replication.tolerance import QUORUM, UNREPORTED
+from quorate.replication.tolerance import QUORUM
 from quorate.replication.turn import ReplicaSettings
 from quorate.storage.store import Store
 

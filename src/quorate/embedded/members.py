@@ -218,7 +218,7 @@ class _Running:
 
     @property
     def is_ready(self) -> bool:
-        """Whether the member has a leader and has caught up, as ``/ready`` reports it."""
+        """Whether the member serves and is healthy, as ``/ready`` reports it."""
         return self._thread.is_alive and not self._thread.why_not_ready
 
     @property

@@ -266,7 +266,7 @@ class Agent:
                 self._led_since[number] = (lead.epoch, now_ms)
             may_go = lead.is_settled and now_ms - self._led_since[number][1] >= LEAD_MS_MIN
             # Another leader would send its own snapshot, from the start.
-            may_go &= not ({*lead.learners} & {*lead.answering}) - {*lead.caught_up}
+            may_go &= not ({*lead.learners} & {*lead.working}) - {*lead.caught_up}
             change = next_change(self.plan, number, lead)
             # Fault tolerance comes before balance, but a leader that is to leave hands over first.
             may_go &= not change or key.node in change["remove"]
@@ -283,7 +283,7 @@ def next_change(plan: Plan, number: int, lead: Lead) -> dict[str, list[int]]:
         return {}  # in the second case the plan is old
     promote = [node for node in lead.learners if node in group.wanted and node in lead.caught_up]
     unwanted = [node for node in lead.voters if node not in group.wanted]
-    unwanted.sort(key=lambda node: node in lead.answering)
+    unwanted.sort(key=lambda node: (node in lead.answering, node in lead.healthy))
     remove = unwanted[: max(0, len(lead.voters) + len(promote) - len(group.wanted))]
     remove += [node for node in lead.learners if node not in group.wanted]
     # A node cannot join at the address of a member, which can then never run again.

@@ -6,6 +6,7 @@ how long each replica has been silent, so a successor goes on from the plan alon
 Invariants:
     * the replicas of a group without a leader are not changed, and a group is founded once
     * silence counts only while this coordinator sees both the root and the group's leader
+    * a failing replica counts as silent, but only while a majority of its group is healthy
     * a leaving replica stays in the plan until a committed configuration has just the wanted ones,
       and none of their machines has a plan that would promote it in place of one of them
 """
@@ -21,6 +22,7 @@ from quorate.machines.placement import better_place, choose, place_group, spread
 from quorate.machines.records import GROUP_PORTS, GroupPlan, Lead, Plan, Report, Stage, Verb, Wish
 from quorate.protocol.directory import GROUP_NUMBER_MAX
 from quorate.protocol.shards import GROUPS_MAX, ROOT_GROUP, ShardMap
+from quorate.replication.health import DISK_FULL, DISK_STALLED
 
 STEP_MS_MAX: Final = 1_000
 """Of a longer time between two steps the coordinator has seen nothing."""
@@ -98,7 +100,12 @@ class Coordinator:
         for wish in wishes:
             if not objection(plan, reports, wish):
                 self._grant(plan, wish)
-        usable = [at for at in sorted(reports) if plan.machines[at].name not in plan.drained]
+        unfit = _with_failing_disks(plan, leads)
+        usable = [
+            at
+            for at in sorted(reports)
+            if plan.machines[at].name not in plan.drained and at not in unfit
+        ]
         for number, group in list(plan.groups.items()):
             self._count_silence(number, group, leads.get(number))
             self._advance(plan, number, leads.get(number), shards)
@@ -116,7 +123,7 @@ class Coordinator:
             number: [
                 node
                 for node, at in plan.groups[number].wanted.items()
-                if at in usable and node in lead.voters and node in lead.answering
+                if at in usable and node in lead.voters and node in lead.healthy
             ]
             for number, lead in led.items()
         }
@@ -152,7 +159,7 @@ class Coordinator:
             # A founder, or a node that was taken back, may have been removed, and not know it.
             has_voted = node in group.founders or node in group.taken_back
             if lead is not None and (has_voted or node in (*lead.voters, *lead.learners)):
-                is_heard = report is not None and node in lead.answering
+                is_heard = report is not None and node in lead.working
             # A machine reports before its nodes answer. One that is leaving may yet be taken back.
             if is_heard or (node in group.leaving and at in self._arrived):
                 self._silent_ms.pop((number, node), None)
@@ -277,6 +284,8 @@ class Coordinator:
             free = [each for each in usable if each not in working]
             # A machine that is just back reports before its nodes answer, and their data is good.
             has_failed = self._present_ms.get(at, 0) >= self._rebuild_after_ms
+            # One that answers is lost to ill health, which a new start there would not cure.
+            has_failed &= lead is None or node not in lead.answering
             has_failed |= self._was_removed(number, group, node, lead)
             free = [each for each in free if each != at] or (free if has_failed else [])
             beside = [where for each, where in group.wanted.items() if each != node]
@@ -295,7 +304,7 @@ class Coordinator:
                 )
 
     def _even_out(self, plan: Plan, group: GroupPlan, lead: Lead, usable: list[str]) -> None:
-        is_whole = self._is_complete(group, lead) and set(lead.answering) == set(group.wanted)
+        is_whole = self._is_complete(group, lead) and set(lead.healthy) == set(group.wanted)
         is_calm = is_whole and all(at in usable for at in group.wanted.values())
         if is_calm and group.stage is Stage.SERVING and (move := better_place(plan, group, usable)):
             _replace(group, *move)
@@ -307,6 +316,17 @@ class Coordinator:
         names = [each.name for each in plan.machines.values()]
         plan.drained = [name for name in plan.drained if name in names]
         plan.forgotten = [at for at in plan.forgotten if at in used and at not in self._reports]
+
+
+def _with_failing_disks(plan: Plan, leads: Mapping[int, Lead]) -> list[str]:
+    """The machines on which a replica finds the disk full or stalled; they get no further one."""
+    return [
+        at
+        for number, lead in leads.items()
+        if number in plan.groups
+        for node, at in plan.groups[number].replicas.items()
+        if lead.unhealthy.get(node) in (DISK_FULL, DISK_STALLED)
+    ]
 
 
 def _rebuilds(plan: Plan) -> Counter[str]:

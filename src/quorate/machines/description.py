@@ -7,6 +7,7 @@ from typing import Any
 from quorate.machines.coordinator import leads_in
 from quorate.machines.records import GroupPlan, Lead, Stage
 from quorate.machines.rounds import Overview
+from quorate.replication import health
 
 
 def describe(found: Overview) -> dict[str, Any]:
@@ -14,16 +15,18 @@ def describe(found: Overview) -> dict[str, Any]:
     plan, leads = found.plan, leads_in(found.reports)
     groups, doing = [], []
     for number, group in sorted(plan.groups.items()):
+        lead = leads.get(number)
         replicas = [
             {
                 "node_id": node,
                 "machine": plan.machines[at].name,
                 "machine_id": at,
                 "state": _state(found, number, node, leads.get(number)),
+                "condition": lead.unhealthy.get(node, "") if lead else "",
             }
             for node, at in sorted(group.replicas.items())
         ]
-        states = [each["state"] for each in replicas]
+        states = [each["state"] for each in replicas if not each["condition"]]
         groups.append(
             {
                 "group": number,
@@ -87,6 +90,11 @@ def _doing(found: Overview, number: int, group: GroupPlan, lead: Lead | None) ->
     ]
     if lead is None:
         return lines  # the plan's ``waits`` say why
+    lines += [
+        f"group {number} on {names([node])}: {health.describe(node, condition)}"
+        for node, condition in lead.unhealthy.items()
+        if node in group.replicas and node in lead.voters and node in lead.answering
+    ]
     if group.stage in (Stage.ADDING, Stage.REMOVING):
         lines.append(f"{group.stage.value} group {number}")
     if group.leaving and (new := [node for node in group.wanted if node not in lead.voters]):

@@ -18,6 +18,7 @@ from enum import StrEnum
 from typing import Any, Final, TypeVar, get_args, get_origin, get_type_hints
 
 from quorate.errors import RemoteProtocolError
+from quorate.replication.health import FAILING
 
 _T = TypeVar("_T")
 
@@ -131,7 +132,8 @@ class Lead:
     Attributes:
         is_settled: its configuration is committed, and no change is in progress.
         answering: itself, and the members that it has heard within an election timeout.
-        caught_up: those of them that need no snapshot and no old part of the log.
+        caught_up: those of them that are healthy, and need no snapshot and no old part of the log.
+        unhealthy: the condition of each member that has one (``replication/health.py``).
     """
 
     epoch: int
@@ -140,6 +142,19 @@ class Lead:
     is_settled: bool
     answering: list[int]
     caught_up: list[int]
+    unhealthy: dict[int, str] = field(default_factory=dict)
+
+    @property
+    def healthy(self) -> list[int]:
+        """The members that answer and are healthy."""
+        return [node for node in self.answering if node not in self.unhealthy]
+
+    @property
+    def working(self) -> list[int]:
+        """Those that answer, without the failing ones if the healthy voters can replace them."""
+        if 2 * len({*self.healthy} & {*self.voters}) <= len(self.voters):
+            return self.answering
+        return [node for node in self.answering if self.unhealthy.get(node) not in FAILING]
 
 
 @dataclass(frozen=True, slots=True)

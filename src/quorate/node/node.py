@@ -38,7 +38,6 @@ from quorate.node.admin.live_page import add_live_pages, write_stages
 from quorate.node.admin.measures import Measures
 from quorate.node.admin.metric_catalogue import METRICS, MetricSources
 from quorate.node.admin.process_usage import read_process_usage
-from quorate.node.admin.readiness import why_not_ready
 from quorate.node.admin.server import AdminPages
 from quorate.node.admin.snapshot_pages import SnapshotPages
 from quorate.node.admin.zookeeper_pages import add_zookeeper_pages
@@ -373,13 +372,15 @@ class Node:
         """Why this node is not ready for clients; empty if it is."""
         if self._is_stopping:
             return "this node is stopping"
-        disk = self._disk_watch
-        return why_not_ready(
-            self._server.health(),
-            peers=self._members.addresses(),
-            linked=self._peers.linked(),
-            disk_busy_seconds=disk.busy_seconds if disk.is_stalled else 0.0,
-        )
+        reason, peers = self._server.why_not_ready(), self._members.addresses()
+        if not reason or self._server.is_serving():
+            return reason
+        if peers:
+            linked = ", ".join(map(str, self._peers.linked())) or "none"
+            reason += f"; linked to {linked} of {', '.join(map(str, peers))}"
+        if (disk := self._disk_watch).is_stalled:
+            reason += f"; the disk has been busy with one write for {disk.busy_seconds:.1f} s"
+        return reason
 
     # ---- for the owner -------------------------------------------------------------------------
 

@@ -63,7 +63,7 @@ from quorate.replication.outbox import Outbox
 from quorate.replication.proposer import Proposer
 from quorate.replication.replicated import Replicated
 from quorate.replication.report import REPORT
-from quorate.replication.reporter import Reporter
+from quorate.replication.reporter import Position, Reporter
 from quorate.replication.snapshots import SnapshotPolicy, split_withheld
 from quorate.replication.state_machine import StateMachine
 from quorate.replication.timekeeper import Timekeeper
@@ -171,7 +171,9 @@ class Replica(Replicated):
             self._keep_time()
         if now_ms >= self.reporter.due_ms:
             reports = self.reporter.check(
-                self.engine.statistics(), now_ms, self._durable, self._issued
+                self.engine.statistics(),
+                now_ms,
+                Position(self._durable, self._issued, self.applied_index, self.leadership),
             )
             self._out.sends += [(peer, Channel.NOTICE, data) for peer, data in reports]
         self._proposer.tick()

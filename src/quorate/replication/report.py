@@ -1,4 +1,4 @@
-"""The report that a voter sends to the other members, and its bytes.
+"""The report that a member sends to the other members, and its bytes.
 
     notice   ~8 | ~sender's time | ~echo | body
     body     ~JSON, in ASCII, padded with blanks to a multiple of 8 bytes
@@ -38,13 +38,14 @@ class Report:
     """What a member says of itself.
 
     Attributes:
-        condition: what is wrong with its disk (``tolerance.CONDITIONS``); empty: nothing.
+        condition: what is wrong with its disk or its copy (``health.CONDITIONS``); empty: nothing.
         linked: the voters that it has a connection to, and hears from in time.
         reasons: why it has no link to others, where it knows; for a node in ``linked``, why a new
             link would fail.
         epoch: in which it leads; 0 if it does not.
         verdict: a leader's.
         release: which it runs.
+        signs: a leader's, against the health of members; None if its release tells none.
     """
 
     condition: str
@@ -53,6 +54,7 @@ class Report:
     epoch: int = 0
     verdict: Verdict | None = None
     release: str = ""
+    signs: tuple[tuple[int, str], ...] | None = None
 
 
 def excerpt(text: str, length_max: int) -> str:
@@ -86,6 +88,8 @@ def encode_report(report: Report) -> bytes:
         fields["reasons"] = report.reasons
     if report.release:
         fields["release"] = report.release
+    if report.signs is not None:
+        fields["signs"] = report.signs
     if report.verdict is not None:
         weaknesses = report.verdict.weaknesses[:WEAKNESSES_MAX]
         fields["epoch"] = report.epoch
@@ -116,6 +120,9 @@ def _read(fields: Any) -> Report:
         ]
         verdict = Verdict(_number(fields["tolerates"]), tuple(weaknesses))
     reasons = [(_number(node), _text(reason)) for node, reason in fields.get("reasons", ())]
+    signs = None
+    if "signs" in fields:
+        signs = tuple([(_number(node), _text(kind)) for node, kind in fields["signs"]])
     return Report(
         _text(fields["condition"]),
         _numbers(fields["linked"]),
@@ -123,6 +130,7 @@ def _read(fields: Any) -> Report:
         _number(fields.get("epoch", 0)),
         verdict,
         _text(fields.get("release", "")),
+        signs,
     )
 
 

@@ -1,13 +1,14 @@
-"""The exchange of reports, from which a leader learns what its cluster tolerates.
+"""The exchange of reports, from which nodes learn who is healthy and what the cluster tolerates.
 
-Every voter sends its ``Report`` to every member: when it changes, when a link comes up, and once
+Every member sends its ``Report`` to every other: when it changes, when a link comes up, and once
 per interval. So a report also tests the link that it travels on, and a new leader has all reports
-at once. The leader's own report carries the verdict (``tolerance.py``).
+at once. The leader's own report carries the verdict (``tolerance.py``), and the signs that it sees
+against each member's health (``health.py``).
 
 A node of a release without reports is sent none. If it answers the leader and keeps up, its disk
 and its links to other such nodes are assumed to work.
 
-This is soft state of one node, and nothing but status depends on it.
+This is soft state of one node, and neither the log nor any client's request depends on it.
 
 Invariant: a report counts for ``FRESH_INTERVALS``, and not after the link to its sender has closed.
 """
@@ -16,11 +17,11 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from quorate.consensus.configuration import Configuration
-from quorate.consensus.engine import NO_LEADER, EngineStatistics, PeerStatistics
-from quorate.replication import tolerance
+from quorate.consensus.engine import NO_LEADER, EngineStatistics, Leadership, PeerStatistics
+from quorate.replication import health, tolerance
 from quorate.replication.report import (
     REASON_LENGTH_MAX,
     Report,
@@ -38,7 +39,9 @@ FRESH_INTERVALS: Final = 3
 CHECK_MS: Final = 200
 """How often to look for changes that no event announces: lag, silence, a stalled disk."""
 SOON_MS: Final = 20
-"""The same while a leader waits for a voter to catch up."""
+"""The same while this node catches up, or leads and waits for a voter to do so."""
+STUCK_INTERVALS: Final = 5
+"""A member that is behind and stores nothing for this long is stuck."""
 
 _NEVER_MS: Final = 1 << 61
 _SILENT: Final = "connected, but nothing arrives"
@@ -47,11 +50,24 @@ _TRIPS: Final = 2  # must agree: one may be a pause of either process
 _TRIP_ERROR_MS: Final = 25  # times are those of ticks
 
 
+class Position(NamedTuple):
+    """How far a replica is; ``durable`` and ``issued`` count persistence steps."""
+
+    durable: int
+    issued: int
+    applied_index: int
+    leadership: Leadership
+
+
 @dataclass(frozen=True, slots=True)
 class _Heard:
-    """A peer's last notice: when it came, when it left by the peer's clock; recent round trips."""
+    """A peer's last notice, and recent round trips.
+
+    It came at ``at_ms``, and was made after ``made_ms``; by the peer's clock, at ``sent_ms``.
+    """
 
     at_ms: int
+    made_ms: int
     sent_ms: int
     body: bytes
     report: Report
@@ -64,8 +80,8 @@ class Reporter:
     Args:
         node_id: this node.
         configuration: the one in force; ``configured`` gives the later ones.
-        settings: ``report_ms`` is the interval, and also how long a disk may stall or a voter trail
-            the leader; with 0 this node acts like a release without reports.
+        settings: ``report_ms`` is the interval, and also how long a disk may stall or a member
+            trail the leader; with 0 this node acts like a release without reports.
     """
 
     def __init__(
@@ -74,6 +90,7 @@ class Reporter:
         self.due_ms = 0 if settings.report_ms else _NEVER_MS
         """When to call ``check``."""
         self.is_disk_full = False
+        self.health = health.Health(settings.report_ms)
         self._node_id = node_id
         self._configuration = self._committed = configuration
         self._interval_ms = settings.report_ms
@@ -86,9 +103,10 @@ class Reporter:
         self._report = Report("", ())
         self._body = encode_report(self._report)
         self._disk_mark = (0, 0)  # the durable step, and since when a later one waits
-        self._is_disk_stalled = False
+        self._is_disk_stalled = self._is_behind = False
         self._epoch = 0  # of the marks
-        self._marks: deque[tuple[int, int]] = deque()  # a leader's time and last index
+        self._marks: deque[tuple[int, int, int]] = deque()  # time, last index, commit index
+        self._advances: dict[int, tuple[int, int, int]] = {}  # of who lags: index, offset, since
         self._decided: tuple[Facts, Verdict] | None = None
 
     # ---- events --------------------------------------------------------------------------------
@@ -140,29 +158,31 @@ class Reporter:
             if self._node_id not in report.linked:  # it may have dropped ours with an old link
                 self._sent_ms.pop(peer, None)
             self.changed()
-        self._heard[peer] = _Heard(now_ms, sent_ms, body, report, trips_ms)
+        made_ms = min(echo_ms, now_ms) if echo_ms else now_ms - FRESH_INTERVALS * self._interval_ms
+        self._heard[peer] = _Heard(now_ms, made_ms, sent_ms, body, report, trips_ms)
 
-    def check(
-        self, engine: EngineStatistics, now_ms: int, durable: int, issued: int
-    ) -> list[tuple[int, bytes]]:
-        """The (peer, notice) pairs to send; ``durable`` and ``issued`` count persistence steps."""
-        self.due_ms = now_ms + CHECK_MS
-        if durable == issued or durable != self._disk_mark[0]:
-            self._disk_mark = (durable, now_ms)
+    def check(self, engine: EngineStatistics, now_ms: int, at: Position) -> list[tuple[int, bytes]]:
+        """Judge the members' health; returns the (peer, notice) pairs to send."""
+        if at.durable == at.issued or at.durable != self._disk_mark[0]:
+            self._disk_mark = (at.durable, now_ms)
         self._is_disk_stalled = now_ms - self._disk_mark[1] > self._interval_ms
+        self._mark(engine, now_ms)
+        self._is_behind = bool(self._marks) and at.applied_index < self._marks[0][2]
+        self.due_ms = now_ms + (SOON_MS if self._is_behind else CHECK_MS)
         configuration = self._configuration
         if engine.membership.is_committed:
             self._committed = configuration
         report = self._own_report(engine, now_ms)
         if engine.leader == self._node_id:
-            self._mark(engine, now_ms)
             facts = self._facts(engine, report, now_ms)
             verdict = self._decide(facts)
             self._decided = (facts, verdict)
-            report = replace(report, epoch=engine.epoch, verdict=verdict)
-            if any(voter.condition == tolerance.LAGGING for voter in facts.voters):
+            signs = self._leaders_signs(engine, report, now_ms)
+            report = replace(report, epoch=engine.epoch, verdict=verdict, signs=signs)
+            if any(voter.condition == health.LAGGING for voter in facts.voters):
                 self.due_ms = now_ms + SOON_MS
-        elif self._node_id not in _voting(configuration):
+        self._judge(engine, report, at.leadership, now_ms)
+        if engine.leader != self._node_id and self._node_id not in configuration.members:
             return []
         if report != self._report:
             self._report, self._body = report, encode_report(report)
@@ -180,12 +200,17 @@ class Reporter:
     # ---- status --------------------------------------------------------------------------------
 
     def status(self, engine: EngineStatistics, now_ms: int) -> dict[str, Any]:
-        """The leader's verdict and this node's links, for JSON; changes nothing."""
+        """Health, the leader's verdict and this node's links, for JSON; changes nothing."""
         own = self._own_report(engine, now_ms)
         verdict = self._verdict(engine, own, now_ms)
         configuration = self._configuration
         voters = [node for node in configuration.members if configuration.is_voter(node)]
         return {
+            "unhealthy": [
+                {"node_id": node, "kind": kind, "message": health.describe(node, kind)}
+                for node, kind in self.health.conditions.items()
+            ],
+            "report_age_ms": self._age_ms(engine, now_ms),
             "tolerates": None if verdict is None else verdict.tolerates,
             "weaknesses": [
                 {"kind": each.kind, "nodes": list(each.nodes), "message": each.message}
@@ -200,6 +225,17 @@ class Reporter:
             },
             **self._for_operators(own, now_ms),
         }
+
+    def _age_ms(self, engine: EngineStatistics, now_ms: int) -> int:
+        """How long ago the oldest report that the verdict rests on was made, at most."""
+        is_leader = engine.leader == self._node_id
+        made_ms = [
+            heard.made_ms
+            for node, heard in self._heard.items()
+            if (is_leader or node == engine.leader) and self._fresh(node, now_ms) is not None
+        ]
+        unseen_ms = 0 if is_leader else FRESH_INTERVALS * self._interval_ms  # of the leader's own
+        return now_ms - min(made_ms, default=now_ms) + unseen_ms
 
     def _for_operators(self, own: Report, now_ms: int) -> dict[str, Any]:
         """What the reports say that does not bear on the verdict; an older release is ""."""
@@ -227,7 +263,7 @@ class Reporter:
         if report is not None and report.epoch == engine.epoch:
             return report.verdict
         message = f"node {leader} leads, but node {self._node_id} has no recent report from it"
-        return Verdict(0, (Weakness(tolerance.UNREPORTED, (leader,), message),))
+        return Verdict(0, (Weakness(health.UNREPORTED, (leader,), message),))
 
     def _decide(self, facts: Facts) -> Verdict:
         if self._decided is not None and self._decided[0] == facts:
@@ -260,27 +296,89 @@ class Reporter:
                     linked.append(node)
             if reason:
                 reasons.append((node, reason))
-        condition = ""
-        if engine.role == "repairing":
-            condition = tolerance.REPAIRING
-        elif self.is_disk_full:
-            condition = tolerance.DISK_FULL
-        elif self._is_disk_stalled:
-            condition = tolerance.DISK_STALLED
+        condition = health.diagnose(self._own_signs(engine))
         return Report(condition, tuple(linked), tuple(reasons), release=self._release)
+
+    def _mark(self, engine: EngineStatistics, now_ms: int) -> None:
+        """Keep the indexes of one interval ago, or of the start of this leadership, in front."""
+        marks = self._marks
+        if engine.epoch != self._epoch or engine.leader == NO_LEADER:
+            self._epoch = engine.epoch
+            marks.clear()
+            self._advances.clear()
+        if engine.leader == NO_LEADER:
+            return
+        if not marks or marks[-1][1] != engine.last_index or marks[-1][2] != engine.commit_heard:
+            marks.append((now_ms, engine.last_index, engine.commit_heard))
+        while len(marks) > 1 and now_ms - marks[1][0] >= self._interval_ms:
+            marks.popleft()
+
+    # ---- health --------------------------------------------------------------------------------
+
+    def _own_signs(self, engine: EngineStatistics) -> list[str]:
+        """What this node knows to be wrong with its disk and its copy."""
+        signs = (
+            (health.REPAIRING, engine.role == "repairing"),
+            (health.DISK_FULL, self.is_disk_full),
+            (health.DISK_STALLED, self._is_disk_stalled),
+            (health.LAGGING, self._is_behind),
+        )
+        return [kind for kind, is_shown in signs if is_shown]
+
+    def _judge(
+        self, engine: EngineStatistics, own: Report, leadership: Leadership, now_ms: int
+    ) -> None:
+        """Gather the signs against each member: its own, and its leader's."""
+        signs: dict[int, list[str]] = {}
+        for node in self._configuration.members:
+            report = self._fresh(node, now_ms)
+            signs[node] = [report.condition] if report is not None and report.condition else []
+        signs[self._node_id] = self._own_signs(engine)
+        leader, common = engine.leader, ""
+        leaders = own if leader == self._node_id else self._fresh(leader, now_ms)
+        if leader == NO_LEADER or (leader == self._node_id and not leadership.established):
+            common = health.LEADERLESS
+        elif leaders is not None and leaders.epoch == engine.epoch:
+            for node, kind in _signs_in(leaders):
+                if node in signs:
+                    signs[node].append(kind)
+        elif not self._is_older(leader):
+            common = health.UNREPORTED
+        if common:
+            for found in signs.values():
+                found.append(common)
+        self.health.observe(signs, self._configuration.witnesses, now_ms)
 
     # ---- on the leader -------------------------------------------------------------------------
 
-    def _mark(self, engine: EngineStatistics, now_ms: int) -> None:
-        """Keep the last index of one interval ago, or of the start of this leadership, in front."""
-        marks = self._marks
-        if engine.epoch != self._epoch:
-            self._epoch = engine.epoch
-            marks.clear()
-        if not marks or marks[-1][1] != engine.last_index:
-            marks.append((now_ms, engine.last_index))
-        while len(marks) > 1 and now_ms - marks[1][0] >= self._interval_ms:
-            marks.popleft()
+    def _leaders_signs(
+        self, engine: EngineStatistics, own: Report, now_ms: int
+    ) -> tuple[tuple[int, str], ...]:
+        """The worst sign against each member that shows one."""
+        _, stored, committed = self._marks[0]
+        is_blocked = self.is_disk_full or engine.commit_index < stored
+        peers = {peer.node_id: peer for peer in engine.peers if peer.is_active}
+        before, self._advances = self._advances, {}
+        found = []
+        for node in self._configuration.members:
+            peer = peers.get(node)
+            signs = [own.condition]
+            if node != self._node_id:
+                signs = [self._condition(peer, self._fresh(node, now_ms))]
+            if signs[0] == health.UNREPORTED and not self._configuration.is_voter(node):
+                signs = []  # a learner of an earlier release sends no report
+            if peer is not None and peer.match_index < committed:
+                index, offset, since_ms = before.get(node, (-1, 0, 0))
+                if index != peer.match_index or offset != peer.snapshot_offset:
+                    since_ms = now_ms
+                self._advances[node] = (peer.match_index, peer.snapshot_offset, since_ms)
+                is_stuck = now_ms - since_ms >= STUCK_INTERVALS * self._interval_ms
+                signs.append(health.STUCK if is_stuck else health.LAGGING)
+            if is_blocked:
+                signs.append(health.BLOCKED)
+            if condition := health.diagnose(signs):
+                found.append((node, condition))
+        return tuple(found)
 
     def _facts(self, engine: EngineStatistics, own: Report, now_ms: int) -> Facts:
         configuration = self._configuration
@@ -293,7 +391,8 @@ class Reporter:
             groups.append(configuration.next_voters)
         nodes = sorted({node for group in groups for node in group})
         witnesses = configuration.witnesses
-        stored = self._marks[0][1] if engine.epoch == self._epoch else engine.commit_index
+        is_marked = engine.epoch == self._epoch and bool(self._marks)
+        stored = self._marks[0][1] if is_marked else engine.commit_index
         answering = [peers[node] for node in witnesses if node in peers]
         voters = []
         for node in nodes:
@@ -301,9 +400,11 @@ class Reporter:
             condition = own.condition
             if node != self._node_id:
                 condition = self._condition(peers.get(node), report)
-                if not condition and node not in newcomers:  # these vote once they have caught up
+                if node in newcomers:  # these vote once they have caught up
+                    condition = "" if condition == health.LAGGING else condition
+                elif not condition:
                     if peers[node].match_index < stored:
-                        condition = tolerance.LAGGING
+                        condition = health.LAGGING
                     elif node not in witnesses and self._trails(peers[node], answering):
                         condition = tolerance.BEHIND_WITNESS
             voters.append(Voter(node, condition, _unlinked(node, report, nodes), node in witnesses))
@@ -325,12 +426,25 @@ class Reporter:
 
     def _condition(self, peer: PeerStatistics | None, report: Report | None) -> str:
         if peer is None or peer.node_id not in self._open:
-            return tolerance.ABSENT
+            return health.ABSENT
         if report is None:
-            return "" if self._is_older(peer.node_id) else tolerance.UNREPORTED
+            return "" if self._is_older(peer.node_id) else health.UNREPORTED
         if report.condition and report.condition not in tolerance.CONDITIONS:  # of a later release
-            return tolerance.UNREPORTED
+            return health.UNREPORTED
         return report.condition
+
+
+def _signs_in(leaders: Report) -> list[tuple[int, str]]:
+    """Those of a leader's report; an earlier release tells them only as weaknesses."""
+    if leaders.signs is not None:
+        return list(leaders.signs)
+    weaknesses = () if leaders.verdict is None else leaders.verdict.weaknesses
+    return [
+        (node, each.kind)
+        for each in weaknesses
+        if each.kind in health.CONDITIONS
+        for node in each.nodes
+    ]
 
 
 def _voting(configuration: Configuration) -> list[int]:

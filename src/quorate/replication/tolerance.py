@@ -1,8 +1,8 @@
 """How many failures a cluster tolerates: the one place that decides.
 
 *Tolerates N* means that after any N members fail, the rest elect a leader and commit writes. A
-voter is *sound* if it answers the leader, has reported lately, stores what it is sent and keeps
-up. A set of failures is survived if both of these hold among the survivors:
+voter is *sound* if it shows no sign of ill health (``health.py``), however brief, and keeps up with
+the leader's log. A set of failures is survived if both of these hold among the survivors:
 
 1. The leader is still linked to a quorum of sound voters, or some quorum of sound voters is linked
    pairwise. One voter that reaches a quorum is not enough: a neighbour with a longer log refuses
@@ -19,24 +19,17 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import Final
 
-ABSENT: Final = "absent"
-UNREPORTED: Final = "unreported"
-REPAIRING: Final = "repairing"
-DISK_FULL: Final = "disk_full"
-DISK_STALLED: Final = "disk_stalled"
-LAGGING: Final = "lagging"
+from quorate.replication import health
+from quorate.replication.health import ABSENT
+
 BEHIND_WITNESS: Final = "behind_witness"
 LINK: Final = "link"
 CHANGE: Final = "change"
 QUORUM: Final = "quorum"
 
+_NO_WEAKNESSES: Final = (health.LEADERLESS, health.BLOCKED, health.STUCK)  # the last is lagging
 CONDITIONS: Final = {
-    ABSENT: "does not answer the leader",
-    UNREPORTED: "has not reported its links and its disk lately",
-    REPAIRING: "cannot vote until its damaged disk is repaired",
-    DISK_FULL: "has a full disk",
-    DISK_STALLED: "has a disk that does not finish its writes",
-    LAGGING: "is behind the leader",
+    **{kind: text for kind, text in health.CONDITIONS.items() if kind not in _NO_WEAKNESSES},
     BEHIND_WITNESS: "gets entries later than a witness, which may then refuse it its vote",
 }
 """Why a voter is not sound."""

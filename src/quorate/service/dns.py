@@ -16,6 +16,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER, SHARED, queue
+from quorate.service.server import CoordinationServer
 from quorate.tree.tree import Tree
 from quorate.tree.znode import is_public
 
@@ -61,6 +62,18 @@ def target_of(note: bytes) -> Target | None:
     return None if address.is_unspecified else Target(address, port)
 
 
+def ready_notes(
+    server: CoordinationServer, reached: Mapping[int, tuple[str, str]]
+) -> dict[int, bytes]:
+    """The notes of the members that are ready for clients, by their peer and client addresses."""
+    role, unready = server.configuration().role, server.replica.reporter.health.unready
+    return {
+        node: node_note(*addresses)
+        for node, addresses in reached.items()
+        if role(node) in ("voter", "learner") and node not in unready
+    }
+
+
 def node_note(peer_address: str, client_address: str) -> bytes:
     """Where clients find a node. One that listens on every interface is at its peer host."""
     host, _, port = client_address.rpartition(":")
@@ -84,23 +97,19 @@ class Zone:
         children_read: by all lookups; a measure of their work.
     """
 
-    def __init__(self, tree: Tree, *, shows_tree: bool, grace_ms: int) -> None:
+    def __init__(self, tree: Tree, *, shows_tree: bool) -> None:
         self.tree = tree
         self.is_current = False
         self.children_read = 0
         self._shows_tree = shows_tree
-        self._grace_ms = grace_ms
-        self._current_until_ms = 0
         self._nodes: dict[int, bytes] = {}
         self._leader = 0
 
-    def observe(self, now_ms: int, nodes: Mapping[int, bytes], leader: int, is_ready: bool) -> None:
-        """Note the nodes in reach. Answers outlast an election, since resolvers cache failures."""
+    def observe(self, nodes: Mapping[int, bytes], leader: int, is_ready: bool) -> None:
+        """Note the ready nodes in reach, and whether this one is ready."""
         self._nodes = {node: note for node, note in sorted(nodes.items()) if note}
         self._leader = leader
-        if is_ready:
-            self._current_until_ms = now_ms + self._grace_ms
-        self.is_current = now_ms < self._current_until_ms
+        self.is_current = is_ready
 
     def find(self, labels: Sequence[bytes]) -> Found | None:
         """What a name stands for; None if it does not exist.

@@ -29,6 +29,7 @@ from quorate.protocol.extensions import SocketAddress
 from quorate.protocol.groups import Pending
 from quorate.replication.batch import decode_entry
 from quorate.replication.controls import LinkClosed, LinkOpened, ReplicaControl
+from quorate.replication.health import describe
 from quorate.replication.log_state import refuse_later_levels
 from quorate.replication.replica import Replica
 from quorate.replication.timekeeper import is_for_timekeeper
@@ -598,6 +599,20 @@ class CoordinationServer:
             return f"the disk is full, and the others are {behind} entries ahead"
         return f"no leader is known in epoch {engine.epoch}; this node is a {engine.role}"
 
+    def why_not_ready(self) -> str:
+        """Why clients should prefer other nodes; empty if this one is ready for them."""
+        health, node = self.replica.reporter.health, self.node_id
+        reason = self.why_not_serving()
+        if reason and not (self._awaits_only_leader() and health.outlasts_election(node)):
+            return reason
+        return describe(node, health.conditions[node]) if node in health.unready else ""
+
+    def _awaits_only_leader(self) -> bool:
+        if self._why_not_objects or self.service.group.why_not_serving():
+            return False
+        has_data = self.configuration().role(self.node_id) in ("voter", "learner")
+        return has_data and self.replica.leadership.leader in (NO_LEADER, self.node_id)
+
     def why_not_level(self, level_max: int, who: str) -> str:
         """Why a node limited to this feature level cannot take part; empty if it can."""
         return self.replica.log_state.why_not(level_max, who)
@@ -618,7 +633,7 @@ class CoordinationServer:
         return "leader" if self.replica.leadership.leader == self.node_id else "follower"
 
     def health(self) -> dict[str, Any]:
-        """Leadership, members and failure tolerance; cheap, and part of ``status``."""
+        """Leadership, members, their health, fault tolerance; cheap, and part of ``status``."""
         return {
             **leadership_fields(self.replica, self.mode(), self.why_not_serving()),
             **object_fields(self._objects),

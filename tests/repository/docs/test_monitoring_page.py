@@ -6,7 +6,7 @@ import re
 
 from quorate.events import EVENTS
 from quorate.node.admin.metric_catalogue import MACHINE_METRICS, METRICS
-from quorate.replication import tolerance
+from quorate.replication import health, tolerance
 from support import ROOT
 
 METRIC_NAMES = [metric.name for metric in (*METRICS, *MACHINE_METRICS)]
@@ -28,6 +28,12 @@ def test_every_kind_of_weakness_is_explained() -> None:
     section = page("endpoints.md").partition("## Weaknesses")[2].partition("\n## ")[0]
     kinds = (*tolerance.CONDITIONS, tolerance.LINK, tolerance.CHANGE, tolerance.QUORUM)
     assert [kind for kind in kinds if f"`{kind}`" not in section] == []
+
+
+def test_every_kind_of_ill_health_is_explained() -> None:
+    """Operators meet them in ``/status`` and as labels of a metric."""
+    section = page("monitoring.md").partition("## Health")[2].partition("\n## ")[0]
+    assert [kind for kind in health.CONDITIONS if f"`{kind}`" not in section] == []
 
 
 def test_pages_name_only_metrics_that_exist() -> None:

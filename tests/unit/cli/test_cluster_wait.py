@@ -197,3 +197,16 @@ def test_status_with_strict(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(show, "Cluster", lambda _, page=page: Told(page))
         assert CliRunner().invoke(cli, ["cluster", "status", "--strict"]).exit_code == code
         assert CliRunner().invoke(cli, ["cluster", "status"]).exit_code == 0
+
+
+def test_reports_from_before_its_start_prove_nothing(
+    monkeypatch: pytest.MonkeyPatch, seconds: list[float]
+) -> None:
+    """A disk filled just before the start, and the report that says so takes 2.5 s to arrive."""
+    full = {"kind": "disk_full", "nodes": [2], "message": "node 2 has a full disk"}
+    old = [leaders_page(report_age_ms=300 + 200 * poll) for poll in range(12)]
+    cluster = Told(*old, leaders_page(tolerates=0, weaknesses=[full], report_age_ms=0))
+    assert run(cluster, monkeypatch, "--timeout", "5s").exit_code == 1
+    seconds[:] = [100.0]
+    assert run(Told(leaders_page(report_age_ms=900)), monkeypatch).exit_code == 0
+    assert sum(seconds) - 100 < 1.5

@@ -241,3 +241,34 @@ def test_the_description_says_why_a_node_does_not_run():
         "the node of group 1 on m3: ended with exit code 2; see its machine's log",
         "rebuilding group 1 on m3, in place of m3",
     ]
+
+
+def after_ill_health(zones, unhealthy):
+    """The plan before and after the nodes of one group had these conditions for too long."""
+    alive, coordinator = machines(zones), Coordinator(2_000)
+    before = plan = step(coordinator, first_plan(alive, [1], 3), alive, 0)
+    for now_ms in range(1_000, 5_000, 1_000):
+        seen = reports(before, alive)
+        replicas = seen[before.groups[1].wanted[1]].replicas
+        replicas[1] = replace(replicas[1], lead=replace(replicas[1].lead, unhealthy=unhealthy))
+        if not plan.groups[1].leaving:
+            plan = coordinator.step(plan, seen, [], first_map(1), now_ms)
+    return before.groups[1], plan.groups[1], describe(Overview(plan, seen, ""))
+
+
+@pytest.mark.parametrize("condition", ["disk_full", "disk_stalled", "stuck"])
+def test_a_failing_replica_is_rebuilt_elsewhere(condition):
+    """Never in its own place; meanwhile it does not count as up, and does not lead."""
+    before, after, _ = after_ill_health("aaaa", {3: condition})
+    assert after.leaving == {3: before.wanted[3]}
+    assert before.wanted[3] not in after.wanted.values()
+    before, after, seen = after_ill_health("aaa", {1: condition})
+    assert (after.wanted, after.leaving, seen["groups"][0]["up"]) == (before.wanted, {}, 2)
+    assert before.leader == 1 != after.leader
+
+
+@pytest.mark.parametrize("unhealthy", [{3: "lagging"}, {2: "disk_full", 3: "disk_full"}])
+def test_a_replica_that_recovers_or_is_needed_for_a_majority_stays(unhealthy):
+    """A new copy would only begin again, or could not be made."""
+    before, after, _ = after_ill_health("aaaaa", unhealthy)
+    assert (after.wanted, after.leaving) == (before.wanted, {})

@@ -15,9 +15,8 @@ from quorate.consensus.engine import NO_LEADER, Leadership, RoleChange
 from quorate.consensus.entry import Persist
 from quorate.errors import DiskFailed
 from quorate.node.admin.measures import BatchTimer, Histogram, Measures
-from quorate.node.admin.readiness import BEHIND_ENTRIES_MAX, why_not_ready
 from quorate.node.checks.health import Watch, describe
-from quorate.node.checks.member_watch import LAG_ENTRIES, MemberWatch
+from quorate.node.checks.member_watch import MemberWatch
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.log_thread import DiskThread
 from quorate.node.disk.space_watch import SpaceWatch
@@ -137,6 +136,7 @@ def picture(*members: tuple[int, int, bool], failures: int | None = 1, epoch: in
         "failures_tolerated": failures,
         "tolerates": failures,
         "weaknesses": [],
+        "unhealthy": [],
         "failures_tolerated_when_whole": 1,
         "members": [
             {"node_id": node, "lag_entries": lag, "active": active, "state": "replicate"}
@@ -146,20 +146,22 @@ def picture(*members: tuple[int, int, bool], failures: int | None = 1, epoch: in
 
 
 def test_a_member_lags_and_catches_up_once() -> None:
-    """Between the two bounds nothing is told; silence counts as lag; times are told."""
+    """By its health, whatever the number of entries; silence counts too; times are told."""
     watch = MemberWatch()
 
-    def check(lag: int, active: bool, now_ms: int) -> list[str]:
-        found = watch.check(picture((2, lag, active)), now_ms)
+    def check(kind: str, active: bool, now_ms: int) -> list[str]:
+        unhealthy = [{"node_id": 2, "kind": kind}] if kind else []
+        found = watch.check(picture((2, 5000, active)) | {"unhealthy": unhealthy}, now_ms)
         return [event.message.format(**fields) for event, fields in found]
 
-    assert check(LAG_ENTRIES, True, 0) == []
-    assert check(LAG_ENTRIES + 1, True, 1000) == ["node 2 lags behind: 1001 entries, replicate"]
-    assert check(LAG_ENTRIES + 1, True, 2000) == []
-    assert check(500, True, 3000) == []
-    assert check(0, False, 4000) == []
-    assert check(7, True, 5500) == ["node 2 has caught up, 4.5 s later"]
-    assert check(7, False, 6000) == ["node 2 lags behind: 7 entries, no answer"]
+    assert check("", True, 0) == check("blocked", True, 0) == []
+    assert check("disk_full", True, 1000) == [
+        "node 2 lags behind: 5000 entries, and has a full disk"
+    ]
+    assert check("lagging", True, 2000) == []
+    assert check("", False, 4000) == []
+    assert check("", True, 5500) == ["node 2 has caught up, 4.5 s later"]
+    assert check("", False, 6000) == ["node 2 lags behind: 5000 entries, no answer"]
 
 
 def test_tolerance_is_logged_when_it_changes() -> None:
@@ -360,21 +362,6 @@ def test_a_late_loop_is_logged(monkeypatch: Any, logged: Any) -> None:
 
     run(story)
     assert logged()[0] == "loop_blocked"
-
-
-def test_ready_means_serving_and_not_far_behind() -> None:
-    """Each reason names what helps: who is missing, how far behind, a disk that hangs."""
-
-    def why(reason: str, behind: int, *, linked: tuple[int, ...] = (), busy: float = 0.0) -> str:
-        picture = {"why_not_serving": reason, "behind_entries": behind}
-        return why_not_ready(picture, peers=(1, 3), linked=linked, disk_busy_seconds=busy)
-
-    assert why("", 0) == why("", BEHIND_ENTRIES_MAX) == ""
-    assert why("", 5000) == "catching up: 5000 entries behind the leader"
-    assert why("no leader", 0) == "no leader; linked to none of 1, 3"
-    assert why("no leader", 0, linked=(3,), busy=2.0) == (
-        "no leader; linked to 3 of 1, 3; the disk has been busy with one write for 2.0 s"
-    )
 
 
 def test_the_status_is_a_sentence() -> None:

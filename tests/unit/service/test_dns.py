@@ -29,8 +29,8 @@ class Site:
     def __init__(self, shows_tree=True):
         self.trio = Trio()
         (self.client,) = self.trio.connect(1)
-        self.zone = Zone(self.client[0].service.tree, shows_tree=shows_tree, grace_ms=1000)
-        self.zone.observe(0, NODES, 2, True)
+        self.zone = Zone(self.client[0].service.tree, shows_tree=shows_tree)
+        self.zone.observe(NODES, 2, True)
         self.responder = Responder(self.zone, "quorate.", 7)
         self.do(create(b"/services"))
 
@@ -179,10 +179,10 @@ def test_what_is_not_served(site):
     assert not site.responder.reply(site.last.wire, is_tcp=False).wire
 
 
-def test_a_node_that_is_not_ready_fails_after_an_election_s_time(site):
-    """It answers during the grace period, and then denies nothing."""
-    for now_ms, code in ((999, Rcode.NXDOMAIN), (1000, Rcode.SERVFAIL)):
-        site.zone.observe(now_ms, NODES, 0, False)
+def test_a_node_that_is_not_ready_fails(site):
+    """It denies nothing."""
+    for is_ready, code in ((True, Rcode.NXDOMAIN), (False, Rcode.SERVFAIL)):
+        site.zone.observe(NODES, 0, is_ready)
         assert site.ask().rcode() == code
 
 

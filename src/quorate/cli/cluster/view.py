@@ -6,12 +6,18 @@ from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from quorate.cli.messages import OLDER_LEADER, verdict
-from quorate.node.admin.explanations import warnings
+from quorate.node.admin.explanations import reasons, warnings
+from quorate.replication import health
+from quorate.replication.reporter import FRESH_INTERVALS
 
-_NEAR_ENTRIES = 1000  # this much lag is normal under load
+_NEAR_ENTRIES = 1000  # this much lag is normal under a leader whose release judges no health
 
-CONDITIONS = {"disk_full": "disk full", "disk_stalled": "disk stalled", "repairing": "repairing"}
-"""Kinds of weakness that are shown as a member's state."""
+CONDITIONS = {
+    kind: kind.replace("_", " ")
+    for kind in health.CONDITIONS
+    if kind not in (health.ABSENT, health.LAGGING, health.LEADERLESS, health.UNREPORTED)
+}
+"""Kinds of weakness and of ill health that are shown as a member's state."""
 
 Page = dict[str, Any]
 
@@ -46,7 +52,7 @@ class Member:
         if self.state == "catching up":
             return f"catching up: {self.percent} %"
         if self.state == "behind":
-            return f"{self.lag_entries:,} entries behind"
+            return f"{self.lag_entries:,} entries behind" if self.lag_entries else "behind"
         return self.state
 
 
@@ -120,6 +126,13 @@ def describe(page: Page) -> ClusterView:
     return view
 
 
+def report_age_seconds(page: Page, interval_seconds: float = 1.0) -> float:
+    """How old the members' reports behind a page are, at most; an earlier release does not say."""
+    if "report_age_ms" in page:
+        return int(page["report_age_ms"]) / 1000
+    return FRESH_INTERVALS * interval_seconds if "weaknesses" in page else 0.0
+
+
 def _ids(page: Page) -> list[int]:
     named = {*page["voters"], *page["learners"], *page["outgoing"], *page["next_voters"]}
     return sorted(named)
@@ -159,21 +172,24 @@ def _state(page: Page, node: int, seen: Page | None) -> tuple[str, int | None]:
     for weakness in page.get("weaknesses", []):
         if weakness["kind"] in CONDITIONS and weakness["nodes"] == [node]:
             return CONDITIONS[weakness["kind"]], None
+    kind = {each["node_id"]: each["kind"] for each in page.get("unhealthy", [])}.get(node)
     if node == page["leader"]:
         return "leads", None
+    if kind in CONDITIONS:
+        return CONDITIONS[kind], None
     if seen is None or not seen["active"]:
         return "no answer", None
     match, last = int(seen["match_index"]), int(page["last_index"])
     is_new = node in {member["node_id"] for member in page["catching_up"]}
     if is_new or seen["state"] == "snapshot" or match == 0:
         return "catching up", 100 * match // max(1, last)
-    if last - match > _NEAR_ENTRIES:
+    if kind or ("unhealthy" not in page and last - match > _NEAR_ENTRIES):
         return "behind", None
     return "in step", None
 
 
 def _notes(page: Page, view: ClusterView) -> list[str]:
-    notes = view.reasons
+    notes = reasons(page)
     explained = [weakness["nodes"] for weakness in view.weaknesses or []]
     if page.get("disk_full"):
         notes.append(

@@ -10,7 +10,7 @@ import click
 
 from quorate.cli.cluster.api import Cluster, admin_option
 from quorate.cli.cluster.nodes import complete, second_hand
-from quorate.cli.cluster.view import ClusterView, Page, describe
+from quorate.cli.cluster.view import ClusterView, Page, describe, report_age_seconds
 from quorate.cli.options import json_option, print_json, read_duration_ms
 from quorate.errors import NoQuorum, UsageError
 from quorate.node.admin.explanations import missing_links
@@ -42,17 +42,21 @@ _ELECTION_TIMEOUT_MS = 500  # assumed for nodes that do not report theirs
 def wait(tolerates: int | None, timeout_ms: int, admin: str, as_json: bool) -> None:
     """Wait until all members are running and caught up, so that the next node may be stopped.
 
-    Exits with 0 once this has held for longer than the leader needs to detect a stopped node, and
-    with 1 on timeout. Prints what it is waiting for.
+    Exits with 0 once this has held for longer than the leader needs to detect a stopped node, by
+    reports that the members made after this command began, and with 1 on timeout. Prints what it is
+    waiting for.
     """
     cluster = Cluster(admin)
-    deadline, holds_since, printed = monotonic() + timeout_ms / 1000, 0.0, [""]
+    started = monotonic()
+    deadline, holds_since, printed = started + timeout_ms / 1000, 0.0, [""]
     while True:
-        view, hold_seconds = _poll(cluster)
+        waited_seconds = monotonic() - started
+        view, hold_seconds, age_seconds = _poll(cluster)
         missing = why_wait(view, tolerates) if isinstance(view, ClusterView) else [view]
         now = monotonic()
         holds_since = 0.0 if missing else holds_since or now
-        if isinstance(view, ClusterView) and not missing and now - holds_since >= hold_seconds:
+        is_proven = now - holds_since >= hold_seconds and age_seconds <= waited_seconds
+        if isinstance(view, ClusterView) and not missing and is_proven:
             break
         if now > deadline:
             _give_up(missing, timeout_ms, as_json=as_json)
@@ -94,16 +98,19 @@ def why_wait(view: ClusterView, tolerates: int | None) -> list[str]:
     return missing
 
 
-def _poll(cluster: Cluster) -> tuple[ClusterView | str, float]:
-    """Return the cluster's state, or why it is unknown, and how long it must stay healthy."""
+def _poll(cluster: Cluster) -> tuple[ClusterView | str, float, float]:
+    """The cluster's state or why it is unknown, how long it must stay healthy, and its age."""
     pages = cluster.pages()
+    hold_seconds = _hold_seconds(pages)
     try:
-        return complete(describe(cluster.page()), pages), _hold_seconds(pages)
+        page = cluster.page()
     except NoQuorum as error:
         if view := second_hand(pages, str(error)):
-            return view, _hold_seconds(pages)
+            ages = [report_age_seconds(page, hold_seconds) for page in pages.values()]
+            return view, hold_seconds, max(ages)
         absent = [link for page in pages.values() for link in missing_links(page)]
-        return "; ".join([f"no {'quorum' if pages else 'answer'} ({error})", *absent]), 0.0
+        return "; ".join([f"no {'quorum' if pages else 'answer'} ({error})", *absent]), 0.0, 0.0
+    return complete(describe(page), pages), hold_seconds, report_age_seconds(page, hold_seconds)
 
 
 def _hold_seconds(pages: Mapping[str, Page]) -> float:

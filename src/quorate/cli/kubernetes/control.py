@@ -14,7 +14,7 @@ from time import monotonic, sleep
 import click
 
 from quorate.cli.cluster.api import Cluster
-from quorate.cli.cluster.view import Page
+from quorate.cli.cluster.view import Page, report_age_seconds
 from quorate.cli.kubernetes.api import (
     ApiError,
     Kubernetes,
@@ -108,7 +108,7 @@ class Controller:
         nodes = describe_nodes(stateful, pods)
         cluster, leader = self._ask_leader(nodes, pods)
         step = next_step(nodes, leader)
-        if not self.propose(step):
+        if not self.propose(step, 0.0 if isinstance(leader, str) else report_age_seconds(leader)):
             return
         if step.pod is not None:
             self._stop(pods[step.pod.ordinal], is_eviction=step.action == "evict")
@@ -120,14 +120,18 @@ class Controller:
             cluster.post("/cluster/change", {"remove": list(step.members)})
         self._print(step.message)
 
-    def propose(self, step: Step) -> bool:
-        """Note the next step; return whether to take it now."""
+    def propose(self, step: Step, age_seconds: float = 0.0) -> bool:
+        """Note the next step; return whether to take it now.
+
+        A step that must hold also waits until all reports, now of this age, are from after that.
+        """
         if step != self._step:
             self._step, self._step_since = step, monotonic()
         if step.action == "none":
             self._print(step.message)
             return False
-        return monotonic() - self._step_since >= step.hold_seconds
+        hold_seconds = max(step.hold_seconds, age_seconds) if step.hold_seconds else 0
+        return monotonic() - self._step_since >= hold_seconds
 
     def _stop(self, pod: Object, *, is_eviction: bool) -> None:
         # Kubernetes refuses if the pod has changed since the look, for example by starting.

@@ -42,6 +42,7 @@ def _peers(state: RaftState, leading: LeaderState) -> tuple[PeerStatistics, ...]
             is_active=leading.actives[peer.node_id] > active_since,
             state=peer.state.value,
             sent_index=peer.next_index - 1 if peer.state is REPLICATE else peer.match_index,
+            snapshot_offset=peer.snapshot_offset,
         )
         for peer in leading.peers
     )

@@ -44,6 +44,16 @@ def missing_links(status: Status) -> list[str]:
     ]
 
 
+def reasons(status: Status) -> list[str]:
+    """Why fewer failures are tolerated than could be, and who else is not healthy."""
+    found = [weakness["message"] for weakness in status.get("weaknesses") or []]
+    return found + [
+        each["message"]
+        for each in status.get("unhealthy", [])
+        if not any(message.startswith(each["message"]) for message in found)
+    ]
+
+
 def warnings(status: Status) -> list[str]:
     """What needs attention although it costs no tolerance now."""
     return [*_group(status), *_certificates(status), *_releases(status), *_feature_level(status)]
@@ -64,12 +74,12 @@ def _group(status: Status) -> list[str]:
 
 def _certificates(status: Status) -> list[str]:
     # Both ends may find the same fault, and describe it differently.
-    reasons: dict[tuple[int, ...], str] = {}
+    faults: dict[tuple[int, ...], str] = {}
     for link in status.get("links_outliving_certificates", []):
-        reasons.setdefault(tuple(sorted(link["nodes"])), link["reason"])
+        faults.setdefault(tuple(sorted(link["nodes"])), link["reason"])
     return [
         f"the link between nodes {one} and {other} will not come back after a restart: {reason}"
-        for (one, other), reason in sorted(reasons.items())
+        for (one, other), reason in sorted(faults.items())
     ]
 
 

@@ -14,11 +14,13 @@ const STAGES = {
   apply: "its batch to be applied",
   reply: "replies to be sent",
 };
-const FAULTS = { // by kind of weakness
+const FAULTS = { // by kind of weakness or ill health
   disk_full: "disk full",
   disk_stalled: "disk stalled",
   repairing: "repairing",
   lagging: "behind",
+  stuck: "stuck",
+  blocked: "cannot commit",
   behind_witness: "behind the witness",
   unreported: "no report",
   link: "link missing",
@@ -85,7 +87,10 @@ function membersOf(own, leader) {
     let role = status?.role.replace("_", "-") ?? (leader && isUp ? "follower" : "voter");
     if (view.learners.includes(id)) role = "learner";
     if (view.witnesses.includes(id)) role = "witness";
-    const kinds = (view.weaknesses ?? []).filter(({ nodes }) => nodes.includes(id)).map(({ kind }) => kind);
+    const kinds = [
+      ...(view.unhealthy ?? []).filter(({ node_id: node }) => node === id),
+      ...(view.weaknesses ?? []).filter(({ nodes }) => nodes.includes(id)),
+    ].map(({ kind }) => kind);
     const fault = status?.disk_full ? FAULTS.disk_full : kinds.map((kind) => FAULTS[kind]).find(Boolean);
     return { id, peer, status, isUp, fault, role, address: view.cluster[id] ?? "" };
   });

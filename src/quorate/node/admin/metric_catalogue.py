@@ -22,6 +22,7 @@ from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.process_usage import ProcessUsage
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.prometheus import Metric, Samples
+from quorate.replication import health
 from quorate.replication.tolerance import CHANGE, CONDITIONS, LINK, QUORUM
 from quorate.storage.store import StoreStatistics
 
@@ -87,6 +88,13 @@ def _weaknesses(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], int]]
         yield (kind,), counts[kind]
 
 
+def _unhealthy(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], int]]:
+    status = sources.status
+    own = [each["kind"] for each in status["unhealthy"] if each["node_id"] == status["node_id"]]
+    for kind in health.CONDITIONS:
+        yield (kind,), int(kind in own)
+
+
 def _certificates(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], float]]:
     for use, seconds in sources.status["tls"]["certificates_not_after_seconds"].items():
         yield (use,), seconds
@@ -129,6 +137,9 @@ _LEADERSHIP = (
            "Build information; always 1. commit is empty if unknown.", _build,
            ("version", "python", "engine", "commit", "compiled")),
     Metric("quorate_serving", "gauge", "1 if this node serves clients.", _status("serving")),
+    Metric("quorate_unhealthy", "gauge",
+           "1 for the reason why this node is not healthy, if any; see docs/monitoring.md.",
+           _unhealthy, ("kind",)),
     Metric("quorate_role", "gauge", "1 for this node's current role.", _roles, ("role",)),
     Metric("quorate_leader_id", "gauge", "Id of the known leader; 0 if none.",
            _status("leader")),

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate import __version__
-from quorate.node.admin.explanations import missing_links, warnings
+from quorate.node.admin.explanations import missing_links, reasons, warnings
 from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.process_usage import count_descriptors
 from quorate.node.clock import Clock
@@ -116,10 +116,7 @@ def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
 
 def _notes(status: dict[str, Any]) -> list[str]:
     """Why fewer failures are tolerated than could be, or without a verdict who is missing."""
-    if status["tolerates"] is None:
-        notes = missing_links(status)
-    else:
-        notes = [weakness["message"] for weakness in status["weaknesses"]]
+    notes = missing_links(status) if status["tolerates"] is None else reasons(status)
     return [*notes, *warnings(status)]
 
 

@@ -16,7 +16,7 @@ from time import monotonic
 from typing import Any
 
 from quorate.events import GROUP_REFUSED, LOOP_BLOCKED
-from quorate.node.admin.explanations import missing_links, warnings
+from quorate.node.admin.explanations import missing_links, reasons, warnings
 from quorate.node.admin.measures import Measures
 from quorate.node.checks.clock_watch import ClockWatch
 from quorate.node.checks.data_watch import DataWatch
@@ -161,5 +161,4 @@ def describe(health: dict[str, Any]) -> str:
     if health["tolerates"] is not None:
         whole = health["failures_tolerated_when_whole"]
         parts.append(f"the cluster tolerates {health['tolerates']} more of {whole} failures")
-    parts += [weakness["message"] for weakness in health["weaknesses"]]
-    return "; ".join([*parts, *warnings(health)])
+    return "; ".join([*parts, *reasons(health), *warnings(health)])

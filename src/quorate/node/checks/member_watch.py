@@ -1,8 +1,7 @@
-"""Detects lagging members and changes in fault tolerance for the leader's event log.
+"""Detects changes in the members' health and in fault tolerance for the leader's event log.
 
-Pure: compares successive health reports, about a second apart. A member lags when it is
-unresponsive or more than ``LAG_ENTRIES`` behind, and has caught up when it responds and is within
-``LEVEL_ENTRIES``; two thresholds prevent flapping. A new leader's baseline is a healthy cluster.
+Pure: compares successive health reports, about a second apart. A new leader's baseline is a healthy
+cluster.
 
 Invariant: within an epoch, ``member_lagging`` and ``member_caught_up`` alternate for each member.
 """
@@ -18,9 +17,7 @@ from quorate.events import (
     TOLERANCE_LOWER,
     Event,
 )
-
-LAG_ENTRIES = 1_000
-LEVEL_ENTRIES = 100
+from quorate.replication.health import BLOCKED, CONDITIONS, LEADERLESS
 
 
 class MemberWatch:
@@ -43,8 +40,11 @@ class MemberWatch:
             self._lagging_since_ms.clear()
             self._failures = None
         found: list[tuple[Event, dict[str, Any]]] = []
+        kinds = {each["node_id"]: each["kind"] for each in status["unhealthy"]}
         for member in status["members"]:
-            found += self._check_member(member, now_ms)
+            kind = kinds.get(member["node_id"], "")
+            if kind not in (BLOCKED, LEADERLESS):  # these say nothing of the member
+                found += self._check_member(member, kind, now_ms)
         whole = status["failures_tolerated_when_whole"]
         before = whole if self._failures is None else self._failures
         self._failures = failures
@@ -55,15 +55,15 @@ class MemberWatch:
         return found
 
     def _check_member(
-        self, member: dict[str, Any], now_ms: int
+        self, member: dict[str, Any], kind: str, now_ms: int
     ) -> list[tuple[Event, dict[str, Any]]]:
         node, lag = member["node_id"], member["lag_entries"]
         since_ms = self._lagging_since_ms.get(node)
-        if since_ms is None and (not member["active"] or lag > LAG_ENTRIES):
+        if since_ms is None and (kind or not member["active"]):
             self._lagging_since_ms[node] = now_ms
-            state = member["state"] if member["active"] else "no answer"
+            state = f"and {CONDITIONS[kind]}" if member["active"] else "no answer"
             return [(MEMBER_LAGGING, {"member": node, "lag_entries": lag, "state": state})]
-        if since_ms is not None and member["active"] and lag <= LEVEL_ENTRIES:
+        if since_ms is not None and member["active"] and not kind:
             del self._lagging_since_ms[node]
             seconds = (now_ms - since_ms) / 1000
             return [(MEMBER_CAUGHT_UP, {"member": node, "seconds": seconds})]

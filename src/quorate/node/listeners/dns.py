@@ -17,7 +17,7 @@ from quorate import events
 from quorate.node.listeners.binding import cannot_listen
 from quorate.node.listeners.dns_messages import QUERY_BYTES_MAX, Reply, Responder
 from quorate.node.settings.node_settings import NodeSettings
-from quorate.service.dns import RateLimit, Zone, node_note
+from quorate.service.dns import RateLimit, Zone, ready_notes
 from quorate.service.server import CoordinationServer
 
 CONNECTIONS_MAX: Final = 64
@@ -46,11 +46,7 @@ class DnsListener:
     ) -> None:
         self.results = Counter(dict.fromkeys(("noerror", "nxdomain", "servfail", "limited"), 0))
         self._server, self._reached, self._why_not_ready = server, reached, why_not_ready
-        self._zone = Zone(
-            server.service.tree,
-            shows_tree=settings.dns_names == "all",
-            grace_ms=2 * settings.election_timeout_ms,
-        )
+        self._zone = Zone(server.service.tree, shows_tree=settings.dns_names == "all")
         self._responder = Responder(self._zone, settings.dns_zone, settings.dns_ttl_ms // 1000)
         self._udp, self._tcp = RateLimit(settings.dns_rate_max), RateLimit(settings.dns_rate_max)
         self._loop = asyncio.get_running_loop()
@@ -99,10 +95,8 @@ class DnsListener:
         return int(self._loop.time() * 1000)
 
     def _observe(self) -> None:
-        role, leader = self._server.configuration().role, self._server.replica.leadership.leader
-        reached = self._reached().items()
-        notes = {node: node_note(*at) for node, at in reached if role(node) in ("voter", "learner")}
-        self._zone.observe(self._now_ms(), notes, leader, not self._why_not_ready())
+        notes = ready_notes(self._server, self._reached())
+        self._zone.observe(notes, self._server.replica.leadership.leader, not self._why_not_ready())
         self._timer = self._loop.call_later(_POLL_SECONDS, self._observe)
 
     def _answer(self, packet: bytes, source: str, limit: RateLimit) -> bytes:

@@ -53,13 +53,16 @@ def _lead(node_id: int, status: dict[str, Any]) -> Lead | None:
         return None  # not an established leader
     peers = {each["node_id"]: each["state"] for each in status["members"] if each["active"]}
     is_changing = status["outgoing"] or status["next_voters"]
+    unhealthy = {each["node_id"]: each["kind"] for each in status["unhealthy"]}
+    in_step = [node_id, *(node for node in peers if peers[node] == "replicate")]
     return Lead(
         status["epoch"],
         status["voters"],
         status["learners"],
         status["configuration_committed"] and not is_changing,
         sorted([node_id, *peers]),
-        sorted([node_id, *(node for node in peers if peers[node] == "replicate")]),
+        sorted(node for node in in_step if node not in unhealthy),
+        unhealthy,
     )
 
 

@@ -48,6 +48,7 @@ from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.supervisor_client import tls_for
 from quorate.prometheus import render
 from quorate.protocol.peer import Hello
+from quorate.replication import health
 
 _ASK_SECONDS: Final = 5.0
 _LOOK_SECONDS: Final = 0.5
@@ -233,8 +234,14 @@ class _Machine:
             return (node and self._nodes.ending(key)) or "starting"
         for group in self._seen["groups"]:
             if group["group"] == number and group["has_majority"]:
-                states = [each["state"] for each in group["replicas"] if each["node_id"] == node_id]
-                return "catching up" if states in ([], ["down"], ["joining"]) else ""
+                own = next((each for each in group["replicas"] if each["node_id"] == node_id), None)
+                if own is None or own["state"] in ("down", "joining"):
+                    return "catching up"
+                condition = own["condition"]
+                is_current, is_any = condition in health.READABLE, group["up"] > 0
+                if not condition or health.is_ready(is_current=is_current, is_any_healthy=is_any):
+                    return ""
+                return health.describe(node_id, condition)
         return "no leader"
 
     def _status(self) -> dict[str, Any]:
