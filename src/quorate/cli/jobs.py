@@ -173,6 +173,7 @@ def _notes(job: Job) -> list[str]:
         job["reason"],
         error and f"last error, {_date(error['date_ms'])}: {error['text']}",
         job["missed"] and f"occurrences missed so far: {job['missed']:,}",
+        job["unknown"] and f"occurrences that may have run before a restore: {job['unknown']:,}",
     )
     return [printable(f"{job['path']}: {note}") for note in notes if note]
 

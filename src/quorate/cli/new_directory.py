@@ -20,7 +20,13 @@ from quorate.storage.transplant import NewDirectory, Source, require_empty, tran
 
 
 def member_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """``--id`` and ``--cluster``, as ``quorate serve`` takes them."""
+    """``--id`` and ``--cluster``, as ``quorate serve`` takes them, and ``--skip-wait``."""
+    function = click.option(
+        "--skip-wait",
+        is_flag=True,
+        help="Grant holds at once. Only if the old cluster stopped longer ago than its longest "
+        "session timeout, or all its clients have stopped. Give it for every member.",
+    )(function)
     function = click.option(
         "--cluster",
         required=True,
@@ -32,7 +38,7 @@ def member_options(function: Callable[..., Any]) -> Callable[..., Any]:
     )(function)
 
 
-def describe_member(node_id: int, cluster: str) -> NewDirectory:
+def describe_member(node_id: int, cluster: str, *, skips_wait: bool = False) -> NewDirectory:
     """The new directory's identity.
 
     Raises:
@@ -49,6 +55,17 @@ def describe_member(node_id: int, cluster: str) -> NewDirectory:
             members, addresses={node: str(address) for node, address in members.items()}
         ).encode(),
         founding=cluster_text(members),
+        skips_wait=skips_wait,
+    )
+
+
+def about_the_wait(new: NewDirectory) -> str:
+    """What the operator must know about holds in the new cluster."""
+    if new.skips_wait:
+        return "It grants holds at once: no client of the old cluster may still be sure of one."
+    return (
+        "It serves reads and writes at once. It grants no lock, lease or ephemeral znode until it "
+        "has run for\nthe longest session timeout; `quorate status` shows the time left."
     )
 
 

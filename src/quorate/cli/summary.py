@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from quorate.cli import messages
+from quorate.node.admin.explanations import distinct
 
 _LEADING = ("leader", "standalone")
 _FOLLOWING = ("follower", "observer")
@@ -176,7 +177,7 @@ def _why_no_leader(replies: list[tuple[ServerStatus, Metrics]]) -> str:
 def _notes(replies: list[tuple[ServerStatus, Metrics]]) -> list[str]:
     """The servers' own notes, each once."""
     notes = [note for _, found in replies for note in found.get("zk_quorate_notes", "").split("\t")]
-    return list(dict.fromkeys(filter(None, notes)))
+    return distinct(notes)
 
 
 def _count(

@@ -159,6 +159,10 @@ class ClientClosed(DidNotHappen):
     """The client is closed; make another one."""
 
 
+class Withheld(Overloaded):
+    """The cluster was restored, and grants no hold until the leases of the old one are over."""
+
+
 class ConnectionLost(OutcomeUnknown):
     """The connection broke before the reply arrived. Read before you retry.
 
@@ -257,6 +261,7 @@ _SNAPSHOT_LOSSES: Final[dict[int, str]] = {
     ),
     ErrorCode.OBJECT_NOT_KEPT: "the node's copy of this object was under repair",
 }
+WITHHELD_TEXT: Final = "the cluster was restored, and waits for the leases of the old one to end"
 _SHOWN_CHARS_MAX: Final = 300
 _OVERLOAD_CODES: Final = (ErrorCode.THROTTLED_OP, ErrorCode.RESULTS_FULL)
 
@@ -319,6 +324,8 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
         return SnapshotLost(f"{where}: {_SNAPSHOT_LOSSES[code]}; take another snapshot")
     if code == ErrorCode.CONFLICT:
         return Conflict(f"{where}: another transaction is in the way")
+    if code == ErrorCode.WITHHELD:
+        return Withheld(f"{where}: {WITHHELD_TEXT}; nothing happened. Try again later")
     if code in _OVERLOAD_CODES:
         return Overloaded(f"{where}: the service is refusing writes for now; nothing happened")
     if code == ErrorCode.AUTH_FAILED:

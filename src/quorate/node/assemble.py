@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import secrets
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -163,7 +164,9 @@ def make_server(
         configuration=first,
         recovered=recovered,
         restore=lambda meta: read_ahead(store.open_snapshot(meta)),
-        settings=_server_settings(settings, code),
+        settings=replace(
+            _server_settings(settings, code), skips_restore_wait=store.identity.skips_wait
+        ),
         draw=secrets.randbelow,
         random_bytes=secrets.token_bytes,
         now_ms=clock.now_ms(),

@@ -242,6 +242,19 @@ class Instance:
         new.clock_offset_ms = self.clock_offset_ms
         return new
 
+    def amended(self, call: bytes, change: Callable[[Any], None]) -> Instance:
+        """Return a copy of this object whose state ``change`` has edited; raises ``Unusable``."""
+        layout, base = self.active.code().layout, self.base()
+
+        def make() -> Any:
+            it = layout.load(base)[0]
+            change(it)
+            return it
+
+        new = self.create(self.active, self.path, call, make, BASE_BYTES_MAX)
+        new.clock_offset_ms = self.clock_offset_ms
+        return new
+
     def live_object(self) -> Any:
         """Return the instance of the user's class, loading it if necessary. Do not modify it.
 

@@ -28,6 +28,11 @@ SIZE_MAX: Final = 32_768
 DATE_MAX_MS: Final = 253_370_764_800_000
 """The start of the year 9999, so that every date can be shown in every time zone."""
 
+SKEW_MAX_MS: Final = 60_000
+"""A leader whose wall clock differs from the service's by more than this uses the service's."""
+
+_RESTORED_MS_MIN: Final = 1_000_000_000_000  # the year 2001; no cluster counts so far by itself
+
 
 class Occurrence(NamedTuple):
     """An occurrence that a process has claimed.
@@ -61,12 +66,14 @@ class JobRecord(NamedTuple):
 
     Attributes:
         schedule: as text, such as ``every 1h`` or ``cron 0 9 * * * Europe/Berlin``.
-        settled_ms: each occurrence up to this date has been claimed or counted as missed.
+        settled_ms: each occurrence up to this date has been claimed, or counted below.
         next_due_ms: the first occurrence after that; None if the schedule has none.
         last: the occurrence that was claimed last.
         error: the last failure; later runs that succeed leave it.
         missed: how many occurrences were never started.
         usual_ms: how long the last run took that ended well.
+        unknown: how many occurrences were passed over because the cluster before a restore may have
+            run them.
     """
 
     schedule: str
@@ -76,6 +83,17 @@ class JobRecord(NamedTuple):
     error: Failure | None = None
     missed: int = 0
     usual_ms: int = 0
+    unknown: int = 0
+
+
+def restored_ms(fence: int, date_ms: int) -> int:
+    """When the cluster that gave this fence was restored, or a little later; 0 if it never was.
+
+    Its zxid jumped to the clock in microseconds, and has fallen behind the clock ever since
+    (``replication/zxid_floor.py``). A date well after ``date_ms`` came from a wrong clock.
+    """
+    found_ms = fence // 1000
+    return found_ms if _RESTORED_MS_MIN < found_ms <= date_ms + 2 * SKEW_MAX_MS else 0
 
 
 def every(period_ms: int) -> str:
@@ -104,6 +122,7 @@ def decode(data: bytes) -> JobRecord | None:
             None if error is None else Failure(_date(error["date_ms"]), _text(error["text"])),
             _number(fields.get("missed", 0)),
             _number(fields.get("usual_ms", 0)),
+            _number(fields.get("unknown", 0)),
         )
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         return None

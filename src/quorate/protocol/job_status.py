@@ -51,6 +51,7 @@ def describe(path: str, data: bytes | None, fences: Collection[int], now_ms: int
         "next_due_ms": record and record.next_due_ms,
         "error": record and record.error and record.error._asdict(),
         "missed": record and record.missed,
+        "unknown": record and record.unknown,
     }
 
 

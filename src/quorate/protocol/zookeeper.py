@@ -207,6 +207,8 @@ class ErrorCode(IntEnum):
     OBJECT_NOT_KEPT = -7013
     # quorate extension, sent only in reply to the requests of merging values.
     NOT_MERGING = -7020
+    # quorate extension, sent only to quorate's client: no hold is granted yet after a restore.
+    WITHHELD = -7030
 
 
 class EventType(IntEnum):

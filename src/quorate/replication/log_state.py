@@ -47,8 +47,9 @@ LEVEL_WITH_COUNTERS: Final = 2
 LEVEL_WITH_AUDITS: Final = 2
 """From this level on, classes run with budgets and audits, and any edit is an upgrade."""
 
-LEVEL_WITH_FLOORS: Final = 2
-"""From this level on, every member can apply a zxid floor (``zxid_floor.py``)."""
+LEVEL_WITH_FLOORS: Final = 3
+"""From this level on, every member can apply a floor and its wait (``zxid_floor.py``), and shipped
+classes raise their counters above it."""
 
 LEVEL_WITH_REFUSALS: Final = 2
 """From this level on, an exactly-once write over the cap on data is logged as ``OVER_CAP``."""
@@ -69,6 +70,8 @@ _DATE_NOTE: Final = Struct(">Bq")
 _BYTES: Final = Struct(">HqQB")
 _GAPS_TAG: Final = 1
 _GAP: Final = Struct(">qq")
+_WAIT_TAG: Final = 2
+_WAIT: Final = Struct(">BQ")
 
 
 def level_note(level: int, release: str) -> bytes:
@@ -91,9 +94,10 @@ class LogState:
         offset_ms: the date minus the time.
         still_ms: lower bound of the date.
         gaps: the newest ranges of zxids that a floor skipped, without their ends.
+        wait_ms: the length of the wait after a restore (``restore_wait.py``); 0 once it is over.
     """
 
-    __slots__ = ("gaps", "level", "offset_ms", "release", "still_ms", "time_ms")
+    __slots__ = ("gaps", "level", "offset_ms", "release", "still_ms", "time_ms", "wait_ms")
 
     def __init__(self, time_ms: int = 0) -> None:
         self.time_ms = time_ms
@@ -102,6 +106,7 @@ class LogState:
         self.offset_ms = 0
         self.still_ms = 0
         self.gaps: list[tuple[int, int]] = []
+        self.wait_ms = 0
 
     def refuse_above(self, level_max: int) -> None:
         """Check that a release supporting up to ``level_max`` can continue.
@@ -122,6 +127,15 @@ class LogState:
             f"{level_max} at most: install release {self.release} or a later one there "
             "(docs/compatibility.md)"
         )
+
+    def why_not_now(self, level_max: int, who: str) -> str:
+        """Like ``why_not``, for a peer: an earlier release would grant holds during the wait."""
+        if self.wait_ms and level_max < LEVEL_WITH_FLOORS:
+            return (
+                f"this cluster was restored and grants no hold yet, which the release of {who} "
+                "does not know: start it again when `quorate status` shows no wait, or upgrade it"
+            )
+        return self.why_not(level_max, who)
 
     def date_ms(self, time_ms: int) -> int:
         """The date at a time of the log."""
@@ -175,7 +189,8 @@ class LogState:
         if not self.gaps:
             return self.encode()
         gaps = [_GAP.pack(before, after) for before, after in self.gaps]
-        return b"".join([self._encode(), bytes([_GAPS_TAG, len(gaps)]), *gaps])
+        wait = _WAIT.pack(_WAIT_TAG, self.wait_ms) if self.wait_ms else b""
+        return b"".join([self._encode(), bytes([_GAPS_TAG, len(gaps)]), *gaps, wait])
 
     def _encode(self) -> bytes:
         release = self.release.encode()
@@ -196,6 +211,9 @@ class LogState:
             for number in range(rest[1] if len(rest) > 1 and rest[0] == _GAPS_TAG else 0):
                 before, after = _GAP.unpack_from(rest, 2 + number * _GAP.size)
                 self.skip(before, after)
+            rest = rest[2 + len(self.gaps) * _GAP.size :] if self.gaps else b""
+            if rest and rest[0] == _WAIT_TAG:
+                self.wait_ms = _WAIT.unpack_from(rest)[1]
         except (struct_error, UnicodeDecodeError) as error:
             raise RemoteProtocolError(f"malformed level and date: {error}") from None
 

@@ -64,11 +64,12 @@ from quorate.replication.proposer import Proposer
 from quorate.replication.replicated import Replicated
 from quorate.replication.report import REPORT
 from quorate.replication.reporter import Position, Reporter
+from quorate.replication.restore_wait import RestoreWait
 from quorate.replication.snapshots import SnapshotPolicy, split_withheld
 from quorate.replication.state_machine import StateMachine
 from quorate.replication.timekeeper import Timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, SnapshotJob, Turn
-from quorate.replication.zxid_floor import encode_floor, floor_in, is_floor_due
+from quorate.replication.zxid_floor import is_floor_due
 
 # Comparing with an enum member is slow, compiled or not.
 _ENGINE: Final = int(Channel.ENGINE)
@@ -95,7 +96,7 @@ class Replica(Replicated):
         new_turn: factory for an empty Turn or a subclass of it.
         may_compare: whether the state machine's digest is cheap now; else a comparison is left out.
         may_snapshot: whether a snapshot that is due may be taken now.
-        raise_zxid: applies a floor, and returns the zxid before and after; None: there is no zxid.
+        restore_wait: handles the gap after a restore; None: there are no zxids and no holds.
     """
 
     def __init__(
@@ -109,7 +110,7 @@ class Replica(Replicated):
         new_turn: Callable[[], Turn] = Turn,
         may_compare: Callable[[], bool] = lambda: True,
         may_snapshot: Callable[[], bool] | None = None,
-        raise_zxid: Callable[[int], tuple[int, int]] | None = None,
+        restore_wait: RestoreWait | None = None,
     ) -> None:
         assert incarnation > 0
         super().__init__(state_machine, settings.level_max)
@@ -145,8 +146,7 @@ class Replica(Replicated):
         self._snapshot_not_before_ms = 0  # retry time after a failed snapshot
         self._keep_from = 0
         self._may_snapshot = may_snapshot
-        self._raise_zxid = raise_zxid
-        self._is_floor_due = False
+        self._restore_wait = restore_wait
         self._new_turn = new_turn
         self._out = new_turn()
 
@@ -176,6 +176,8 @@ class Replica(Replicated):
                 Position(self._durable, self._issued, self.applied_index, self.leadership),
             )
             self._out.sends += [(peer, Channel.NOTICE, data) for peer, data in reports]
+        if self.log_state.wait_ms:
+            self._end_restore_wait()
         self._proposer.tick()
         self._outbox.tick(now_ms)
         if self._barriers.unanswered and self.leadership.leader != NO_LEADER:
@@ -347,6 +349,17 @@ class Replica(Replicated):
         """Local batches up to this number are applied here, with or without a result."""
         return self._outbox.number_settled
 
+    def restore_wait_ms(self) -> int:
+        """For how much longer a restored cluster grants no hold, at most; 0: it grants them."""
+        wait = self._restore_wait
+        if wait is None or self._is_witness:
+            return 0
+        return wait.left_ms(self.log_state, self._now_ms, is_before_floor=self.is_before_floor())
+
+    def is_before_floor(self) -> bool:
+        """Whether the cluster was restored, and this node has applied no batch since."""
+        return is_floor_due(self.incarnation, self._applied.newest_incarnation())
+
     def statistics(self) -> ReplicaStatistics:
         """Statistics for monitoring; no decision depends on them."""
         counters, snapshots = self._counters, self._snapshots
@@ -412,16 +425,24 @@ class Replica(Replicated):
 
     def _propose(self) -> None:
         self.timekeeper.clock.observe(self.observed_ms)
-        if self._is_floor_due:
-            self._queue_floor()
+        wait = self._restore_wait
+        if wait is not None and wait.is_floor_due:
+            self._queue_floor(wait)
         for payload in self._proposer.entries(self.timekeeper.clock.time_ms):
             self.engine.step(Propose(payload))
         self._out.departed = self._outbox.number_last
 
-    def _queue_floor(self) -> None:
-        clock = self.timekeeper.clock
-        self._proposer.put_first(encode_floor(clock.wall_ms, self.log_state.date_ms(clock.time_ms)))
-        self._is_floor_due = False
+    def _queue_floor(self, wait: RestoreWait) -> None:
+        clock, state = self.timekeeper.clock, self.log_state
+        date_ms = state.date_ms(clock.time_ms)
+        self._proposer.put_first(wait.floor(state, self._now_ms, clock.wall_ms, date_ms))
+
+    def _end_restore_wait(self) -> None:
+        wait = self._restore_wait
+        if wait is None or not self._proposer.is_open or self.is_before_floor():
+            return
+        if end := wait.end(self.log_state, self._now_ms):
+            self._proposer.put_first(end)
 
     def _keep_time(self) -> None:
         """Send the timekeeper's messages, and propose its note if one is due."""
@@ -491,9 +512,8 @@ class Replica(Replicated):
             # After an aborted leadership transfer the proposer is still open, and keeps its state.
             assert leadership.leader == self.node_id
             self._proposer.open(self._applied)
-            self._is_floor_due = self._raise_zxid is not None and is_floor_due(
-                self.incarnation, self._applied.newest_incarnation()
-            )
+            if self._restore_wait is not None:
+                self._restore_wait.lead(is_floor_due=self.is_before_floor())
             self.timekeeper.clock.observe(self.observed_ms)
             self.timekeeper.lead(self.log_state, leadership.epoch, self._context.epoch)
         if leadership.leader != NO_LEADER and self._barriers.unanswered:
@@ -611,14 +631,10 @@ class Replica(Replicated):
                 self._out.results.append((number, result))
 
     def _apply_note(self, note: bytes, index: int) -> None:
-        floor = floor_in(note)
-        if floor is None or self._raise_zxid is None:
+        if self._restore_wait is None or not self._restore_wait.apply(self.log_state, note):
             self._take_note(note)
             self.timekeeper.noted()
-            return
-        before, after = self._raise_zxid(floor)
-        self.log_state.skip(before, after)
-        if self.log_state.level < LEVEL_WITH_FLOORS:  # an earlier release must never apply it
+        elif self.log_state.level < LEVEL_WITH_FLOORS:  # an earlier release must never apply it
             self.ask_for_snapshot(index + 1)
 
     def _check_role(self) -> None:
@@ -668,5 +684,7 @@ class Replica(Replicated):
         self._is_witness, chunks = split_withheld(self._snapshots.loading(chunks))
         if not self._is_witness:
             self._replace(chunks)
+            if self._restore_wait is not None:
+                self._restore_wait.follow(self.log_state)
         self._context.epoch = meta.epoch
         self.applied_index = meta.index

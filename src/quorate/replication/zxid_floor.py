@@ -5,14 +5,18 @@ in a new era (``cluster/incarnations.py``) begins with a *floor*, the leader's c
 microseconds since 1970, and the zxid jumps to it. No cluster commits a million writes per second,
 so a zxid never overtakes the clock: the floor is above every zxid that was given before, also in
 another cluster made from the same backup. It goes through the log, so members that were restored
-separately agree on it.
+separately agree on it. The floor also begins the wait for the old leases (``restore_wait.py``).
 
-    floor = a sub-batch of node 0 with: kind u8 (3), microseconds u64
+Each of these is a sub-batch of node 0:
 
-The floor needs no feature level: earlier releases cannot open a founder's directory until it has a
-snapshot from after the floor (``Identity.awaits_floor``), and no later entry is a floor. Unlike a
-note it has a sub-batch's header, so they would meet it only by applying it; a snapshot right after
-it lets a cluster below level 2 go back to them.
+    floor             kind u8 (4), microseconds u64, milliseconds to wait u64
+    end of the wait   kind u8 (5)
+    floor of 0.2.0    kind u8 (3), microseconds u64; it changes only the zxid
+
+They need no feature level: earlier releases cannot open a founder's directory until it has a
+snapshot from after the wait (``Identity.awaits_floor``), and no later entry is one of these. Unlike
+a note each has a sub-batch's header, so those releases would meet it only by applying it; a
+snapshot right after it lets a cluster below level 3 go back to them.
 
 The skipped zxids are a *gap*. A client that has seen one of them has seen a lost history.
 """
@@ -33,8 +37,17 @@ FLOOR_MAX: Final = 7 << 49
 BLIND_STEP: Final = 1 << 40
 """The jump if the clock is behind the zxid: a year of 35,000 writes per second."""
 
-_KIND: Final = 3
-_FLOOR: Final = Struct(">BQ")
+BEHIND_MS_MAX: Final = 60_000
+"""A clock that is further before the log's date is wrong."""
+
+_SPREAD_MS: Final = 86_400_000
+
+END_OF_WAIT: Final = b"\5"
+
+_KIND: Final = 4
+_FLOOR: Final = Struct(">BQQ")
+_PLAIN_KIND: Final = 3
+_PLAIN_FLOOR: Final = Struct(">BQ")
 
 
 def is_floor_due(incarnation: int, newest_applied: int) -> bool:
@@ -42,17 +55,26 @@ def is_floor_due(incarnation: int, newest_applied: int) -> bool:
     return incarnation >> ERA_SHIFT > newest_applied >> ERA_SHIFT
 
 
-def encode_floor(wall_ms: int, date_ms: int) -> bytes:
-    """The sub-batch of a floor. The log's date guards against a clock that is before the backup."""
-    floor = min(max(wall_ms, date_ms, 0) * 1000, FLOOR_MAX)
-    return encode_sub_batch(0, 0, 0, _FLOOR.pack(_KIND, floor))
+def encode_floor(wall_ms: int, date_ms: int, wait_ms: int) -> bytes:
+    """The sub-batch of a floor. The log's date guards against a clock that is before the backup.
+
+    That date is the same in every restore of one backup. A wrong clock still runs, so its time of
+    day keeps their floors apart.
+    """
+    floor_ms = max(wall_ms, date_ms, 0)
+    if wall_ms < date_ms - BEHIND_MS_MAX:
+        floor_ms += wall_ms % _SPREAD_MS
+    return encode_sub_batch(0, 0, 0, _FLOOR.pack(_KIND, min(floor_ms * 1000, FLOOR_MAX), wait_ms))
 
 
-def floor_in(note: bytes) -> int | None:
-    """The floor in a batch of node 0; None if that is an ordinary note."""
-    if len(note) != _FLOOR.size or note[0] != _KIND:
-        return None
-    return int(_FLOOR.unpack(note)[1])
+def floor_in(note: bytes) -> tuple[int, int | None] | None:
+    """The floor in a batch of node 0, and its wait (None: of 0.2.0); None if it is no floor."""
+    if len(note) == _FLOOR.size and note[0] == _KIND:
+        _, floor, wait_ms = _FLOOR.unpack(note)
+        return floor, wait_ms
+    if len(note) == _PLAIN_FLOOR.size and note[0] == _PLAIN_KIND:
+        return _PLAIN_FLOOR.unpack(note)[1], None
+    return None
 
 
 def raised(zxid: int, floor: int) -> int:

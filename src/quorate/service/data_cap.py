@@ -14,6 +14,8 @@ is no room for that (``parking_room.py``). That may last, so other clients' writ
 Requests are parsed only if the bytes on their way could matter for the space that is left, or while
 writes are parked.
 
+After a restore, the ephemeral znodes of ZooKeeper clients wait here too (``restore_gap.py``).
+
 Invariants:
     * a write that adds nothing is never refused
     * splitting a run keeps the order of its frames
@@ -25,11 +27,12 @@ from collections import deque
 from typing import Final
 
 from quorate.protocol.connection import FrameKind, FrameList
+from quorate.protocol.extensions import is_own_session
 from quorate.protocol.integers import int32_at
 from quorate.replication.log_state import LEVEL_WITH_REFUSALS
 from quorate.service.client import Client, RequestHandler
 from quorate.service.group_client import GroupClient
-from quorate.service.growth import WHOLE_RESERVE, Growth, growth_of
+from quorate.service.growth import WHOLE_RESERVE, Growth, growth_of, takes_hold
 from quorate.service.parking_room import ParkingRoom, is_commit_step
 from quorate.tree import unaudited
 from quorate.tree.once import over_cap_form
@@ -93,13 +96,15 @@ class DataCap:
         unaudited.measure(self._state)
         self._forget_applied(in_log_bytes)
         self._is_draining = False
-        if self._room is None or not self._room.has_locks:
+        if not self._state.withholds and (self._room is None or not self._room.has_locks):
             self._retry_ms.clear()
         for client in list(self.waiting.values()):
             if client.number in self._retry_ms:
                 if handler.now_ms < self._retry_ms[client.number]:
                     continue
                 del self._retry_ms[client.number]
+                if self._state.withholds:
+                    client.answer_pings(handler)
             held = client.held
             while held and held[0][0] is FrameKind.UNDECIDED and not _is_behind_read(client):
                 run = held[0][1]
@@ -119,7 +124,8 @@ class DataCap:
         self._set_checks_all()
 
     def _set_checks_all(self) -> None:
-        self.checks_all = self._is_draining or not (self._room is None or self._room.is_empty)
+        has_parked = not (self._room is None or self._room.is_empty)
+        self.checks_all = self._is_draining or has_parked or self._state.withholds
 
     def _forget_applied(self, unapplied_bytes: int) -> None:
         admitted = self._admitted
@@ -139,7 +145,9 @@ class DataCap:
         self._is_locked_out = False
         while at < len(run):
             frame = run[at : at + 4 + int32_at(run, at)]
-            if room is not None and room.keeps_out(session, frame, self.bytes_max):
+            if self._is_withheld(session, frame) or (
+                room is not None and room.keeps_out(session, frame, self.bytes_max)
+            ):
                 self._is_locked_out = True
                 break
             growth = growth_of(self._state, session, frame)
@@ -168,6 +176,11 @@ class DataCap:
             self._admitted.append((size, self._growth_bytes - before_bytes))
             self._request_bytes += size
         return runs
+
+    def _is_withheld(self, session: Session | None, frame: bytes) -> bool:
+        if not self._state.withholds or (session is not None and is_own_session(session.password)):
+            return False
+        return takes_hold(frame)
 
     def _excess_bytes(self, growth: Growth, parked_bytes: int) -> int:
         """By how much a write would pass its limit, after those on their way or parked."""

@@ -39,6 +39,7 @@ from quorate.tree.multi import (
 )
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
+from quorate.tree.writes import is_withheld
 from quorate.tree.znode import ObjectZnode, Znode, data_size_of
 
 LOCK_DATA_BYTES_MAX: Final = 1 << 10
@@ -71,6 +72,7 @@ DRAINING: Final = frozenset(
 _OPCODE_AT: Final = 8
 _JOB_RECORD: Final = f"/{job_record.NAME}".encode()
 _TRANSIENT_MODES: Final = (1, 3, 4, RECIPE_MODE)  # ephemeral, also sequential; containers
+_EPHEMERAL_MODES: Final = (1, 3)
 _SEQUENTIAL_MODES: Final = (2, 3, 6)
 _SEQUENCE_BYTES: Final = 10
 _NO_ARGUMENTS: Final = (b"", b"\x80", b"\x90", b"\xdf\0\0\0\0")  # in msgpack
@@ -120,6 +122,17 @@ def growth_of(state: State, session: Session | None, frame: bytes) -> Growth:
     except (struct_error, RemoteProtocolError):
         return Growth()  # apply reports the error
     return growth
+
+
+def takes_hold(frame: bytes) -> bool:
+    """Whether a write of a ZooKeeper client creates a znode that is withheld after a restore."""
+    reader = Reader(frame, _OPCODE_AT)
+    try:
+        parts = _read_parts(reader, reader.int32())
+    except RemoteProtocolError:
+        return False
+    creates = [part for part in parts if isinstance(part, Create)]
+    return any(part.flags in _EPHEMERAL_MODES and is_withheld(part.path) for part in creates)
 
 
 def _is_repeated(session: Session | None, serial: int) -> bool:

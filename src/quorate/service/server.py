@@ -30,8 +30,9 @@ from quorate.protocol.groups import Pending
 from quorate.replication.batch import decode_entry
 from quorate.replication.controls import LinkClosed, LinkOpened, ReplicaControl
 from quorate.replication.health import describe
-from quorate.replication.log_state import refuse_later_levels
+from quorate.replication.log_state import LEVEL_WITH_FLOORS, refuse_later_levels
 from quorate.replication.replica import Replica
+from quorate.replication.restore_wait import RestoreWait
 from quorate.replication.timekeeper import is_for_timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, Turn
 from quorate.service.audit_trail import AuditRecord, take_records
@@ -56,6 +57,7 @@ from quorate.service.object_upkeep import NOTICES, ObjectUpkeep
 from quorate.service.read_only_mode import READ_ONLY_MODE
 from quorate.service.reconfigurations import ReconfigRequest
 from quorate.service.relay import RELAYED
+from quorate.service.restore_gap import RestoreGap
 from quorate.service.service import ClientService
 from quorate.service.settings import ServiceSettings
 from quorate.service.status import (
@@ -80,8 +82,9 @@ class ServerSettings:
 
     Attributes:
         engine_name: which consensus engine (``consensus/registry.py``).
-        first_level_wait_ms: how long a new cluster with a leader may wait for its feature level
+        first_level_wait_ms: how long a new or restored cluster with a leader may wait for its level
             before it opens sessions for quorate's clients, whose first calls may need that level.
+        skips_restore_wait: the directory was restored or recovered with ``--skip-wait``.
     """
 
     engine_name: str = "raft"
@@ -89,6 +92,7 @@ class ServerSettings:
     replica: ReplicaSettings = field(default_factory=ReplicaSettings)
     service: ServiceSettings = field(default_factory=ServiceSettings)
     first_level_wait_ms: int = 0
+    skips_restore_wait: bool = False
 
 
 class ServerTurn(Turn):
@@ -171,7 +175,6 @@ class CoordinationServer:
         batches = [entry for entry in recovered.entries if entry.kind == EntryKind.BATCH]
         self._open_sessions_ms: int | None = None
         is_new = recovered.snapshot is None and not batches
-        self.service.handshakes.awaits_level = is_new and settings.first_level_wait_ms > 0
         if settings.service.objects or settings.service.kept_names:
             self._objects = ObjectUpkeep(node_id, self.service.tree.state, settings.service)
             if settings.service.earlier_environment and batches:
@@ -194,6 +197,12 @@ class CoordinationServer:
             draw=draw,
             now_ms=now_ms,
         )
+        gap = RestoreGap(
+            self.service.tree,
+            self.service.data_cap,
+            settings.service.session_timeout_max_ms,
+            skips_wait=settings.skips_restore_wait,
+        )
         self.replica = Replica(
             node_id=node_id,
             incarnation=incarnation,
@@ -203,12 +212,17 @@ class CoordinationServer:
             new_turn=ServerTurn,
             may_compare=self._may_compare_digests,
             may_snapshot=self._begins_snapshot,
-            raise_zxid=self.service.tree.raise_zxid,
+            restore_wait=RestoreWait(gap, now_ms),
         )
         self.service.handshakes.is_skipped = self._is_skipped
         if recovered.snapshot is not None:
             self.replica.restore(recovered.snapshot, restore(recovered.snapshot))
         self.replica.tick(now_ms, wall_ms)
+        self._first_level = 1 if is_new else LEVEL_WITH_FLOORS
+        is_restored = self.replica.is_before_floor()
+        self.service.handshakes.awaits_level = settings.first_level_wait_ms > 0 and (
+            is_new or is_restored
+        )
         self._update_cap()
 
     def _may_compare_digests(self) -> bool:
@@ -251,7 +265,8 @@ class CoordinationServer:
         if self._open_sessions_ms is None and replica.leadership.leader != NO_LEADER:
             self._open_sessions_ms = now_ms + self.settings.first_level_wait_ms
         is_late = self._open_sessions_ms is not None and now_ms >= self._open_sessions_ms
-        if is_late or replica.log_state.level or not replica.timekeeper.level_offered:
+        level = min(self._first_level, replica.timekeeper.level_offered)
+        if is_late or replica.log_state.level >= level:
             self.service.handshakes.release()
 
     def _keep_group(self) -> None:
@@ -615,7 +630,7 @@ class CoordinationServer:
 
     def why_not_level(self, level_max: int, who: str) -> str:
         """Why a node limited to this feature level cannot take part; empty if it can."""
-        return self.replica.log_state.why_not(level_max, who)
+        return self.replica.log_state.why_not_now(level_max, who)
 
     def configuration(self) -> Configuration:
         """The current members, with addresses; ``Turn.configuration`` reports every change."""

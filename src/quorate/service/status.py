@@ -104,6 +104,7 @@ def clock_fields(replica: Replica) -> dict[str, Any]:
     return {
         "clock_errors_ms": {str(node): error for node, error in errors.items()},
         "date_offset_ms": state.offset_ms,
+        "restore_wait_ms": replica.restore_wait_ms(),
         "feature_level": state.level,
         "feature_level_since": state.release,
         "feature_level_held_back_by": keeper.held_back_by(state, members),

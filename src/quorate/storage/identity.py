@@ -38,7 +38,8 @@ VOTES_NAME = "founding.q"
 _MAGIC = b"QUORIDEN"
 _VERSION = 2
 _VERSION_WITH_FILES_ID = 3  # written only where files and cluster have different ids
-_VERSION_AWAITING_FLOOR = 4  # the same layout; earlier releases refuse it
+_VERSION_AWAITING_FLOOR = 4  # the same layout; earlier releases refuse it; only 0.2.0 writes it
+_VERSION_AWAITING_WAIT = 5  # in its place, with one more byte: whether the wait is skipped
 NOT_FOUNDED = bytes(16)
 """Cluster id of a directory whose cluster does not exist yet."""
 FOUNDING_BYTES_MAX = 1 << 16
@@ -66,7 +67,8 @@ class Identity:
             cluster id, unless the files are older than the cluster: then a digest of what the
             directory was made from, equal on all members that were made from the same.
         awaits_floor: the directory was restored or recovered, and has no snapshot yet from after
-            the jump of the zxid. Releases that would not make the jump must not open it.
+            the jump of the zxid and its wait. Releases without these must not open it.
+        skips_wait: the operator has said that the old cluster's leases are over.
     """
 
     cluster_id: bytes
@@ -78,6 +80,7 @@ class Identity:
     founding: str = ""
     files_id: bytes = b""
     awaits_floor: bool = False
+    skips_wait: bool = False
 
     def __post_init__(self) -> None:
         if not self.files_id:
@@ -172,7 +175,7 @@ class Identity:
         parts = [
             _HEAD.pack(
                 _MAGIC,
-                _VERSION_AWAITING_FLOOR if self.awaits_floor else version,
+                _VERSION_AWAITING_WAIT if self.awaits_floor else version,
                 self.cluster_id,
                 self.directory_id,
                 self.node_id,
@@ -186,6 +189,8 @@ class Identity:
         parts += [_LENGTH.pack(len(founding)), founding]
         if has_files_id:
             parts.append(self.files_id)
+        if self.awaits_floor:
+            parts.append(bytes([self.skips_wait]))
         body = b"".join(parts)
         return body + _CRC.pack(crc32(body))
 
@@ -207,12 +212,12 @@ class Identity:
         _, version, cluster, directory, node, incarnation, initialised, count = _HEAD.unpack_from(
             body
         )
-        if not _VERSION <= version <= _VERSION_AWAITING_FLOOR:
+        if not _VERSION <= version <= _VERSION_AWAITING_WAIT:
             raise CorruptData(
                 name,
                 8,
                 f"format version {version} where this program knows {_VERSION} to "
-                f"{_VERSION_AWAITING_FLOOR}; start the version of quorate that wrote it",
+                f"{_VERSION_AWAITING_WAIT}; start the version of quorate that wrote it",
             )
         end = _HEAD.size + count * _PEER.size
         peers = tuple(_PEER.iter_unpack(body[_HEAD.size : end]))
@@ -221,12 +226,14 @@ class Identity:
         end = begin + length
         founding, files_id = body[begin:end], b""
         if version >= _VERSION_WITH_FILES_ID:
-            files_id = body[end:]
+            files_id = body[end : end + 16]
             end += 16
-        assert len(body) == end
-        text, awaits_floor = founding.decode(), version == _VERSION_AWAITING_FLOOR
+        assert len(body) == end + (version == _VERSION_AWAITING_WAIT)
         return cls(
-            cluster, node, directory, incarnation, initialised, peers, text, files_id, awaits_floor
+            *(cluster, node, directory, incarnation, initialised, peers, founding.decode()),
+            files_id=files_id,
+            awaits_floor=version >= _VERSION_AWAITING_FLOOR,
+            skips_wait=any(body[end:]),
         )
 
 

@@ -362,7 +362,7 @@ class Store:
             DiskFull, DiskFailed: it may still be set.
         """
         with self._identity_lock:
-            identity = replace(self._identity, awaits_floor=False)
+            identity = replace(self._identity, awaits_floor=False, skips_wait=False)
             save_identity(self._disk, identity)
             self._identity = identity
 

@@ -11,8 +11,8 @@ of one cluster that end with the same entry have the same contents.
 Invariants:
     * the source is only read
     * a directory that already holds something is refused
-    * a release that would not raise the zxid (``replication/zxid_floor.py``) can neither open the
-      directory nor found a cluster with it
+    * a release that would not raise the zxid and wait (``replication/zxid_floor.py``) can neither
+      open the directory nor found a cluster with it
     * what is in the new directory is durable on return
 """
 
@@ -42,12 +42,14 @@ class NewDirectory:
         directory_id: 16 random bytes.
         configuration: encoded membership that is in force from now on.
         founding: the caller's description of the initial members.
+        skips_wait: the old cluster's leases are over (``replication/restore_wait.py``).
     """
 
     node_id: int
     directory_id: bytes
     configuration: bytes
     founding: str = ""
+    skips_wait: bool = False
 
 
 @dataclass(slots=True)
@@ -76,8 +78,8 @@ class Source:
         last = (0, 0) if snapshot is None else (snapshot.index, snapshot.epoch)
         if entries:
             last = max(last, (entries[-1].index, entries[-1].epoch))
-        # Earlier releases write "source 1", and their founders do not raise the zxid.
-        text = f"quorate source 2\n{self.cluster_id.hex()} {last} {self.incarnation}\n"
+        # Earlier releases write lower numbers, and their founders do not wait for old leases.
+        text = f"quorate source 3\n{self.cluster_id.hex()} {last} {self.incarnation}\n"
         return sha256(text.encode() + configuration).digest()[:16]
 
 
@@ -138,7 +140,7 @@ def transplant(disk: Disk, new: NewDirectory, source: Source) -> int:
     identity = load_identity(disk)
     assert identity is not None, "the store made one"
     identity = replace(identity, cluster_id=NOT_FOUNDED, incarnation=source.incarnation)
-    save_identity(disk, replace(identity, awaits_floor=True))
+    save_identity(disk, replace(identity, awaits_floor=True, skips_wait=new.skips_wait))
     return last
 
 

@@ -35,6 +35,7 @@ from quorate.tree.objects import (
     bring_up_to_date,
     changed,
     counted_data,
+    cross_gap,
     current,
     is_over_quota,
     method_key,
@@ -46,6 +47,7 @@ from quorate.tree.parked_calls import park, wake, why_not_parked, withdraw
 from quorate.tree.paths import SYSTEM, is_valid_path, parent_of
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
+from quorate.tree.shipped_leases import above_floor
 from quorate.tree.state import State, Transaction
 from quorate.tree.writes import require
 from quorate.tree.znode import ObjectZnode, Stored, Znode
@@ -116,7 +118,10 @@ def _call(
     if active.lineage:
         note_call(state, path, txn.zxid)
     if not isinstance(znode, ObjectZnode):
-        znode = ObjectZnode(_new(active, path, call), _acl(state, txn, acl), txn.zxid, txn.time_ms)
+        instance = _new(active, path, call)
+        if state.floor:  # the old cluster may have had it
+            instance = above_floor(state, instance, txn.zxid, call)
+        znode = ObjectZnode(instance, _acl(state, txn, acl), txn.zxid, txn.time_ms)
         state.throttle.charge(method_key(name, asked), znode.instance.creation_steps, state.time_ms)
         if state.quotas is not None:
             state.quotas.admit(path, znode.data)
@@ -144,6 +149,8 @@ def _command(
                 bring_up_to_date(state, txn.watches, path, znode, txn.zxid, txn.time_ms)
             except Unusable as error:
                 return _unconvertible(error)
+        if state.floor:
+            cross_gap(state, path, znode, txn.zxid, call)
     answer = run(state, path, znode, call, txn.session.session_id, token, 0)
     instance = znode.instance
     steps: int = instance.steps

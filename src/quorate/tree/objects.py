@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from quorate.objects.wire import STATE_BYTES_MAX, pack_call
 from quorate.tree.paths import parent_of
+from quorate.tree.shipped_leases import above_floor, withheld_answer
 from quorate.tree.state import State, Transaction, count_child_change
 from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created
 from quorate.tree.znode import ObjectZnode, Znode, next_version
@@ -46,7 +47,8 @@ def run(
         counted = len(znode.data or b"") if path in state.znodes else 0
         size_max = min(size_max, counted + state.quotas.free_bytes(path, size_max))
     host = state.host
-    answer = host.command(znode.instance, path, call, size_max, steps_used)
+    answer = withheld_answer(znode.instance, call) if state.withholds else b""
+    answer = answer or host.command(znode.instance, path, call, size_max, steps_used)
     if host.observer is not None:
         host.observer(path, call, answer, session_id, token)
     return answer
@@ -113,6 +115,15 @@ def bring_up_to_date(
         host.doubts[path] = zxid
     host.outdated.pop(path, None)
     host.wants_snapshot |= not old.is_audited and not host.outdated
+
+
+def cross_gap(state: State, path: bytes, znode: ObjectZnode, zxid: int, call: bytes) -> None:
+    """After a restore, raise the counters of a shipped object; ``touch`` must have come first."""
+    new = above_floor(state, znode.instance, zxid, call)
+    if new is not znode.instance:
+        state.give_instance(path, znode, new)
+        publish(state)
+        recount(state, path, znode, new.history.base)
 
 
 def current(state: State, path: bytes, znode: ObjectZnode) -> Any:

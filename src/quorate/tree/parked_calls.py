@@ -15,6 +15,7 @@ from typing import Final
 
 from quorate.objects.running import Unusable
 from quorate.objects.wire import (
+    NO_CALL,
     OUT_OF_STEPS,
     PARKED,
     PARKED_BYTES_MAX,
@@ -33,6 +34,7 @@ from quorate.tree.objects import (
     bring_up_to_date,
     changed,
     counted_data,
+    cross_gap,
     is_over_quota,
     method_key,
     note_call,
@@ -170,9 +172,11 @@ def wake(
     rights, is withdrawn: its client sends it again, and learns the reason if there is one.
     """
     znode = state.objects[path]
-    instance = znode.instance
     waiting = waiting_calls(state, znode)
     state.touch(path, znode)
+    if state.floor:
+        cross_gap(state, path, znode, zxid, NO_CALL)
+    instance = znode.instance
     answered, steps = 0, steps_used
     is_done = False
     while not is_done:

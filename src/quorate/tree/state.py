@@ -104,6 +104,8 @@ class State:
         needs_accounting: whether ``setData`` must call ``account``; one check on the hot path.
         time_ms: the log's time, set for each batch; not the date.
         level: the cluster feature level, set for each batch.
+        floor: the zxid right after the newest restore, or 0; a copy from the log's state.
+        withholds: the wait after that restore lasts, so no hold is granted; likewise a copy.
     """
 
     def __init__(
@@ -120,8 +122,8 @@ class State:
         self.commit_wait = CommitWait()
         self.capture: Capture | None = None
         self.excesses: dict[Excess, None] = {}
-        self.time_ms = self.level = 0
-        self.is_trying = self.is_finishing = False
+        self.time_ms = self.level = self.floor = 0
+        self.is_trying = self.is_finishing = self.withholds = False
         self.reset()
         loose = self.znodes.loose
         root = loose[ROOT] = Znode(b"", OPEN_ACL, 0, 0, 0)

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.protocol.extensions import COUNTER_MAX, RECIPE_MODE
+from quorate.protocol.extensions import COUNTER_MAX, RECIPE_MODE, is_own_session
 from quorate.protocol.groups import ABSENT_ZXID, ANY_ZXID
 from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_MS_MAX, TTL_OWNER, ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_COUNTERS, LEVEL_WITH_RECIPE_PATHS
@@ -163,7 +163,8 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
 
     Raises:
         Refused: BAD_ARGUMENTS, INVALID_ACL, NO_NODE (of the parent), NO_AUTH (CREATE at the
-            parent), NODE_EXISTS, NO_CHILDREN_FOR_EPHEMERALS or QUOTA_EXCEEDED; nothing happened.
+            parent), NODE_EXISTS, NO_CHILDREN_FOR_EPHEMERALS, WITHHELD or QUOTA_EXCEEDED;
+            nothing happened.
     """
     session = txn.session
     if not flags and ttl_ms is None:
@@ -202,6 +203,8 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
         raise Refused(ErrorCode.NODE_EXISTS)
     if parent.ephemeral_owner and (parent.ephemeral_owner > 0 or parent_path in state.objects):
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
+    if state.withholds and owner > 0:
+        _refuse_hold(state, session, path)
     if state.quotas is not None:
         _admit_quota(state, state.quotas, session, path, data)
     zxid = txn.zxid
@@ -217,6 +220,18 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
     parent.sequence += 1
     fire_created(txn.watches, path, parent_path, zxid, acl, parent.acl)
     return path
+
+
+def _refuse_hold(state: State, session: Session, path: bytes) -> None:
+    """After a restore, an ephemeral znode may stand for a hold that an old client still has."""
+    if is_withheld(path) and not state.is_finishing:  # what was prepared cannot fail
+        is_own = is_own_session(session.password)
+        raise Refused(ErrorCode.WITHHELD if is_own else ErrorCode.THROTTLED_OP)
+
+
+def is_withheld(path: bytes) -> bool:
+    """Whether an ephemeral znode waits after a restore; those of the new machines do not."""
+    return not path.startswith(b"/zookeeper/machines/")
 
 
 def _admit_quota(

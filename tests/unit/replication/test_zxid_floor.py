@@ -29,8 +29,8 @@ RESTORED = before_era_after(0) + 1
 
 
 def floor_of(wall_ms: int, date_ms: int) -> int | None:
-    (batch,) = decode_entry(encode_entry(1, [encode_floor(wall_ms, date_ms)]))[1]
-    return floor_in(batch.payload)
+    (batch,) = decode_entry(encode_entry(1, [encode_floor(wall_ms, date_ms, 0)]))[1]
+    return (floor_in(batch.payload) or (None,))[0]
 
 
 def connect(trio: Trio, clients: int) -> None:
@@ -87,7 +87,7 @@ def test_the_first_write_of_an_era_is_above_the_clock_on_all_nodes(clients: int)
     assert len({server.replica.digest() for server in servers}) == 1
 
 
-def test_below_level_2_every_node_takes_a_snapshot_after_the_floor() -> None:
+def test_below_level_3_every_node_takes_a_snapshot_after_the_floor() -> None:
     """An earlier release can then take the directory over without applying the floor."""
     jobs = []
     trio = Trio(lambda turn: jobs.append(turn.save_snapshot), incarnation=RESTORED)
@@ -117,7 +117,7 @@ def test_a_wrong_clock_neither_lowers_the_zxid_nor_overflows_it() -> None:
 
 def test_a_floor_is_no_note_and_names_no_incarnation() -> None:
     """An earlier release checks all notes at start-up, also those that a snapshot covers."""
-    payload = encode_entry(1, [encode_floor(WALL_MS, 0)])
+    payload = encode_entry(1, [encode_floor(WALL_MS, 0, 0)])
     assert note_in(payload) == b""
     assert newest_in_log([Entry(1, 1, EntryKind.BATCH, payload)]) == {}
 

@@ -11,7 +11,12 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.new_directory import describe_member, make_directory, member_options
+from quorate.cli.new_directory import (
+    about_the_wait,
+    describe_member,
+    make_directory,
+    member_options,
+)
 from quorate.cli.options import DIRECTORY
 from quorate.cluster.incarnations import before_era_after
 from quorate.consensus.entry import EntryKind
@@ -40,7 +45,10 @@ WHAT IT MAY BRING BACK
   Writes that this node had stored and that were never acknowledged.
 WHAT YOU MUST NOT DO
   Start any node of the old cluster again. Its clients would write to an abandoned history.
-  Start the new one within a session timeout of the old one's end. A lock could have two holders.
+
+The new cluster serves reads and writes at once. It grants no lock, lease or ephemeral znode until
+it has run for the longest session timeout, because holders of the old one may still be at work.
+No earlier session can be resumed.
 
 New transaction ids, and so the fences of locks, are above all of the old cluster. They are derived
 from the clock: check it on every member before you start them.
@@ -64,7 +72,14 @@ For a new cluster with several members run it once for each member, with the sam
 @click.option("--force", is_flag=True, help="Required: confirms that writes may be lost.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def recover(
-    directory: Path, target: Path, node_id: int, cluster: str, force: bool, yes: bool
+    directory: Path,
+    target: Path,
+    node_id: int,
+    cluster: str,
+    *,
+    skip_wait: bool,
+    force: bool,
+    yes: bool,
 ) -> None:
     """Read the surviving directory, warn, ask for confirmation, and write the new one."""
     if not force:
@@ -72,7 +87,7 @@ def recover(
             "this may lose acknowledged writes; if a majority can still be started, start it "
             "instead. If it is permanently lost, pass --force"
         )
-    new = describe_member(node_id, cluster)
+    new = describe_member(node_id, cluster, skips_wait=skip_wait)
     disk = ReadOnlyDisk(directory)
     found = inspect_directory(disk)
     survivor = read_survivor(disk, found, str(directory))
@@ -98,7 +113,7 @@ def recover(
     click.echo(
         f"{target} holds everything up to entry {last} (the log ends at {index}).\n"
         f"Start it: quorate serve --id {node_id} --data {target} --cluster {cluster}{more}\n"
-        "Never start a node of the old cluster again."
+        f"{about_the_wait(new)}\nNever start a node of the old cluster again."
     )
 
 

@@ -23,11 +23,11 @@ _ROUND_MS: Final = 250
 
 
 class Skipped(Exception):
-    """This start does not run the command. ``is_overrun``: an earlier run is in its way."""
+    """This start does not run the command. ``is_news``: say so even without ``-v``."""
 
-    def __init__(self, reason: str, *, is_overrun: bool = False) -> None:
+    def __init__(self, reason: str, *, is_news: bool = False) -> None:
         super().__init__(reason)
-        self.is_overrun = is_overrun
+        self.is_news = is_news
 
 
 class OncePer:
@@ -89,16 +89,21 @@ class OncePer:
         if last and last.outcome == job_record.RUNNING and last.fence in (h.fence for h in holders):
             # Only a holder learns the service's date. A wrong clock here cannot cause a run.
             now_ms = time.time_ns() // 1_000_000
-            if self._decide(now_ms - processes.now_ms(), 0) is None:
+            start = self._start(now_ms - processes.now_ms(), 0)
+            if periods.claim(self._record, self._period_ms, start) is None:
                 raise Skipped(f"{last.by} runs the command in this period")
             if not waits:
-                raise Skipped(f"{last.by} is still at an earlier period's run", is_overrun=True)
+                raise Skipped(f"{last.by} is still at an earlier period's run", is_news=True)
 
     async def _claim(self, client: Client, hold: Hold, entered_ms: int) -> None:
         self._date_offset_ms = (await client.get(hold.path)).stat.ctime - entered_ms
         await self._read(client)
-        record = self._decide(self._date_offset_ms, hold.fence)
+        start = self._start(self._date_offset_ms, hold.fence)
+        record = periods.claim(self._record, self._period_ms, start)
         if record is None:
+            if periods.may_have_run(self._record, self._period_ms, start):
+                reason = "the cluster was restored in this period, and the command may have run"
+                raise Skipped(f"{reason} before that", is_news=True)
             assert self._record is not None
             assert self._record.last is not None
             raise Skipped(f"{self._record.last.by} has run the command in this period")
@@ -110,12 +115,11 @@ class OncePer:
                 change.set(self._path, job_record.encode(record), version=self._version)
         self._record, self._version = record, 0 if self._version is None else self._version + 1
 
-    def _decide(self, offset_ms: int, fence: int) -> JobRecord | None:
+    def _start(self, offset_ms: int, fence: int) -> periods.Start:
         now_ms = processes.now_ms() + offset_ms
         last = self._record.last if self._record else None
         shift_ms = _utc_offset_ms(now_ms) - _utc_offset_ms(last.started_ms if last else now_ms)
-        start = periods.Start(self._asked_ms + offset_ms, now_ms, self._by, fence, shift_ms)
-        return periods.claim(self._record, self._period_ms, start)
+        return periods.Start(self._asked_ms + offset_ms, now_ms, self._by, fence, shift_ms)
 
     async def _read(self, client: Client) -> None:
         self._record = self._version = None

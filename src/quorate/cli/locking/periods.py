@@ -9,6 +9,7 @@ length before it is due, which keeps the starts of such a line inside it. An ear
 periods where they are, so frequent starts do not make runs more frequent.
 
 Invariant: a period is claimed once, before its command starts, whatever becomes of the command.
+A period that had opened when the cluster was restored counts as claimed: the old cluster knew.
 """
 
 from __future__ import annotations
@@ -40,20 +41,48 @@ class Start(NamedTuple):
     shift_ms: int = 0
 
 
+def may_have_run(record: JobRecord | None, period_ms: int, start: Start) -> bool:
+    """Whether the cluster before a restore may have claimed this period, unknown to the record."""
+    restored_ms = job_record.restored_ms(start.fence, start.now_ms)
+    if not restored_ms:
+        return False
+    base_ms = _base_ms(record, period_ms, start)
+    if base_ms is None:  # the first run may have been just before the restore
+        return _passed(restored_ms, start.asked_ms, period_ms) < 1
+    passed = _passed(base_ms, start.asked_ms, period_ms)
+    return 1 <= passed <= _passed(base_ms, restored_ms, period_ms)
+
+
+def _base_ms(record: JobRecord | None, period_ms: int, start: Start) -> int | None:
+    """When the period of the last run was due; None if there was none."""
+    last = record.last if record else None
+    # A run in the future was dated by a wrong clock, and would block the job until then.
+    if last is None or last.started_ms > start.now_ms + period_ms:
+        return None
+    # Cron follows local time with days and several hours, and real time with less.
+    return last.due_ms - (start.shift_ms if period_ms > _HOUR_MS else 0)
+
+
+def _passed(base_ms: int, date_ms: int, period_ms: int) -> int:
+    """How many periods have opened by ``date_ms``, after the one that was due at ``base_ms``."""
+    return (date_ms + period_ms // EARLY_PARTS - base_ms) // period_ms
+
+
 def claim(record: JobRecord | None, period_ms: int, start: Start) -> JobRecord | None:
-    """The record to write before the command starts; None if this period has had its run."""
+    """The record to write before the command starts; None if this period may have had its run."""
+    if may_have_run(record, period_ms, start):
+        return None
     schedule = job_record.every(period_ms)
     record = record or JobRecord(schedule)
-    last, due_ms, missed = record.last, start.asked_ms, 0
-    # A run in the future was dated by a wrong clock, and would block the job until then.
-    if last is not None and last.started_ms <= start.now_ms + period_ms:
-        # Cron follows local time with days and several hours, and real time with less.
-        base_ms = last.due_ms - (start.shift_ms if period_ms > _HOUR_MS else 0)
-        passed = (start.asked_ms + period_ms // EARLY_PARTS - base_ms) // period_ms
+    last, due_ms, missed, unknown = record.last, start.asked_ms, 0, 0
+    if (base_ms := _base_ms(record, period_ms, start)) is not None:
+        passed = _passed(base_ms, start.asked_ms, period_ms)
         if passed < 1:
             return None
         if record.schedule == schedule:
-            missed = passed - 1
+            restored_ms = job_record.restored_ms(start.fence, start.now_ms)
+            unknown = max(0, _passed(base_ms, restored_ms, period_ms))
+            missed = passed - 1 - unknown
         due_ms = base_ms + passed * period_ms
         if start.asked_ms - due_ms > period_ms // 2:  # the next run must not follow at once
             due_ms = start.asked_ms
@@ -68,6 +97,7 @@ def claim(record: JobRecord | None, period_ms: int, start: Start) -> JobRecord |
         last=run,
         error=error,
         missed=record.missed + missed,
+        unknown=record.unknown + unknown,
     )
 
 

@@ -124,7 +124,7 @@ class _Turns:
             self._report(f"{busy}; the command was not run", is_news=bool(code))
             return code
         except Skipped as skipped:
-            self._report(f"skipped {wanted.path}: {skipped}", is_news=skipped.is_overrun)
+            self._report(f"skipped {wanted.path}: {skipped}", is_news=skipped.is_news)
             return 0
         finally:
             with suppress(asyncio.CancelledError):  # a late signal must not replace the exit code

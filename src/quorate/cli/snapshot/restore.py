@@ -9,7 +9,12 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.new_directory import describe_member, make_directory, member_options
+from quorate.cli.new_directory import (
+    about_the_wait,
+    describe_member,
+    make_directory,
+    member_options,
+)
 from quorate.cli.options import DIRECTORY, FILE
 from quorate.cli.snapshot import bundle
 from quorate.cli.snapshot.files import verify, with_data
@@ -19,7 +24,7 @@ from quorate.protocol.groups import TransactionId
 from quorate.replication.snapshots import encode_header, split_header
 from quorate.replication.stored_incarnations import newest_in_snapshot
 from quorate.storage.backup import STALE, BackupHead, read_backup
-from quorate.storage.transplant import Source
+from quorate.storage.transplant import NewDirectory, Source
 from quorate.tree.group.ledger import Committed
 from quorate.tree.group.revival import revive
 from quorate.tree.tree import Tree
@@ -27,19 +32,19 @@ from quorate.tree.tree import Tree
 _HELP = """Make the data directory of a member of a NEW cluster from a backup.
 
 Run it once for each member, with the same FILE and --cluster; then start them all. The directory
-must be empty. Start them no sooner than the longest session timeout after the old cluster has
-stopped: its locks and caches stay valid until then, and the backup may not know them.
+must be empty, and the old cluster must have stopped for good.
 
-Znodes are restored as of the backup, with their versions and transaction ids. So are sessions:
-clients may resume them; otherwise they time out and their ephemeral znodes are deleted. Watches are
-not restored. A client that saw a newer state of the old cluster is told that its session has
-expired, because it would see the state go back in time.
+The new cluster serves reads and writes at once. It grants no lock, lease or ephemeral znode until
+it has run for the longest session timeout, because holders of the old one may still be at work.
+
+Znodes are restored as of the backup, with their versions and transaction ids. No earlier session
+can be resumed; its ephemeral znodes stay until it times out.
 
 New transaction ids, and so the fences of locks, are above all of the old cluster. They are derived
 from the clock: check it on every member before you start them.
 
 Of a backup of groups, restore every member of every group. They serve clients once all groups are
-up, and no earlier session can be resumed (docs/backups.md#groups).
+up (docs/backups.md#groups).
 """
 
 
@@ -54,16 +59,19 @@ up, and no earlier session can be resumed (docs/backups.md#groups).
 )
 @member_options
 @click.option("--group", type=click.IntRange(1), help="The member's group, in a backup of groups.")
-def command(file: Path, data: Path, node_id: int, cluster: str, group: int | None) -> None:
+def command(
+    file: Path, data: Path, node_id: int, cluster: str, group: int | None, skip_wait: bool
+) -> None:
     """Check the backup and write the directory."""
-    new = describe_member(node_id, cluster)
+    new = describe_member(node_id, cluster, skips_wait=skip_wait)
     try:
         if bundle.is_bundle(file):
-            head = restore_member(file, group or 0, data, node_id, cluster)
+            head = restore_member(file, group or 0, data, new)
             click.echo(
                 f"{data} holds group {group} as of {head.taken_at}. It serves once all groups are "
                 f"restored and up.\nStart it: quorate serve --id {node_id} --data {data} --cluster "
-                f"{cluster} --group {group} --groups ... --groups-secret-file ..."
+                f"{cluster} --group {group} --groups ... --groups-secret-file ...\n"
+                + about_the_wait(new)
             )
             _warn(head)
             return
@@ -88,12 +96,13 @@ def command(file: Path, data: Path, node_id: int, cluster: str, group: int | Non
     click.echo(
         f"{data} holds everything up to entry {index}, as node {head.node_id} of cluster "
         f"{head.cluster_id} had it at {head.taken_at}.\n"
-        f"Start it: quorate serve --id {node_id} --data {data} --cluster {cluster}"
+        f"Start it: quorate serve --id {node_id} --data {data} --cluster {cluster}\n"
+        + about_the_wait(new)
     )
     _warn(head)
 
 
-def restore_member(file: Path, group: int, data: Path, node_id: int, cluster: str) -> BackupHead:
+def restore_member(file: Path, group: int, data: Path, new: NewDirectory) -> BackupHead:
     """Make the directory of a member of one group; it takes as much memory as that node."""
     manifest = bundle.verify(file)  # a group is of no use without the others
     if group not in manifest["groups"]:
@@ -114,7 +123,7 @@ def restore_member(file: Path, group: int, data: Path, node_id: int, cluster: st
     revived = chain([header], tree.snapshot())
     origin = sha256(key + bytes([group])).digest()[:16]  # peers refuse one with another group's
     source = Source(origin, head.meta, revived, incarnation=incarnation)
-    make_directory(data, describe_member(node_id, cluster), source)
+    make_directory(data, new, source)
     return head
 
 

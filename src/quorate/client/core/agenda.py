@@ -2,7 +2,8 @@
 
 It sends nothing; ``job.py`` writes the result.
 
-Invariant: ``settled_ms`` passes an occurrence only by claiming it or by counting it as missed.
+Invariant: ``settled_ms`` passes an occurrence only by claiming it, or by counting it as missed or
+unknown.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 from typing import Final, Literal, TypeAlias
 
 from quorate.client.schedule import Schedule
-from quorate.protocol.job_record import INTERRUPTED, RUNNING, Failure, JobRecord
+from quorate.protocol.job_record import INTERRUPTED, RUNNING, SKEW_MAX_MS, Failure, JobRecord
 
 Missed: TypeAlias = Literal["once", "all", "skip"]
 
@@ -30,6 +31,7 @@ class Agenda:
         missed: what to do about occurrences that could not start in time.
         date_ms: the current date.
         awaited_ms: the occurrence that this leader has been waiting for.
+        restored_ms: when the cluster was restored from a backup or recovered; 0: never.
 
     Attributes:
         record: the updated record, without the claim of ``due_ms``.
@@ -44,6 +46,7 @@ class Agenda:
         missed: Missed,
         date_ms: int,
         awaited_ms: int | None,
+        restored_ms: int = 0,
     ) -> None:
         self.record = record
         self.remarks: list[str] = []
@@ -51,6 +54,8 @@ class Agenda:
         self._note_interruption()
         self._rewind()
         self._adopt_schedule()
+        if restored_ms:
+            self._pass_gap(restored_ms + SKEW_MAX_MS)  # an old leader's clock may have been ahead
         self.due_ms = self._choose(missed)
         self.record = self.record._replace(next_due_ms=schedule.after(self.record.settled_ms))
 
@@ -90,6 +95,21 @@ class Agenda:
         self.record = old._replace(schedule=schedule.text, settled_ms=settled_ms)
         if old_due_ms <= date_ms and not self._is_due(schedule.after(settled_ms)):
             self._miss("1", 1, old_due_ms, date_ms)
+
+    def _pass_gap(self, until_ms: int) -> None:
+        """Pass over what the old cluster may have run after the record was saved."""
+        first_ms = self._schedule.after(self.record.settled_ms)
+        until_ms = min(until_ms, self._date_ms)
+        if first_ms is None or first_ms > until_ms:
+            return
+        count, last_ms, is_exact = self._schedule.span(first_ms, until_ms)
+        what = "occurrence, due at" if count == 1 else "occurrences, the first due at"
+        self.remarks.append(
+            f"the cluster was restored, and may have run {'' if is_exact else 'about '}{count} "
+            f"{what} {self._show(first_ms)}, before that; counted as unknown, and not run"
+        )
+        unknown = min(self.record.unknown + count, 1 << 62)
+        self.record = self.record._replace(settled_ms=last_ms, unknown=unknown)
 
     def _is_due(self, due_ms: int | None) -> bool:
         return due_ms is not None and due_ms <= self._date_ms

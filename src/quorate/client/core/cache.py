@@ -34,7 +34,7 @@ from quorate.client.core.participant import (
     ask,
     value_of,
 )
-from quorate.client.errors import BadVersion, NodeExists, NoNode
+from quorate.client.errors import BadVersion, NodeExists, NoNode, Withheld
 from quorate.client.values import OPEN_ACL, PARENT_ACL, AclEntry, EventKind, Stat, Znode, inherited
 from quorate.errors import QuorateError
 from quorate.protocol.recipe_layout import SHARED, Place, queue
@@ -153,6 +153,10 @@ class Reader(_Contender):
     def _wait_for_one_of(self, places: list[Place]) -> Steps[None]:
         _wake(self._cache)
         return super()._wait_for_one_of(places)
+
+    def _wait_for_old_holders(self, error: Withheld) -> Steps[None]:
+        _wake(self._cache)
+        return super()._wait_for_old_holders(error)
 
     def _while_it_exists(self) -> Steps[None]:
         while self._is_present:

@@ -45,6 +45,7 @@ from quorate.client.errors import (
     QuotaExceeded,
     Refused,
     Unreachable,
+    Withheld,
 )
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import Overloaded, QuorateError
@@ -73,8 +74,11 @@ class ContenderCore(Participant):
         lost: why the hold was lost; "" if it was not.
         worker: the task or thread whose work the hold protects, until ``leave``; opaque.
         work_due_ms: once the hold has ended, until when the znode waits for that work.
-        was_blocked: it has seen contenders that it must wait for.
+        was_blocked: it has seen contenders that it must wait for, or was withheld.
+        was_withheld: a restored cluster has refused its znode, since an old holder may remain.
     """
+
+    was_withheld = False
 
     def __init__(
         self,
@@ -196,8 +200,17 @@ class ContenderCore(Participant):
     def _on_error(self, error: QuorateError) -> Steps[None]:
         if self.was_granted and not self._may_retry(error):
             self.lose(str(error))
+        elif isinstance(error, Withheld):
+            yield from self._wait_for_old_holders(error)
         else:
             yield from super()._on_error(error)
+
+    def _wait_for_old_holders(self, error: Withheld) -> Steps[None]:
+        self.was_blocked = self.was_withheld = True
+        if self.wait:
+            yield from super()._on_error(error)
+        else:
+            self._set_stage(Stage.LEAVING)
 
     def _take_part(self) -> Steps[None]:
         if not self.was_granted:

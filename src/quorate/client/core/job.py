@@ -36,10 +36,15 @@ from quorate.client.schedule import Schedule
 from quorate.client.values import OPEN_ACL, AclEntry, Znode, acl_for_contenders
 from quorate.errors import OutcomeUnknown, QuorateError
 from quorate.protocol import job_record
-from quorate.protocol.job_record import FAILED, INTERRUPTED, OK, RUNNING, JobRecord, Occurrence
-
-SKEW_MAX_MS: Final = 60_000
-"""A leader whose wall clock differs from the service's by more than this uses the service's."""
+from quorate.protocol.job_record import (
+    FAILED,
+    INTERRUPTED,
+    OK,
+    RUNNING,
+    SKEW_MAX_MS,
+    JobRecord,
+    Occurrence,
+)
 
 POLL_MS: Final = 5_000
 """How often an idle leader reads the record and the clocks, which may have jumped."""
@@ -251,7 +256,8 @@ class JobCore(Participant):
         if self._may_still_run(term, record, date_ms):
             yield self.core.now_ms + GRACE_POLL_MS
             return
-        agenda = Agenda(record, self.schedule, self.missed, date_ms, term.awaited_ms)
+        restored_ms = job_record.restored_ms(term.fence, date_ms)
+        agenda = Agenda(record, self.schedule, self.missed, date_ms, term.awaited_ms, restored_ms)
         if found is None and self._has_seen_record:
             agenda.remarks.insert(0, "its record was deleted or overwritten; writing a new one")
         if not self._may_begin(term):

@@ -25,7 +25,7 @@ from quorate.client.core.made_paths import MadePaths
 from quorate.client.core.one_shot_watches import OneShotWatches
 from quorate.client.core.requests import Request
 from quorate.client.core.session_state import SessionState
-from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable
+from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable, Withheld
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, UsageError
 from quorate.protocol.recipe_layout import Place, prefix_of
@@ -39,6 +39,7 @@ TRANSIENT: Final = (Unreachable, Overloaded, OutcomeUnknown, SessionExpired)
 """Errors after which the same request may succeed."""
 
 RETRY_MS: Final = 100
+WITHHELD_RETRY_MS: Final = 500
 REFUSED_RETRY_MS: Final = 2_000
 UNIQUE_MAX: Final = (1 << 128) - 1
 """Bounds the random part of a name; a power of two would take two draws on average."""
@@ -227,7 +228,7 @@ class Participant(ABC):
 
     def _on_error(self, error: QuorateError) -> Steps[None]:
         if self._may_retry(error):
-            yield self.core.now_ms + RETRY_MS
+            yield self.core.now_ms + (WITHHELD_RETRY_MS if type(error) is Withheld else RETRY_MS)
         else:
             if not self.wants_out:
                 self.error = error

@@ -13,6 +13,7 @@ from quorate.client.caller import check_decorated, checked_work
 from quorate.client.core.contender import ContenderCore
 from quorate.client.engine import Engine
 from quorate.client.errors import (
+    WITHHELD_TEXT,
     LockBusy,
     NoNode,
     TimedOutBefore,
@@ -163,9 +164,8 @@ class Lock(Blocks):
         if not (holders or contender.was_blocked):
             return self._unreachable_error()
         notes = ", ".join(repr(each.note[:100].decode(errors="replace")) for each in holders)
-        return LockBusy(
-            f"{shown_path(self.path)} is not free" + (notes and f": held by {notes}"), holders
-        )
+        reason = f": held by {notes}" if notes else f": {WITHHELD_TEXT}" * contender.was_withheld
+        return LockBusy(f"{shown_path(self.path)} is not free{reason}", holders)
 
     async def _holders(self, contender: ContenderCore) -> list[Contender]:
         """Read the current holders that keep this contender out, at most ``HOLDERS_MAX``."""

@@ -11,6 +11,15 @@ from typing import Any
 
 Status = dict[str, Any]
 STUCK_SECONDS = 5
+RESTORED = "the cluster was restored, and grants no lock, lease or ephemeral znode"
+
+
+def distinct(notes: Iterable[str]) -> list[str]:
+    """Several nodes' notes, each once. Each node times the wait after a restore by itself."""
+    found: dict[str, str] = {}
+    for note in filter(None, notes):
+        found.setdefault(RESTORED if note.startswith(RESTORED) else note, note)
+    return list(found.values())
 
 
 def name_nodes(nodes: Iterable[int]) -> str:
@@ -56,7 +65,14 @@ def reasons(status: Status) -> list[str]:
 
 def warnings(status: Status) -> list[str]:
     """What needs attention although it costs no tolerance now."""
-    return [*_group(status), *_certificates(status), *_releases(status), *_feature_level(status)]
+    kinds = (_restore, _group, _certificates, _releases, _feature_level)
+    return [warning for kind in kinds for warning in kind(status)]
+
+
+def _restore(status: Status) -> list[str]:
+    if not (left_ms := status.get("restore_wait_ms", 0)):
+        return []
+    return [f"{RESTORED} for about {-(-left_ms // 1000)} s more, until the old leases are over"]
 
 
 def _group(status: Status) -> list[str]:

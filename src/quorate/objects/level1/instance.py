@@ -14,6 +14,7 @@ Invariants:
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import fields, is_dataclass
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final
@@ -25,7 +26,7 @@ from quorate.objects.instance import Instance
 from quorate.objects.interface import Method
 from quorate.objects.level1.classes import Level1Class, Level1Meter
 from quorate.objects.metering import Meter, OutOfSteps
-from quorate.objects.running import Copy, History, retry_ms_of
+from quorate.objects.running import Copy, History, Unusable, retry_ms_of
 from quorate.objects.wire import (
     ANSWER_BYTES_MAX,
     BASE_BYTES_MAX,
@@ -97,6 +98,16 @@ class Level1Instance:
         old = self._replayed()
         with HERE.of(call):
             return self._of(self.active, self.path, kind, kind.convert(old))
+
+    def amended(self, call: bytes, change: Callable[[Any], None]) -> Level1Instance:
+        """Return a copy of this object whose state ``change`` has edited; raises ``Unusable``."""
+        it = self._replayed()
+        change(it)
+        try:
+            with HERE.of(call):
+                return self._of(self.active, self.path, self.history.kind, it)
+        except ValueError as error:
+            raise Unusable(str(error)) from None
 
     # ---- on to level 2 -------------------------------------------------------------------------
 

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from hashlib import sha256
 
-from quorate.protocol.extensions import OWN_SESSION_PREFIX
 from quorate.protocol.groups import TransactionId
-from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.protocol.shards import is_within
 from quorate.tree.group.adoption import release_owners
 from quorate.tree.group.backup import add_pledges
@@ -34,11 +32,8 @@ def revive(
         if others := bytes([each for each in done.others if each in groups]):
             ledger.committed[txn] = done._replace(others=others)
     add_pledges(ledger, group.number, groups)
-    for session in list(state.sessions.values()):
-        # Its client could go on with a commit whose earlier steps are not in the backup.
-        kind = session.password[: len(OWN_SESSION_PREFIX)]
-        session.password = (kind + sha256(key + session.password).digest())[:PASSWORD_BYTES]
-        group.parking.drop(session.session_id)
+    for session_id in state.sessions:  # the floor keeps their clients from resuming them
+        group.parking.drop(session_id)
     for move in sorted(
         {each.owner.incarnation for each in state.sessions.values() if each.standing}
     ):

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 from quorate.client.address import join
 from quorate.client.core.contender import ContenderCore
 from quorate.client.errors import (
+    WITHHELD_TEXT,
     LockBusy,
     NoNode,
     TimedOutBefore,
@@ -164,9 +165,8 @@ class Lock(Blocks):
         if not (holders or contender.was_blocked):
             return self._unreachable_error()
         notes = ", ".join(repr(each.note[:100].decode(errors="replace")) for each in holders)
-        return LockBusy(
-            f"{shown_path(self.path)} is not free" + (notes and f": held by {notes}"), holders
-        )
+        reason = f": held by {notes}" if notes else f": {WITHHELD_TEXT}" * contender.was_withheld
+        return LockBusy(f"{shown_path(self.path)} is not free{reason}", holders)
 
     def _holders(self, contender: ContenderCore) -> list[Contender]:
         """Read the current holders that keep this contender out, at most ``HOLDERS_MAX``."""

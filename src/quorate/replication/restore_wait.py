@@ -1,0 +1,102 @@
+"""The wait after a restore or a recovery: no hold is granted until the old leases are over.
+
+The old cluster granted holds that the new one does not know, and their holders are sure of them
+for up to a session timeout after it stopped. The floor (``zxid_floor.py``) begins the wait and says
+how long it is. The first leader whose process has run for so long ends it with another entry.
+
+Each node counts on its monotonic clock, from its own start, which was after the old cluster had
+stopped. Log time would not do: at level 0 it follows the wall clock. So a change of leader neither
+shortens nor restarts the wait; only a leader that has restarted begins to count again.
+
+Invariant: the wait ends only when some node of this era has run for its whole length.
+"""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from quorate.replication.batch import encode_sub_batch
+from quorate.replication.log_state import LogState
+from quorate.replication.zxid_floor import END_OF_WAIT, encode_floor, floor_in
+
+
+class Restorable(Protocol):
+    """What the gap of a restore means to a state machine with zxids and sessions."""
+
+    def raise_zxid(self, floor: int) -> tuple[int, int]:
+        """Apply a floor; return the zxid before and after."""
+
+    def disown_sessions(self) -> None:
+        """Keep the clients of the old cluster from resuming their sessions."""
+
+    def lease_ms_max(self) -> int:
+        """How long a lease of the old cluster may last; 0 if the operator says that all ended."""
+
+    def follow_gap(self, floor: int, is_waiting: bool) -> None:
+        """Take note of the newest floor, and of whether holds are withheld."""
+
+
+class RestoreWait:
+    """Proposes and applies the floor and the end of the wait.
+
+    Args:
+        machine: the state machine's part.
+        started_ms: when this node started, on its monotonic clock.
+
+    Attributes:
+        is_floor_due: this node leads, and its first entry must begin with a floor.
+    """
+
+    def __init__(self, machine: Restorable, started_ms: int) -> None:
+        self.is_floor_due = False
+        self._machine = machine
+        self._started_ms = started_ms
+        self._is_end_proposed = False
+
+    def lead(self, *, is_floor_due: bool) -> None:
+        """Start leading; all earlier entries must have been applied."""
+        self.is_floor_due, self._is_end_proposed = is_floor_due, False
+
+    def left_ms(self, state: LogState, now_ms: int, *, is_before_floor: bool) -> int:
+        """How much longer holds are withheld if this node leads; 0 only if they are not."""
+        if is_before_floor:
+            return max(0, self._started_ms + self._length_ms(state) - now_ms)
+        return max(1, self._started_ms + state.wait_ms - now_ms) if state.wait_ms else 0
+
+    def floor(self, state: LogState, now_ms: int, wall_ms: int, date_ms: int) -> bytes:
+        """The sub-batch of the floor that is due."""
+        self.is_floor_due = False
+        waits = self.left_ms(state, now_ms, is_before_floor=True) > 0
+        return encode_floor(wall_ms, date_ms, self._length_ms(state) if waits else 0)
+
+    def end(self, state: LogState, now_ms: int) -> bytes:
+        """On the leader, the sub-batch that ends the wait; empty if that is not due."""
+        if self._is_end_proposed or now_ms < self._started_ms + state.wait_ms:
+            return b""
+        self._is_end_proposed = True
+        return encode_sub_batch(0, 0, 0, END_OF_WAIT)
+
+    def apply(self, state: LogState, note: bytes) -> bool:
+        """Apply a batch of node 0; False if it is an ordinary note."""
+        if note == END_OF_WAIT:
+            state.wait_ms = 0
+        elif (found := floor_in(note)) is not None:
+            floor, wait_ms = found
+            before, after = self._machine.raise_zxid(floor)
+            state.skip(before, after)
+            if wait_ms is not None:
+                self._machine.disown_sessions()
+                state.wait_ms = wait_ms
+        else:
+            return False
+        self.follow(state)
+        return True
+
+    def follow(self, state: LogState) -> None:
+        """Tell the state machine of the gap; also needed after loading a snapshot."""
+        self._machine.follow_gap(state.gaps[-1][1] if state.gaps else 0, state.wait_ms > 0)
+
+    def _length_ms(self, state: LogState) -> int:
+        """The source may itself have been waiting."""
+        lease_ms = self._machine.lease_ms_max()
+        return max(lease_ms, state.wait_ms) if lease_ms else 0

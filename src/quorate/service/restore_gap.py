@@ -1,0 +1,60 @@
+"""What the gap of a restore means to a node's tree and clients (``replication/restore_wait.py``).
+
+While holds are withheld, the tree refuses ephemeral znodes, and quorate's client tries again.
+ZooKeeper's clients know no such error: some recipes would give up for good, or go on without their
+lock. So their request waits before the log, as if the node were slow, and their pings are answered.
+"""
+
+from __future__ import annotations
+
+from hashlib import sha256
+
+from quorate.protocol.extensions import OWN_SESSION_PREFIX
+from quorate.protocol.handshake import PASSWORD_BYTES
+from quorate.service.data_cap import DataCap
+from quorate.tree.tree import Tree
+
+
+class RestoreGap:
+    """The ``Restorable`` of a server.
+
+    Args:
+        timeout_ms_max: the longest session timeout that this node grants.
+        skips_wait: the operator has said that the old leases are over.
+    """
+
+    def __init__(
+        self, tree: Tree, data_cap: DataCap, timeout_ms_max: int, *, skips_wait: bool
+    ) -> None:
+        self._tree = tree
+        self._data_cap = data_cap
+        self._timeout_ms_max = timeout_ms_max
+        self._skips_wait = skips_wait
+
+    def raise_zxid(self, floor: int) -> tuple[int, int]:
+        """Apply a floor; return the zxid before and after."""
+        return self._tree.raise_zxid(floor)
+
+    def disown_sessions(self) -> None:
+        """Change all passwords. The sessions keep their ephemeral znodes until they time out.
+
+        A waiter that came back would hold with a fence from before the gap, and a client of a group
+        could go on with a commit whose earlier steps are lost.
+        """
+        state = self._tree.state
+        for session in state.sessions.values():
+            state.touch_session(session)
+            kind = session.password[: len(OWN_SESSION_PREFIX)]
+            session.password = (kind + sha256(session.password).digest())[:PASSWORD_BYTES]
+
+    def lease_ms_max(self) -> int:
+        """The old cluster's setting is unknown, but its sessions may show a longer one."""
+        timeouts_ms = [session.timeout_ms for session in self._tree.sessions.values()]
+        return 0 if self._skips_wait else max([self._timeout_ms_max, *timeouts_ms])
+
+    def follow_gap(self, floor: int, is_waiting: bool) -> None:
+        """Take note of the newest floor, and of whether holds are withheld."""
+        state = self._tree.state
+        state.floor, state.withholds = floor, is_waiting
+        if is_waiting:
+            self._data_cap.checks_all = True

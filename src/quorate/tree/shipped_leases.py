@@ -1,0 +1,92 @@
+"""The leases and numbers of the shipped classes after a restore (docs/backups.md#restoring).
+
+The old cluster gave out permits, tickets, fences, ids and revisions that the backup does not know.
+The source of those classes is their fingerprint, so the rules are here and not in them. They also
+apply to subclasses.
+
+Invariants:
+    * while holds are withheld, a command that begins or extends a lease is not run
+    * a counter that is below the floor is raised to the zxid before the object's next command.
+      Each number takes a zxid, so it is then above all numbers of the clusters before
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from types import MappingProxyType
+from typing import Any, Final
+
+from quorate.objects.running import Unusable
+from quorate.objects.wire import CALL_HEAD, PARKED, RESULT
+from quorate.replication.log_state import LEVEL_WITH_FLOORS
+from quorate.tree.state import State
+
+RETRY_MS: Final = 500
+"""How often a parked command finds out whether the wait is over."""
+
+_PACKAGE: Final = "quorate.objects.shipped."
+_NONE: Final = RESULT + b"\xc0"  # in msgpack
+
+_WITHHELD: Final = MappingProxyType(
+    {
+        ("PriorityLock", b"acquire"): PARKED,
+        ("Queue", b"take"): PARKED,
+        ("Semaphore", b"acquire"): PARKED,
+        ("Semaphore", b"renew"): PARKED,
+        ("Semaphore", b"try_acquire"): _NONE,
+    }
+)
+_COUNTERS: Final = MappingProxyType(
+    {
+        "KeyValue": ("revision",),
+        "PriorityLock": ("last_ticket", "fence"),
+        "Queue": ("last_id",),
+        "Semaphore": ("last_permit",),
+    }
+)
+
+
+def withheld_answer(instance: Any, call: bytes) -> bytes:
+    """During the wait, the answer in place of running a command; empty if it may run."""
+    method = call[CALL_HEAD.size :].partition(b" ")[0]
+    answer = _WITHHELD.get((_shipped_class(instance), method), b"")
+    if answer:  # what running it would have set, equal on all nodes
+        instance.retry_ms, instance.steps, instance.refused_bytes = RETRY_MS, 0, 0
+        if instance.is_audited:
+            instance.has_changed = False
+    return answer
+
+
+def above_floor(state: State, instance: Any, zxid: int, call: bytes) -> Any:
+    """A copy of an object with raised counters; the object itself if it needs none."""
+    name = _shipped_class(instance)
+    if state.level < LEVEL_WITH_FLOORS or name not in _COUNTERS:
+        return instance
+    try:
+        if getattr(instance.live_object(), _COUNTERS[name][0]) >= state.floor:
+            return instance
+        change: Callable[[Any], None] = partial(_raise_counters, name, zxid)
+        return instance.amended(call, change)
+    except Unusable:  # then its commands fail too
+        return instance
+
+
+def _raise_counters(name: str, zxid: int, it: Any) -> None:
+    for counter in _COUNTERS[name]:
+        setattr(it, counter, max(getattr(it, counter), zxid))
+    if name == "Queue":
+        # A receipt is an id and an attempt. Any attempt that was left may have been made.
+        for job in it.jobs.values():
+            left = job.attempts_max - job.attempt
+            job.attempt += left
+            job.attempts_max += left
+
+
+def _shipped_class(instance: Any) -> str:
+    """The name of the shipped class that an object is or inherits from; else empty."""
+    found = ""
+    for base in instance.active.code().cls.__mro__:
+        if base.__module__.startswith(_PACKAGE):
+            found = base.__name__
+    return found
