@@ -168,13 +168,16 @@ def test_an_application_goes_on_after_a_kill(archive: Path, tmp_path: Path) -> N
 
 @pytest.mark.process
 @each_archive
-def test_an_application_goes_on_from_a_backup(archive: Path, tmp_path: Path) -> None:
+def test_an_application_goes_on_from_a_backup(
+    archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Restored nodes have every znode of that time, and waiting work is done once."""
+    monkeypatch.setattr("quorate.client.core.agenda.SKEW_MAX_MS", 0)  # or jobs rest for a minute
     expected = unpack(archive, tmp_path)
     with service_of(archive, tmp_path / "restored", (1,), hosting(tmp_path)) as service:
         for number, node in enumerate(nodes_of(service), 1):
             group = f"--group {number}" if isinstance(service, Groups) else ""
-            own = f"--id 1 --data {node.data} --cluster {node.cluster} {group}"
+            own = f"--id 1 --data {node.data} --cluster {node.cluster} {group} --skip-wait"
             done = run(f"snapshot restore {tmp_path / 'backup.q'} {own}")
             assert done.exit_code == 0, done.output
         service.start()

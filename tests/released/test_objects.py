@@ -101,6 +101,7 @@ def test_objects_are_restored_from_a_backup_of_a_release(release: Path, tmp_path
     with MovedCluster(tmp_path / "restored", (1,), options(expected, tmp_path)) as cluster:
         arguments = ["snapshot", "restore", str(tmp_path / "backup.q"), "--id", "1"]
         arguments += ["--data", str(cluster.nodes[1].data), "--cluster", cluster.members]
+        arguments.append("--skip-wait")
         done = CliRunner().invoke(cli, arguments)
         assert done.exit_code == 0, done.output
         cluster.start()

@@ -37,7 +37,7 @@ def restore(file, groups, number):
     for node in groups[number].nodes.values():
         done = run_quorate(
             *("snapshot", "restore", str(file), "--group", str(number), "--data", str(node.data)),
-            *("--id", str(node.node_id), "--cluster", groups[number].members),
+            *("--id", str(node.node_id), "--cluster", groups[number].members, "--skip-wait"),
         )
         assert done.returncode == 0, done.stderr
 

@@ -49,7 +49,7 @@ def handshake(node: Node, session: tuple[int, bytes], seen: int = 0) -> tuple[in
 
 def refill(cluster: Cluster, *command: str) -> None:
     for node in cluster.nodes.values():
-        member = "--id", str(node.node_id), "--cluster", cluster.members
+        member = "--id", str(node.node_id), "--cluster", cluster.members, "--skip-wait"
         done = run_quorate(*command, str(node.data), *member)
         assert done.returncode == 0, done.stderr
     cluster.start()
@@ -92,7 +92,7 @@ def test_a_backup_is_fresh_or_fails_or_says_that_it_is_stale(tmp_path: Path) -> 
 
 
 def test_fences_rise_across_two_restores_of_one_backup_and_a_recovery(tmp_path: Path) -> None:
-    """A client that saw the lost history loses its session, also after a snapshot and a restart."""
+    """No old session can be resumed, also after a snapshot and a restart."""
     backup = tmp_path / "backup"
     restore = "snapshot", "restore", str(backup), "--data"
     with Cluster(tmp_path / "old", size=1) as old:
@@ -110,7 +110,7 @@ def test_fences_rise_across_two_restores_of_one_backup_and_a_recovery(tmp_path: 
         node.kill()
         first.start()
         assert handshake(node, session, lost)[0] == 0
-        assert handshake(node, session, session[0]) == session
+        assert handshake(node, session, session[0])[0] == 0
     with SteadyCluster(tmp_path / "second") as second:
         refill(second, *restore)
         fences += [fence(node) for node in second.nodes.values()]
@@ -155,7 +155,7 @@ def test_earlier_releases_are_kept_out_until_a_snapshot_holds_the_floor(tmp_path
         first = fence(node)
         assert node.terminate() == 0
         new.kill_all()
-        assert identity_versions(new) == {4}
+        assert identity_versions(new) == {5}
         for each in new.nodes.values():
             each.program = program
         new.start()

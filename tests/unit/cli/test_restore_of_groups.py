@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate.cli.new_directory import describe_member
 from quorate.cli.snapshot.bundle import MANIFEST
 from quorate.cli.snapshot.restore import restore_member
 from quorate.consensus.configuration import Configuration
@@ -45,7 +46,7 @@ def test_a_member_that_got_another_group_is_of_another_cluster(backup: Path, tmp
     """Else it would vote, and could send that group's tree to its peers."""
     found = []
     for node, group in enumerate((1, 1, 2), 1):
-        restore_member(backup, group, tmp_path / str(node), node, MEMBERS)
+        restore_member(backup, group, tmp_path / str(node), describe_member(node, MEMBERS))
         identity = load_identity(ReadOnlyDisk(tmp_path / str(node)))
         found.append((identity.files_id, identity.founding))
     assert found[0] == found[1] != found[2]
@@ -54,5 +55,5 @@ def test_a_member_that_got_another_group_is_of_another_cluster(backup: Path, tmp
 def test_a_group_that_the_backup_lacks_is_refused(backup: Path, tmp_path: Path):
     """Nothing is written."""
     with pytest.raises(UsageError, match="holds the groups 1, 2"):
-        restore_member(backup, 3, tmp_path / "data", 1, MEMBERS)
+        restore_member(backup, 3, tmp_path / "data", describe_member(1, MEMBERS))
     assert not (tmp_path / "data").exists()

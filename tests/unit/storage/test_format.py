@@ -127,13 +127,18 @@ def test_a_snapshot_is_what_the_document_says():
 
 
 def test_an_identity_is_what_the_document_says():
-    """Owner, start, peers, founding text; versions 3 and 4 name their files, too."""
+    """Owner, start, peers, founding text; versions 3 and 5 name their files, too."""
     identity = load_identity(directory())
     assert identity is not None
     founded = replace(identity, founding="1=a:1")
     made = replace(founded, files_id=b"f" * 16)
     guarded = replace(made, awaits_floor=True)
-    for each, version, tail in ((founded, 2, b""), (made, 3, b"f" * 16), (guarded, 4, b"f" * 16)):
+    for each, version, tail in (
+        (founded, 2, b""),
+        (made, 3, b"f" * 16),
+        (guarded, 5, b"f" * 16 + b"\0"),
+        (replace(guarded, skips_wait=True), 5, b"f" * 16 + b"\1"),
+    ):
         data = b"QUORIDEN" + version.to_bytes(4) + CLUSTER + DIRECTORY + (3).to_bytes(8)
         data += (1).to_bytes(8) + b"\x01\x00" + (1).to_bytes(2) + (2).to_bytes(8) + b"2" * 16
         data += (5).to_bytes(4) + b"1=a:1" + tail

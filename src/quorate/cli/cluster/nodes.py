@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from quorate.cli import messages
 from quorate.cli.cluster.view import CONDITIONS, ClusterView, Page, describe
-from quorate.node.admin.explanations import name_nodes, warnings
+from quorate.node.admin.explanations import distinct, name_nodes, warnings
 
 
 def complete(view: ClusterView, pages: Mapping[str, Page]) -> ClusterView:
@@ -42,7 +42,7 @@ def complete(view: ClusterView, pages: Mapping[str, Page]) -> ClusterView:
             replace(member, state=CONDITIONS["disk_full"]) if member.node_id in full else member
             for member in view.members
         ],
-        notes=list(dict.fromkeys([*notes, *view.notes])),
+        notes=distinct([*notes, *view.notes]),
         settings_differ=differing,
     )
 
