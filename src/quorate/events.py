@@ -736,6 +736,20 @@ DISK_DAMAGED = Event(
     "{damage}. This node does not vote until its peers have restored the lost data",
     "at start-up: part of the log or the snapshot is lost",
 )
+LOG_IN_DOUBT = Event(
+    "log_in_doubt",
+    WARNING,
+    "the last write before a crash was torn or damaged, and is cut. Until this node has caught up, "
+    "its vote counts only for a node that has such a write, or if all voters agree "
+    "(docs/disks.md#a-torn-or-damaged-last-write)",
+    "at start-up, usually after a power failure",
+)
+LOG_SETTLED = Event(
+    "log_settled",
+    WARNING,
+    "this node has caught up or was elected; its vote counts fully again",
+    "after log_in_doubt",
+)
 BACKFILL_STARTED = Event(
     "mending_log",
     WARNING,

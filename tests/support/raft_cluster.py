@@ -101,6 +101,7 @@ class MemoryDisk:
     incoming: bytes = b""
     partial: SnapshotChunk | None = None  # the last chunk of what is incoming
     damage: Damage | None = None
+    doubted_index: int = 0
 
     def lose(self, entries: int) -> None:
         """Damage: only so many entries are left."""
@@ -144,7 +145,7 @@ class MemoryDisk:
             assert persist.compact_to <= self.snapshot.index, "compaction beyond the snapshot"
             self.entries = [e for e in self.entries if e.index > persist.compact_to]
         if persist.is_repaired:
-            self.damage = None
+            self.damage, self.doubted_index = None, 0
 
     def save_snapshot(self, meta: SnapshotMeta, data: bytes) -> None:
         self.snapshot, self.snapshot_data = meta, data
@@ -158,7 +159,9 @@ class MemoryDisk:
         if self.partial is not None and self.partial.identity:
             last = self.partial
             partial = PartialSnapshot(last.meta, last.identity, len(self.incoming))
-        return Recovered(self.hard_state, meta, list(self.entries), partial, self.damage)
+        return Recovered(
+            self.hard_state, meta, list(self.entries), partial, self.damage, self.doubted_index
+        )
 
 
 def describe_message(message: RaftMessage) -> str:

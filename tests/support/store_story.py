@@ -117,7 +117,8 @@ class Node:
             settings=self.options,
         )
         found = State.of(recovered)
-        assert found in self.acceptable or self._fell_back(found), (found, self.acceptable)
+        is_whole = found in self.acceptable or self._fell_back(found)
+        assert is_whole or self._doubts(found, recovered), (found, self.acceptable)
         assert self.store.identity.incarnation > self.incarnation
         for peer, directory in self.peers.items():
             assert (peer, directory) in self.store.identity.peers
@@ -134,6 +135,15 @@ class Node:
         """Whether this is an older snapshot, and a log that leads from it to what was promised."""
         return self.may_fall_back and any(
             found.snapshot[0] < state.snapshot[0] and found.with_snapshot(*state.snapshot) == state
+            for state in self.acceptable
+        )
+
+    def _doubts(self, found: State, recovered: Recovered) -> bool:
+        """Whether the disk was damaged, the vote is right, and the start doubts what it lacks."""
+        counts = self.disk.fault_counts()
+        return counts.rotten + counts.misdirected > 0 and any(
+            found.hard_state == state.hard_state
+            and max(1, state.next_index - 1) <= recovered.doubted_index
             for state in self.acceptable
         )
 

@@ -14,9 +14,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from quorate.errors import CorruptData
+
+ANY_INDEX: Final = (1 << 63) - 1
+"""Beyond the end of every log."""
 
 
 class EntryKind(IntEnum):
@@ -104,7 +107,7 @@ class Persist:
         entries: appended after the truncation; first index = last index + 1.
         chunk: a chunk of an incoming snapshot.
         compact_to: entries up to this index may be discarded: a durable snapshot covers them.
-        is_repaired: the loss in ``Recovered.damage`` is repaired; storage may drop its marker.
+        is_repaired: the damage or doubt in ``Recovered`` is over; storage may drop its marker.
     """
 
     sequence: int
@@ -173,7 +176,8 @@ class Recovered:
 
     ``entries`` follow the snapshot without a gap; some may also lie at or before its index.
     ``partial`` is newer than the snapshot, and not part of the state. With ``damage``, the data is
-    valid but incomplete until a step with ``is_repaired`` is persisted.
+    valid but incomplete until a step with ``is_repaired`` is persisted. Until then too,
+    acknowledged entries up to ``doubted_index`` may have been cut with the log's last group.
     """
 
     hard_state: bytes | None = None
@@ -181,3 +185,4 @@ class Recovered:
     entries: list[Entry] = field(default_factory=list)
     partial: PartialSnapshot | None = None
     damage: Damage | None = None
+    doubted_index: int = 0

@@ -146,7 +146,7 @@ class Node:
             is_unused=self._is_unused if _may_tick_rarely(settings) else None,
         )
         self._clients = ClientListener(server, driver.wake, _client_bounds(settings, owner))
-        self._damage = recovered.damage
+        self._damage, self._is_in_doubt = recovered.damage, bool(recovered.doubted_index)
         self._backups = SnapshotPages(
             store, server, driver.wake, self._ask_for_snapshot, store.identity.cluster_id.hex()
         )
@@ -194,7 +194,7 @@ class Node:
         """Create the log, snapshot and scrub threads without starting them."""
         store, settings, measures = self._store, self._settings, self._measures
         post = self._loop.call_soon_threadsafe
-        store.repaired = events.DISK_REPAIRED.log
+        store.repaired, store.settled = events.DISK_REPAIRED.log, events.LOG_SETTLED.log
         self._disk_watch = DiskWatch(measures, settings.slow_disk_ms)
         self._disk = DiskThread(
             store.persist,
@@ -205,6 +205,7 @@ class Node:
             store.is_prepared,
             self._hard_state_durable,
             watch=self._disk_watch,
+            seal=store.seal,
         )
         self._snapshots = SnapshotThread(
             store,
@@ -249,6 +250,7 @@ class Node:
             health=self._server.health,
             measures=self._measures,
             disk=self._disk_watch,
+            upkeep=self._disk.seal_if_idle,
             space=SpaceWatch(
                 self._store.free_bytes,
                 self._settings.disk_reserve_bytes,
@@ -523,6 +525,8 @@ class Node:
             events.SERVICE_LINKS.log(variables=", ".join(links))
         if self._damage is not None:
             events.DISK_DAMAGED.log(damage=self._damage.reason)
+        if self._is_in_doubt:
+            events.LOG_IN_DOUBT.log()
         self._manager.ready()
 
     # ---- what ends a node ----------------------------------------------------------------------

@@ -19,6 +19,7 @@ from quorate.errors import CorruptData, DiskFailed, StorageError, UnknownFormat,
 from quorate.storage.disk import Disk
 from quorate.storage.gaps import describe_gaps, find_gaps
 from quorate.storage.identity import Identity, find_identity
+from quorate.storage.last_group import DOUBT_NAME, load_doubt
 from quorate.storage.record import Record, RecordKind, Stamp
 from quorate.storage.recovery import scan_log, segment_name
 from quorate.storage.repair import Marker, load_marker
@@ -245,6 +246,9 @@ def _inspect_log(disk: Disk, stamp: Stamp, result: Inspection) -> None:
     except DiskFailed as error:
         result.problems.append(_damage("", 0, str(error)))
         return
+    if result.marker is None and (scan.in_doubt or load_doubt(disk)):
+        path = segment_name(scan.segments[-1].number) if scan.in_doubt else DOUBT_NAME
+        result.problems.append(_in_doubt(path, scan.offset if scan.in_doubt else 0))
     result.first_index = scan.image.first
     result.last_index = scan.image.state.next_index - 1
     result.floor = scan.image.state.floor
@@ -252,6 +256,18 @@ def _inspect_log(disk: Disk, stamp: Stamp, result: Inspection) -> None:
     if scan.image.first > covered + 1:
         lost = f"entries up to {scan.image.first - 1} are in no snapshot and not in the log"
         result.problems.append(_damage(segment_name(scan.segments[0].number), 0, lost))
+
+
+def _in_doubt(path: str, offset: int) -> Problem:
+    return Problem(
+        path,
+        offset,
+        "the last write before a crash was torn, or was damaged later",
+        "it may have been acknowledged: the node starts without it, and until it has caught up "
+        "its vote counts only for a node that has such a write, or if all voters agree",
+        "start the node and all its peers. A node without peers loses that write",
+        Verdict.DAMAGED,
+    )
 
 
 def _foreign(error: StorageError) -> Problem:
@@ -309,7 +325,7 @@ def _damaged_groups(segments: Sequence[SegmentFound]) -> Iterator[Problem]:
                 segment_name(group.segment),
                 group.offset,
                 f"the newest group, {group.sequence}, is not whole",
-                "a crash tore it before it was acknowledged, as far as this disk shows",
+                "the next start cuts it",
                 "",
                 Verdict.GOOD,
             )

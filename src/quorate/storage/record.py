@@ -46,6 +46,9 @@ assert (SEGMENT_HEADER_BYTES, GROUP_HEADER_BYTES, RECORD_HEADER_BYTES) == (96, 3
 
 GROUP_BYTES_MAX: Final = (1 << 32) - 1
 
+_NEAR_BYTES: Final = 1 << 20
+"""How far a header with a damaged key is searched for. That search is slow."""
+
 
 class RecordKind(IntEnum):
     """The type of a WAL record."""
@@ -216,13 +219,39 @@ def decode_group(data: bytes, offset: int, *, key: int, sequence: int, chain: in
     return Group(records, end, chain, following)
 
 
+def group_identity(key: int, sequence: int) -> bytes:
+    """The first half of a group's header: magic, key and sequence number."""
+    return GROUP_MAGIC + _CRC.pack(key) + _U64.pack(sequence)
+
+
+def restore_group_header(data: bytes, offset: int, key: int, sequence: int) -> GroupHeader | None:
+    """Recognise this group's header by its CRC, even if its first half is damaged."""
+    identity = group_identity(key, sequence)
+    rest = data[offset + len(identity) : offset + GROUP_HEADER_BYTES]
+    return decode_group_header(identity + rest, 0, key)
+
+
 def find_later_group(data: bytes, offset: int, *, key: int, sequence: int) -> int:
-    """Offset of any group header at or after ``offset`` with a higher sequence; -1 if none."""
-    tag = GROUP_MAGIC + _CRC.pack(key)
+    """Offset of any group header at or after ``offset`` with a higher sequence; -1 if none.
+
+    The header of the very next group also counts if one of its halves is damaged.
+    """
+    identity = group_identity(key, sequence + 1)
+    tag, number = identity[:8], identity[8:]
     position = data.find(tag, offset)
     while position >= 0:
         header = decode_group_header(data, position, key)
-        if header is not None and header.sequence > sequence:
+        header = header or restore_group_header(data, position, key, sequence + 1)
+        if (header is not None and header.sequence > sequence) or (
+            data[position : position + len(identity)] == identity
+        ):
             return position
         position = data.find(tag, position + 1)
+    due = decode_group_header(data, offset, key)
+    end = offset + _NEAR_BYTES + (due.length if due is not None else 0)
+    position = data.find(number, offset + len(tag), end)
+    while position >= 0:
+        if restore_group_header(data, position - len(tag), key, sequence + 1) is not None:
+            return position - len(tag)
+        position = data.find(number, position + 1, end)
     return -1

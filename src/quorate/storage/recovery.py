@@ -10,8 +10,8 @@ The rule that tells a torn write from damage (CTRL, FAST '18; docs/wal-format.md
     later group, group k may be one that the last crash tore before it was acknowledged: cut it.
 
 A segment's header is written with the segment's first group, in one write, and shares its fate. A
-clean close and every start write a group of their own, so only the last group before a crash is
-ever open to doubt.
+clean close, every start and an idle disk write a group of their own, so only a group written just
+before a crash is ever open to doubt; ``last_group.py`` says how much it may have held.
 
 Invariants of what is accepted: indexes without gaps from ``LogImage.first``; each segment
 continues the CRC, sequence and index of the one before.
@@ -27,6 +27,7 @@ from dataclasses import dataclass, field, replace
 from quorate.consensus.entry import Entry
 from quorate.errors import CorruptData, InvariantBroken, UnknownFormat, Unreadable, WrongDirectory
 from quorate.storage.disk import Disk, read_around_holes
+from quorate.storage.last_group import entries_in_doubt
 from quorate.storage.marks import LogMarks
 from quorate.storage.record import (
     ENTRY,
@@ -210,6 +211,7 @@ class Scan:
     leftovers: list[int]  # files that are not needed and should be removed
     must_rotate: bool  # the first spare already has a header and must be used next
     marks: LogMarks = field(default_factory=LogMarks)
+    in_doubt: int = 0  # how many acknowledged entries a group after the newest may have held
 
 
 class _Reader:
@@ -342,6 +344,8 @@ class _Reader:
             raise CorruptData(
                 name, offset, f"a bad record with good ones behind it (at byte {later}); {ADVICE}"
             )
+        in_doubt = entries_in_doubt(data, offset, key, sequence, chain)
+        result.in_doubt = max(in_doubt, result.in_doubt if is_torn_first else 0)
         if is_torn_first:
             if not is_last or not result.segments:
                 raise CorruptData(name, offset, f"the segment's first group is bad; {ADVICE}")
@@ -375,13 +379,13 @@ class _Reader:
                 result.leftovers.append(number)
             elif number >= follow:
                 if number not in self._headers:
-                    self._check_unused(number, result.sequence)
+                    self._check_unused(number, result)
                 if number == follow + len(result.spares):
                     result.spares.append(number)
                 else:
                     result.leftovers.append(number)
 
-    def _check_unused(self, number: int, sequence: int) -> None:
+    def _check_unused(self, number: int, result: Scan) -> None:
         """A file without a header must not hold acknowledged groups of its own number.
 
         The whole file is searched: if the disk lost the write that began the segment, nothing
@@ -394,11 +398,13 @@ class _Reader:
         file.close()
         if holes:
             raise Unreadable(name, holes[0][0], ADVICE)
-        later = find_later_group(data, 0, key=key, sequence=sequence)
+        later = find_later_group(data, 0, key=key, sequence=result.sequence)
         if later >= 0:
             raise CorruptData(
                 name, 0, f"bad header with good records behind it (byte {later}); {ADVICE}"
             )
+        in_doubt = entries_in_doubt(data, SEGMENT_HEADER_BYTES, key, result.sequence, None)
+        result.in_doubt = max(result.in_doubt, in_doubt)
 
 
 def scan_log(disk: Disk, stamp: Stamp) -> Scan:

@@ -98,11 +98,13 @@ def save_marker(disk: Disk, marker: Marker) -> None:
     replace_whole(disk, MARKER_NAME, MARKER_TEMPORARY, marker.encode())
 
 
-def remove_marker(disk: Disk) -> None:
-    """Remove the marker, once the repair is complete and durable."""
-    if MARKER_NAME in disk.names():
-        disk.remove(MARKER_NAME)
-        disk.sync_directory()
+def remove_marker(disk: Disk, name: str = MARKER_NAME) -> bool:
+    """Remove a marker, once the repair is complete and durable; return whether it was there."""
+    if name not in disk.names():
+        return False
+    disk.remove(name)
+    disk.sync_directory()
+    return True
 
 
 def set_damage_aside(

@@ -37,7 +37,7 @@ MARGIN_DIVISOR: Final = 8
 """The reserve divided by this is kept for votes and terms."""
 
 _GROUP_BYTES: Final = 256
-"""Upper bound on a segment header, a group header and the group's hard state."""
+"""Upper bound on a segment header, and two group headers, each with a hard state."""
 
 _STEP_BYTES: Final = 160
 """Upper bound on one step's hard state, truncation and compaction records."""

@@ -28,7 +28,14 @@ from dataclasses import replace
 from threading import Lock
 from typing import NamedTuple
 
-from quorate.consensus.entry import Entry, Persist, Recovered, SnapshotChunk, SnapshotMeta
+from quorate.consensus.entry import (
+    ANY_INDEX,
+    Entry,
+    Persist,
+    Recovered,
+    SnapshotChunk,
+    SnapshotMeta,
+)
 from quorate.errors import (
     CorruptData,
     DiskFailed,
@@ -41,6 +48,7 @@ from quorate.storage.disk import Disk
 from quorate.storage.gaps import EntryRange, entries_between
 from quorate.storage.identity import Identity, load_identity, refuse_foreign, save_identity
 from quorate.storage.incoming import INCOMING_NAME, LIST_NAME, IncomingSnapshot
+from quorate.storage.last_group import DOUBT_NAME, load_doubt, save_doubt
 from quorate.storage.log_reader import read_entries
 from quorate.storage.notes import retire, save_members
 from quorate.storage.record import ENTRY, HARD_STATE, RESET, TRUNCATE, Record, RecordKind, Stamp
@@ -84,11 +92,12 @@ class StoreStatistics(NamedTuple):
 class Store:
     """An open data directory.
 
-    ``persist`` and ``close`` belong to one thread. ``begin_snapshot`` and its writer,
+    ``persist``, ``seal`` and ``close`` belong to one thread. ``begin_snapshot`` and its writer,
     ``read_snapshot``, ``open_snapshot`` and ``check_peer`` may be used from others meanwhile.
 
     Attributes:
         repaired: called, on the thread of ``persist``, when a repair is complete.
+        settled: likewise, when the doubt about a cut group is over.
     """
 
     def __init__(
@@ -108,6 +117,7 @@ class Store:
         self._incoming = incoming
         self._settings = settings
         self.repaired: Callable[[], object] = bool
+        self.settled: Callable[[], object] = bool
         self._own: SnapshotWriter | None = None
         self._identity_lock = Lock()
         self._stamp = Stamp(identity.files_id, identity.directory_id, identity.node_id)
@@ -222,11 +232,22 @@ class Store:
                 self._wal.append(records)
             self._wal.drop_unneeded()
             if any(step.is_repaired for step in steps):
-                remove_marker(self._disk)
-                self.repaired()
+                if remove_marker(self._disk, DOUBT_NAME):
+                    self.settled()
+                if remove_marker(self._disk):
+                    self.repaired()
         except BaseException:
             self._wal.fail()
             raise
+
+    def seal(self) -> None:
+        """Write a closing group, if there is space: later damage then cannot pass for a tear.
+
+        Raises:
+            DiskFailed: all that was persisted is still durable; the node must stop.
+        """
+        if self.has_capacity([]):
+            self._wal.append([])
 
     def _records_of(self, steps: Sequence[Persist]) -> list[Record]:
         records: list[Record] = []
@@ -407,8 +428,7 @@ class Store:
         """
         if self._wal.is_usable:
             self._incoming.close()
-            if self.has_capacity([]):
-                self._wal.append([])
+            self.seal()
         self._wal.close()
 
     # ---- details -------------------------------------------------------------------------------
@@ -497,12 +517,24 @@ def _recover(
         disk.remove(segment_name(number))
     if damaged or leftovers:
         disk.sync_directory()
+    doubted_index = _note_doubt(disk, scan, snapshot) if marker is None else 0
     wal, recovered = _open_wal(disk, stamp, settings, scan, snapshot, marker)
+    recovered.doubted_index = doubted_index
     if marker is not None:
         recovered.damage = marker.damage
         if marker.is_pending:
             save_marker(disk, Marker(marker.damage))
     return wal, recovered
+
+
+def _note_doubt(disk: Disk, scan: Scan | None, snapshot: SnapshotMeta | None) -> int:
+    """The last index that this start or an earlier one may have cut; durable on return."""
+    index = load_doubt(disk)
+    if scan is not None and scan.in_doubt:
+        last = max(scan.image.state.next_index - 1, snapshot.index if snapshot is not None else 0)
+        index = max(index, min(last + scan.in_doubt, ANY_INDEX))
+        save_doubt(disk, index)
+    return index
 
 
 def _open_wal(

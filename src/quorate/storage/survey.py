@@ -27,6 +27,7 @@ from quorate.storage.record import (
     decode_group,
     decode_group_header,
     decode_segment_header,
+    find_later_group,
     segment_key,
 )
 from quorate.storage.recovery import segment_name, segment_numbers
@@ -50,7 +51,8 @@ class SegmentFound(NamedTuple):
     """One file of the log. ``header`` is None when it has none of its own.
 
     ``hole_end`` is the end of the last unreadable range; 0: all can be read. ``checksum`` is the
-    CRC of the file as it was read, with zeros for unreadable ranges.
+    CRC of the file as it was read, with zeros for unreadable ranges. ``begun`` is the sequence
+    number of a group whose header is damaged, as is the one before; 0: there is none.
     """
 
     number: int
@@ -59,6 +61,7 @@ class SegmentFound(NamedTuple):
     groups: list[GroupFound]
     hole_end: int = 0
     checksum: int = 0
+    begun: int = 0
 
 
 def survey_log(disk: Disk, stamp: Stamp) -> list[SegmentFound]:
@@ -79,7 +82,15 @@ def _survey(disk: Disk, stamp: Stamp, number: int) -> SegmentFound:
         decoded = None  # a recycled file that still carries its old header
     hole_end = holes[-1][1] if holes else 0
     groups = list(_groups(data, stamp, number))
-    return SegmentFound(number, len(data), decoded, groups, hole_end, crc32(data))
+    begun = 0
+    if groups or decoded is not None:
+        end, due = SEGMENT_HEADER_BYTES, decoded.header.first_sequence if decoded else 0
+        for group in groups:
+            if group.following > due:
+                end, due = group.offset + group.length, group.following
+        if find_later_group(data, end, key=segment_key(stamp, number), sequence=due) >= 0:
+            begun = due + 1
+    return SegmentFound(number, len(data), decoded, groups, hole_end, crc32(data), begun)
 
 
 def _groups(data: bytes, stamp: Stamp, number: int) -> Iterator[GroupFound]:
@@ -111,7 +122,8 @@ def newest_hard_state(segments: Sequence[SegmentFound]) -> tuple[bytes | None, b
         key=lambda group: group.sequence,
     )
     starts = (found.header.header.first_sequence for found in segments if found.header is not None)
-    newest = max((*starts, *(group.sequence for group in groups)), default=0)
+    begun = (found.begun for found in segments)
+    newest = max((*starts, *begun, *(group.sequence for group in groups)), default=0)
     hard_state, readable = None, 0
     for group in groups:
         if group.records is None:

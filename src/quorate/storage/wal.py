@@ -4,7 +4,8 @@ It writes what it is told, in order, and makes it durable; it keeps no entries i
 neither snapshots' contents nor the engine. Reading at start is ``recovery.py``, bytes are
 ``record.py``, the format is described in docs/wal-format.md.
 
-One append is one sync. Other work adds no sync to it: zeros that preallocate the following blocks
+One append is one sync, or two if it changes the hard state.
+Other work adds no sync to it: zeros that preallocate the following blocks
 are synced with the group, and obsolete segments are durably renamed for reuse as soon as they
 become free. While the log grows and has no such file, another thread may prepare the next one
 (``prepare_next``), so that no append waits for zeros.
@@ -14,6 +15,7 @@ Invariants:
     * group k+1 is not written before the sync of group k returned: ``recovery.py`` rests on it
     * each group holds the hard state, so older segments may be dropped, oldest first, when their
       entries lie at or below ``floor``, and damage in the middle never leaves a vote in doubt
+    * a new hard state is in two groups before ``append`` returns, so neither does a cut last group
 """
 
 from __future__ import annotations
@@ -50,6 +52,9 @@ block of a unit for each later write to it. Zeros are therefore written in chunk
 
 SMALL_GROUP_BYTES: Final = 4 << 10
 """After a larger group, zeros go in one write: on a busy node, each chunk waits for the GIL."""
+
+SEAL_AFTER_MS: Final = 300
+"""A log that was idle for this long gets a closing group. Earlier, it would delay more writes."""
 
 
 def _write_in_chunks(file: File, offset: int, data: bytes) -> None:
@@ -165,7 +170,8 @@ class Wal:
             raise DiskFailed("the write-ahead log failed earlier; restart the node")
         self._is_broken = True  # cleared on success
         after = self.state.after(records)
-        if after.hard_state is not None and after.hard_state is self.state.hard_state:
+        is_promise = after.hard_state is not self.state.hard_state
+        if after.hard_state is not None and not is_promise:
             # In every group, so that damage elsewhere never leaves term and vote in doubt.
             records = [(HARD_STATE, 0, 0, 0, after.hard_state), *records]
         if any(record[0] in (TRUNCATE, RESET) for record in records):
@@ -183,6 +189,8 @@ class Wal:
         note_use(self._segments, records)
         begin = self._offset - size
         self.marks.note(self._segments[-1].number, begin, records)
+        if is_promise:
+            self.append([])
 
     def drop_unneeded(self) -> None:
         """Recycle or remove the segments whose entries may all be discarded.

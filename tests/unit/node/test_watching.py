@@ -348,6 +348,7 @@ def test_a_late_loop_is_logged(monkeypatch: Any, logged: Any) -> None:
             health=health,
             measures=measures,
             disk=DiskWatch(measures, slow_ms=1000),
+            upkeep=bool,
             space=SpaceWatch(lambda: 1 << 30, 1 << 20, never, never),
             clients=SimpleNamespace(sender_changes=0),
             manager=ServiceManager({}, 7),

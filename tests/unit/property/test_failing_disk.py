@@ -1,8 +1,8 @@
 """Random lives of a data directory on a disk that rots, lies, refuses and fills up.
 
 The claim, for every workload, every mix of faults and every draw: a start gives back all that was
-acknowledged, or it refuses with an error that says why. The one exception is stated by the disk
-itself, which knows the truth: the newest write before a power failure was a lie.
+acknowledged, or says what it may lack, or refuses with an error that says why. The one exception is
+stated by the disk itself: the newest write before a power failure was a lie.
 """
 
 from __future__ import annotations
@@ -147,7 +147,7 @@ def test_a_disk_that_does_not_own_up_to_its_lies_is_caught(monkeypatch):
 
 
 @pytest.mark.long
-def test_rot_that_does_not_spare_the_newest_write_is_caught(monkeypatch):
-    """The other exception is needed too: damage of the newest group passes for a torn write."""
-    monkeypatch.setattr("quorate.lab.simulation.model.inode.Inode.guarded", lambda self: [])
+def test_mutant_that_cuts_a_damaged_last_group_in_silence_is_caught(monkeypatch):
+    """Rot strikes the newest group too, and the start must then say what it may lack."""
+    monkeypatch.setattr("quorate.storage.recovery.entries_in_doubt", lambda *a: 0)
     assert_caught(2_000)

@@ -79,8 +79,8 @@ def test_rot_changes_bits_of_one_durable_byte_for_good():
     assert disk.fault_counts().rotten == 1
 
 
-def test_rot_reaches_every_byte_of_a_plain_file_and_spares_the_newest_write_of_a_log():
-    """What a log's newest write holds could pass for torn; everything else is fair game."""
+def test_rot_reaches_every_byte_of_every_file():
+    """The newest write of a log too."""
     hit = {"a": set(), LOG: set()}
     for seed in range(400):
         disk = VirtualDisk()
@@ -91,20 +91,18 @@ def test_rot_reaches_every_byte_of_a_plain_file_and_spares_the_newest_write_of_a
         name = disk.rot(drawn(seed))
         (at,) = (at for at, byte in enumerate(content(disk, name)) if byte)
         hit[name].add(at)
-    assert hit == {"a": set(range(10)), LOG: {0, 1, 2, 3, 7, 8, 9}}
+    assert hit == {"a": set(range(10)), LOG: set(range(10))}
 
 
-def test_rot_spares_the_newest_durable_write_even_when_a_later_one_was_torn():
-    """After a power failure the last synced write may be the log's end again."""
-    for seed in range(100):
-        disk = VirtualDisk(sector_bytes=4)
-        file = durable_file(disk, LOG, bytes(8))
-        file.write(8, bytes(8))
-        file.sync()
-        file.write(16, b"x" * 8)
-        disk.crash(drawn(seed))
-        disk.rot(drawn(seed))
-        assert content(disk, LOG)[8:16] == bytes(8)
+def test_rot_can_aim_at_the_newest_write_of_a_log():
+    """At any of its bytes."""
+    hit = set()
+    for seed in range(40):
+        disk = VirtualDisk()
+        durable_file(disk, LOG, bytes(10)).write_through(4, bytes(3))
+        assert disk.rot_newest_write(drawn(seed))
+        hit.update(at for at, byte in enumerate(content(disk, LOG)) if byte)
+    assert hit == {4, 5, 6}
 
 
 def test_rot_hits_only_the_chosen_kind():

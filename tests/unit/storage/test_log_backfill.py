@@ -120,7 +120,7 @@ def test_several_lost_groups_are_replaced_by_one_that_says_what_follows() -> Non
     """A sector of many small groups: nobody knows how the entries were grouped."""
     disk = a_log()
     whole = start(disk.clone())
-    overwrite(disk, 3, 6)
+    overwrite(disk, 5, 8)
     with pytest.raises(CorruptData):
         start(disk.clone())
     assert fill_gaps(disk)

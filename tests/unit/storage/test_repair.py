@@ -33,7 +33,7 @@ def entries(first: int, count: int) -> list[Entry]:
 
 
 def log_of(groups: int, *, votes: bool = True) -> VirtualDisk:
-    """A log of several files; each group holds two entries, and a vote if wanted."""
+    """A log of several files; each write holds two entries, and a vote if wanted."""
     disk = VirtualDisk()
     store, _ = open_store(disk)
     for number in range(groups):
@@ -58,9 +58,9 @@ def is_beginning(recovered: Recovered, length: int) -> bool:
 
 
 @pytest.mark.parametrize("in_header", [False, True])
-@pytest.mark.parametrize("sequence", range(2, 13))
+@pytest.mark.parametrize("sequence", range(2, 25, 2))
 def test_what_is_before_the_damage_stays_and_the_newest_vote_is_found(sequence, in_header):
-    """Group 1 begins the log; group n + 1 holds entries 2n - 1 and 2n."""
+    """Group 1 begins the log; group 2n holds entries 2n - 1 and 2n, the next repeats its vote."""
     disk = log_of(12)
     damage_group(disk, sequence, in_header=in_header)
     _, recovered = open_store(disk)
@@ -68,7 +68,7 @@ def test_what_is_before_the_damage_stays_and_the_newest_vote_is_found(sequence, 
     assert recovered.damage.is_hard_state_known
     assert "is damaged at byte" in recovered.damage.reason
     assert recovered.hard_state == b"11"
-    assert is_beginning(recovered, 2 * (sequence - 2))
+    assert is_beginning(recovered, sequence - 2)
 
 
 def test_the_newest_vote_is_found_in_every_group():
@@ -84,7 +84,8 @@ def test_without_a_readable_group_at_the_end_the_vote_is_in_doubt():
     """The newest group's records are bad too: it may have held a newer vote."""
     disk = log_of(12)
     damage_group(disk, 6)
-    damage_group(disk, 13)
+    damage_group(disk, 24)
+    damage_group(disk, 25)
     _, recovered = open_store(disk)
     assert recovered.damage is not None
     assert not recovered.damage.is_hard_state_known
@@ -94,7 +95,7 @@ def test_without_a_readable_group_at_the_end_the_vote_is_in_doubt():
 def test_doubt_stays_through_restarts_until_all_is_back():
     """Each start says it again, and the log is written on meanwhile."""
     disk = log_of(12)
-    damage_group(disk, 5)
+    damage_group(disk, 8)
     store, recovered = open_store(disk)
     store.persist([Persist(1, entries=entries(7, 4))])
     store.close()
@@ -113,7 +114,7 @@ def test_doubt_stays_through_restarts_until_all_is_back():
 def test_damaged_files_are_kept_for_people_until_the_next_damage():
     """As they were found, byte for byte."""
     disk = log_of(12)
-    damage_group(disk, 5)
+    damage_group(disk, 8)
     names = [segment_name(number) for number in segment_numbers(disk)]
     before = {name: content(disk, name) for name in names}
     store, _ = open_store(disk)
@@ -259,14 +260,14 @@ def test_a_newest_group_that_cannot_be_read_leaves_the_vote_in_doubt():
     found = survey_log(disk, STAMP)
     assert newest_hard_state(found) == (b"5", True)
     bare = [
-        segment._replace(groups=[group for group in segment.groups if group.sequence != 7])
+        segment._replace(groups=[group for group in segment.groups if group.sequence < 12])
         for segment in found
     ]
-    assert newest_hard_state(bare) == (b"4", True)  # nothing says that there was a seventh
+    assert newest_hard_state(bare) == (b"4", True)  # nothing says that there were more
     unread = [
         segment._replace(
             groups=[
-                group._replace(records=None) if group.sequence == 7 else group
+                group._replace(records=None) if group.sequence >= 12 else group
                 for group in segment.groups
             ]
         )
@@ -276,7 +277,7 @@ def test_a_newest_group_that_cannot_be_read_leaves_the_vote_in_doubt():
     damaged = [
         segment._replace(
             groups=[
-                group._replace(records=None) if group.sequence < 7 else group
+                group._replace(records=None) if group.sequence < 13 else group
                 for group in segment.groups
             ]
         )

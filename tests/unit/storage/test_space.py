@@ -74,7 +74,7 @@ def test_steps_that_have_room_never_meet_a_full_disk(count: int, size: int) -> N
 def test_votes_may_use_what_writes_may_not() -> None:
     """An eighth of the reserve is theirs."""
     node = running(MARGIN)
-    node.store.persist([entries(node, 1, 400)])  # behind what was filled with zeros before
+    node.store.persist([entries(node, 1, 600)])  # behind what was filled with zeros before
     assert not node.store.has_capacity([entries(node, 1, 10)])
     votes = 0
     while node.store.has_capacity([step := node.step(hard_state=b"%d" % votes)]) and votes < 100:

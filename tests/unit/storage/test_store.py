@@ -75,7 +75,10 @@ def test_the_first_start_writes_identity_then_log_then_identity():
 
 
 def test_a_list_of_steps_costs_one_write_and_one_sync():
-    """Group commit: hard state, truncation and entries of all steps share one fsync."""
+    """Group commit: hard state, truncation and entries of all steps share one fsync.
+
+    Only a new hard state is written once more.
+    """
     disk = VirtualDisk()
     store, _ = open_store(disk)
     recorder = Recorder(disk)
@@ -86,6 +89,8 @@ def test_a_list_of_steps_costs_one_write_and_one_sync():
             Persist(3, hard_state=b"two"),
         ]
     )
+    assert recorder.take() == ["write wal-1", "sync wal-1"] * 2
+    store.persist([Persist(4, entries=entries(7, 8, epoch=2)), Persist(5, truncate_from=8)])
     assert recorder.take() == ["write wal-1", "sync wal-1"]
 
 
@@ -208,7 +213,7 @@ def test_an_incoming_snapshot_is_durable_before_the_log_is_reset_sn_45():
     store.persist([Persist(2, hard_state=b"epoch 2", chunk=chunk)])
     steps = recorder.take()
     assert steps == [
-        *("create incoming.tmp", "write incoming.tmp", "write wal-1", "sync wal-1"),
+        *("create incoming.tmp", "write incoming.tmp", *["write wal-1", "sync wal-1"] * 2),
         *("write incoming.tmp", "write incoming.tmp", "sync incoming.tmp"),
         *("rename incoming.tmp", "sync_directory", "write wal-1", "sync wal-1"),
     ]

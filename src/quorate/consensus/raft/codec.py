@@ -46,6 +46,7 @@ from quorate.consensus.raft.messages import (
 )
 from quorate.errors import RemoteProtocolError
 
+_VOTE_REPLY: Final = 2
 _APPEND: Final = 3
 _APPEND_REPLY: Final = 4
 _INSTALL_CHUNK: Final = 11
@@ -58,6 +59,10 @@ _ENTRY_HEADER_BYTES: Final = _ENTRY_HEADER.size
 _REPLY: Final = struct.Struct(">BQQ")  # kind, term, match index
 _REPLY_BYTES: Final = _REPLY.size
 
+_VOTE: Final = struct.Struct(">BQQ??")  # kind, term, the request's term, pre-vote, granted
+_IN_DOUBT: Final = 1 << 63
+"""Set in the request's term, so that earlier releases ignore the reply as one to another vote."""
+
 _CHUNK_HEADER: Final = struct.Struct(">BQQQQ?BI")
 """Kind, term, index, epoch, offset, last; lengths of identity and configuration."""
 
@@ -67,7 +72,6 @@ _CHUNK_FLAG_AT: Final = struct.calcsize(">BQQQQ")
 # Messages of fixed fields: kind byte, class, layout after the kind byte, fields in order.
 _FIXED: Final[tuple[tuple[int, type[Any], str, tuple[str, ...]], ...]] = (
     (1, VoteRequest, "QQQ??", ("term", "last_index", "last_term", "is_pre_vote", "is_forced")),
-    (2, VoteReply, "QQ??", ("term", "request_term", "is_pre_vote", "is_granted")),
     (5, AppendRejected, "QQQQ", ("term", "rejected_index", "conflict_term", "conflict_index")),
     (6, Heartbeat, "QQQ", ("term", "commit_index", "round")),
     (7, HeartbeatReply, "QQ", ("term", "round")),
@@ -170,6 +174,21 @@ def _decode_reply(data: bytes) -> AppendReply:
     return AppendReply(fields[1], fields[2])
 
 
+def _encode_vote(message: VoteReply) -> bytes:
+    asked = message.request_term | (_IN_DOUBT if message.is_in_doubt else 0)
+    return _VOTE.pack(_VOTE_REPLY, message.term, asked, message.is_pre_vote, message.is_granted)
+
+
+_decode_plain_vote: Final = _fixed_decoder(VoteReply, "QQ??")
+
+
+def _decode_vote(data: bytes) -> VoteReply:
+    message: VoteReply = _decode_plain_vote(data)
+    message.is_in_doubt = message.request_term >= _IN_DOUBT
+    message.request_term %= _IN_DOUBT
+    return message
+
+
 def _check_other_kind(index: int, kind: int, payload: bytes) -> None:
     if kind > EntryKind.WITHHELD:
         raise RemoteProtocolError(f"entry {index} has unknown kind {kind}")
@@ -225,10 +244,12 @@ def _decode_chunk(data: bytes) -> InstallChunk:
 
 _ENCODERS: Final[dict[type[Any], Callable[[Any], bytes]]] = {
     InstallChunk: _encode_chunk,
+    VoteReply: _encode_vote,
     **{cls: _fixed_encoder(kind, layout, fields) for kind, cls, layout, fields in _FIXED},
 }
 _DECODERS: Final[dict[int, Callable[[bytes], RaftMessage]]] = {
     _INSTALL_CHUNK: _decode_chunk,
+    _VOTE_REPLY: _decode_vote,
     **{kind: _fixed_decoder(cls, layout) for kind, cls, layout, _ in _FIXED},
 }
 

@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.quorum import VoteResult
-from quorate.consensus.raft import leader, timers
+from quorate.consensus.raft import doubt, leader, timers
 from quorate.consensus.raft.follower_state import Campaign
 from quorate.consensus.raft.messages import TimeoutNow, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
@@ -76,6 +76,8 @@ def campaign(state: RaftState, *, forced: bool) -> None:
 
 
 def _ask_for_votes(state: RaftState) -> None:
+    if doubt.is_uncovered(state, state.log.last_index, state.log.last_epoch):
+        state.campaign.in_doubt.add(state.node_id)
     for member in state.configuration.members:
         if member != state.node_id and state.configuration.is_voter(member):
             _ask(state, member)
@@ -107,6 +109,8 @@ def on_vote_reply(state: RaftState, sender: int, message: VoteReply) -> None:
     if (message.request_term, message.is_pre_vote) != expected:
         state.ignore("vote reply for another vote")
         return
+    if message.is_in_doubt and sender not in state.campaign.votes:
+        state.campaign.in_doubt.add(sender)
     record_vote(state, sender, granted=message.is_granted)
     _tally(state)
 
@@ -128,6 +132,8 @@ def _tally(state: RaftState) -> None:
     if result is VoteResult.LOST:
         # The timer keeps running: the next attempt comes when this round would have ended.
         state.become_follower(state.term, NO_LEADER)
+    elif not doubt.is_decisive(state, state.campaign.votes):
+        state.ignore("majority not enough: a voter may have lost entries")
     elif state.role is Role.PRE_CANDIDATE:
         campaign(state, forced=False)
     elif state.disk.is_hard_durable:
@@ -153,6 +159,7 @@ def on_hard_state_ahead(state: RaftState) -> None:
         on_hard_state_durable(state)
     elif state.voted_for not in (0, state.node_id):
         granted = VoteReply(state.term, state.term, is_pre_vote=False, is_granted=True)
+        granted.is_in_doubt = state.doubt is not None
         state.send(state.voted_for, granted)
 
 

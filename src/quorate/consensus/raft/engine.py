@@ -48,6 +48,7 @@ from quorate.consensus.engine import (
 from quorate.consensus.entry import Recovered, SnapshotMeta
 from quorate.consensus.raft import (
     codec,
+    doubt,
     election,
     follower,
     leader,
@@ -227,6 +228,8 @@ def _on_tick(state: RaftState, event: Tick) -> None:
         reads.on_tick(state)
     if state.repair is not None:
         repair.on_tick(state)
+    elif state.doubt is not None:
+        doubt.on_tick(state)
     if event.now_ms >= state.timer.deadline_ms and not state.is_stalled:
         election.on_election_timeout(state)
 

@@ -38,6 +38,7 @@ class Campaign:
 
     is_forced: bool = False  # the leader told us to campaign
     votes: dict[int, bool] = field(default_factory=dict)
+    in_doubt: set[int] = field(default_factory=set)  # voters whose answer was marked; ``doubt.py``
 
 
 @dataclass(slots=True)
@@ -78,3 +79,12 @@ class Repair:
     ask_at_ms: int = 0
     goal_term: int = 0  # of the leader whose log we must have
     goal_index: int = 0  # up to here
+
+
+@dataclass(slots=True)
+class Doubt:
+    """The latest end that this node's log may have had before its last group was cut."""
+
+    term: int
+    index: int
+    repair: Repair

@@ -33,12 +33,16 @@ class VoteReply:
 
     Only ``request_term`` says which vote this answers: a voter that refuses without taking the
     candidate's term would otherwise be ignored as outdated, and both would wait for ever.
+
+    ``is_in_doubt``: the voter may have lost entries that the candidate lacks (``doubt.py``). With a
+    refusal, it says that the voter is under repair.
     """
 
     term: int
     request_term: int
     is_pre_vote: bool
     is_granted: bool
+    is_in_doubt: bool = False
 
 
 @dataclass(slots=True, init=False)

@@ -57,8 +57,12 @@ def begin(state: RaftState, damage: Damage) -> None:
 
 def on_tick(state: RaftState) -> None:
     """Send the repair query, once per heartbeat interval."""
-    repair = state.repair
-    assert repair is not None, "only a damaged node asks"
+    assert state.repair is not None, "only a damaged node asks"
+    ask(state, state.repair)
+
+
+def ask(state: RaftState, repair: Repair) -> None:
+    """Ask the leader where its log ends, unless that was asked within a heartbeat interval."""
     if state.now_ms < repair.ask_at_ms:
         return
     repair.ask_at_ms = state.now_ms + state.settings.heartbeat_ms
@@ -69,7 +73,7 @@ def on_tick(state: RaftState) -> None:
 def on_answer(state: RaftState, _sender: int, message: RepairAnswer) -> None:
     """Record the index to catch up to, if a leader answered."""
     assert message.term == state.term, "terms are settled before"
-    repair = state.repair
+    repair = state.repair if state.doubt is None else state.doubt.repair
     if repair is None or message.number != repair.number:
         state.ignore("answer to a question about damage that is not ours any more")
         return
@@ -82,14 +86,19 @@ def advance(state: RaftState) -> None:
     """Once per turn: end the repair if the goal index is verified and durable."""
     repair = state.repair
     assert repair is not None, "only a damaged node is repaired"
-    if repair.goal_term != state.term or state.installing is not None:
-        return
-    if min(state.following.verified_index, state.disk.durable_index) < repair.goal_index:
+    if not is_caught_up(state, repair):
         return
     assert state.role is Role.FOLLOWER, "a damaged node never campaigns"
     state.repair = None
     state.disk.is_repair_done = True
     state.reset_election_timer()
+
+
+def is_caught_up(state: RaftState, repair: Repair) -> bool:
+    """Whether the log is verified and durable up to where this term's leader said that it ends."""
+    if not repair.goal_index or repair.goal_term != state.term or state.installing is not None:
+        return False
+    return min(state.following.verified_index, state.disk.durable_index) >= repair.goal_index
 
 
 # ---- other nodes ---------------------------------------------------------------------------------

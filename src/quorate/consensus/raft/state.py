@@ -42,6 +42,7 @@ from quorate.consensus.raft.configurations import (
 from quorate.consensus.raft.disk_state import DiskState
 from quorate.consensus.raft.follower_state import (
     Campaign,
+    Doubt,
     ElectionTimer,
     FollowerState,
     ForwardedReads,
@@ -120,6 +121,7 @@ class RaftState:
         self.installing: Installing | None = None
         self.disk = DiskState()
         self.repair: Repair | None = None  # set while the disk is missing acknowledged data
+        self.doubt: Doubt | None = None  # set while it may be; ``doubt.py``
 
         # Configurations in the log: (index, configuration), the first one is the base.
         self.configurations: Configurations = [(0, configuration)]
@@ -142,6 +144,8 @@ class RaftState:
 
         self.announced: Leadership | None = None
         self._recover(recovered)
+        if recovered.doubted_index and recovered.damage is None:
+            self.doubt = Doubt(self.term, recovered.doubted_index, Repair(draw(1 << 62)))
         self.reset_election_timer()
         is_alone = self.configuration.voters == (node_id,) and not self.configuration.outgoing
         if is_alone:
@@ -149,6 +153,7 @@ class RaftState:
         if (
             not is_alone
             or recovered.damage is not None
+            or self.doubt is not None
             or may_have_promised(node_id, self.term, self.voted_for, self.log, self.configurations)
         ):
             self.promise.give()  # it may have promised before the restart; matters only for leases
@@ -309,6 +314,7 @@ class RaftState:
         assert self.role is Role.CANDIDATE, "only a candidate is elected"
         assert self.disk.is_hard_durable, "term and vote are on disk before we act on them"
         self.role = Role.LEADER
+        self.settle_doubt()
         self.set_leader(self.node_id)
         self.timer.fast_retries_left = 0
         self.note_role("leader", self.timer.cause)
@@ -320,6 +326,12 @@ class RaftState:
         leading.matches[self.node_id] = self.disk.durable_index
         leading.transfer.durable_mark = (self.disk.durable_index, self.now_ms)
         return leading
+
+    def settle_doubt(self) -> None:
+        """End the doubt, if any: the log on disk holds all that a cut group can have committed."""
+        if self.doubt is not None:
+            self.doubt = None
+            self.disk.is_repair_done = True
 
     def _stop_leading(self, leading: LeaderState) -> None:
         """Answer all who wait for this leader."""

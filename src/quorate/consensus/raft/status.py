@@ -55,7 +55,7 @@ def _commit_heard(state: RaftState) -> int:
 
 
 def _role_name(state: RaftState) -> str:
-    if state.repair is not None:
+    if state.repair is not None or state.doubt is not None:
         return "repairing"
     if state.role is Role.PRE_CANDIDATE:
         return "candidate"

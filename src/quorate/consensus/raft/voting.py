@@ -12,7 +12,7 @@ Invariants:
 from __future__ import annotations
 
 from quorate.consensus.engine import NO_LEADER
-from quorate.consensus.raft import membership, timers
+from quorate.consensus.raft import doubt, membership, timers
 from quorate.consensus.raft.messages import VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.raft.timers import has_live_leader
@@ -81,5 +81,8 @@ def grant_vote(state: RaftState, candidate: int) -> None:
 
 
 def _answer(state: RaftState, sender: int, message: VoteRequest, *, granted: bool) -> None:
-    reply = VoteReply(state.term, message.term, message.is_pre_vote, granted)
+    is_in_doubt = state.repair is not None or (
+        granted and doubt.is_uncovered(state, message.last_index, message.last_term)
+    )
+    reply = VoteReply(state.term, message.term, message.is_pre_vote, granted, is_in_doubt)
     state.send(sender, reply)

@@ -20,7 +20,7 @@ from quorate.consensus.engine import Message
 from quorate.consensus.raft import codec as raft
 from quorate.consensus.raft.messages import Append
 from quorate.consensus.study.history import History
-from quorate.consensus.study.messages import Canvass, Fetch, Fetched
+from quorate.consensus.study.messages import Abstain, Canvass, Fetch, Fetched
 from quorate.errors import RemoteProtocolError
 
 _NUMBER_BYTES = 8
@@ -54,7 +54,7 @@ class Codec:
     """Encodes one engine's messages, given by their kind bytes, and the shared ones."""
 
     def __init__(self, own: Mapping[int, type[Any]]) -> None:
-        self._classes = {64: Canvass, 65: Fetch, 66: Fetched, **own}
+        self._classes = {64: Canvass, 65: Fetch, 66: Fetched, 67: Abstain, **own}
         self._kinds = {cls: bytes([kind]) for kind, cls in self._classes.items()}
 
     def encode(self, message: Message) -> bytes:

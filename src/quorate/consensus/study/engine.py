@@ -13,6 +13,7 @@ Invariants:
     * an epoch is on the candidate's disk before another node learns of it
     * a candidate changes its log only after a majority has promised
     * a node whose disk lost data promises nothing until it is repaired (Paxos Made Live §5.1)
+    * the promise of a node in doubt counts only if all voters have answered (``raft/doubt.py``)
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from quorate.consensus.member_change import fixed_membership
 from quorate.consensus.progress import DISK, PROBE, SNAPSHOT
 from quorate.consensus.quorum import VoteResult
 from quorate.consensus.raft import (
+    doubt,
     follower,
     log_paging,
     reads,
@@ -46,7 +48,7 @@ from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
 from quorate.consensus.study.codec import pack_numbers, unpack_numbers
 from quorate.consensus.study.history import History
-from quorate.consensus.study.messages import Canvass, Fetch, Fetched
+from quorate.consensus.study.messages import Abstain, Canvass, Fetch, Fetched
 from quorate.errors import SettingsError
 
 
@@ -217,6 +219,8 @@ class StudyEngine(ABC):
         reads.on_tick(state)
         if state.repair is not None:
             repair.on_tick(state)
+        elif state.doubt is not None:
+            doubt.on_tick(state)
         if now_ms >= state.timer.deadline_ms and not state.is_stalled:
             if timers.on_timeout(state, may_campaign=self._may_campaign()):
                 self.canvass()
@@ -269,6 +273,8 @@ class StudyEngine(ABC):
                 self._on_raft_message(sender, message)
         elif isinstance(message, Canvass):
             self._on_canvass(sender, message)
+        elif isinstance(message, Abstain):
+            self._on_abstain(sender)
         elif isinstance(message, Fetch):
             self._on_fetch(sender, message)
         elif isinstance(message, Fetched):
@@ -318,6 +324,7 @@ class StudyEngine(ABC):
         state = self.state
         if state.repair is not None:
             state.ignore("vote refused: the disk lost something")
+            state.send(candidate, Abstain(state.term))
         elif not is_forced and state.promise.is_kept(state.now_ms):
             state.ignore("vote refused: a lease may run")
         elif not is_forced and timers.has_live_leader(state, candidate):
@@ -400,12 +407,21 @@ class StudyEngine(ABC):
         if not state.voted_for:
             state.set_vote(epoch, candidate)
         state.reset_election_timer()
-        state.send(candidate, self.report())
+        report = self.report()
+        report.is_in_doubt = state.doubt is not None
+        state.send(candidate, report)
 
     def on_report(self, sender: int, report: Message) -> None:
         """Count a promise for the current epoch."""
         if self.state.role is Role.CANDIDATE:
             self.reports[sender] = report
+            if report.is_in_doubt:
+                self.state.campaign.in_doubt.add(sender)
+            self._advance_campaign()
+
+    def _on_abstain(self, sender: int) -> None:
+        if self.state.role is Role.CANDIDATE:
+            self.state.campaign.in_doubt.add(sender)
             self._advance_campaign()
 
     def _advance_campaign(self) -> None:
@@ -413,7 +429,10 @@ class StudyEngine(ABC):
         if not state.disk.is_hard_durable:
             return
         if self.adoption is None:
-            if not self.is_majority([state.node_id, *self.reports]):
+            promised = dict.fromkeys([state.node_id, *self.reports], True)
+            if state.doubt is not None:
+                state.campaign.in_doubt.add(state.node_id)
+            if not self.is_majority(promised) or not doubt.is_decisive(state, promised):
                 return
             self.reports[state.node_id] = self.report()
             self.adoption = self.select()

@@ -22,6 +22,13 @@ class Canvass:
 
 
 @dataclass(slots=True)
+class Abstain:
+    """The sender is under repair, so no candidate need wait for its promise."""
+
+    epoch: int
+
+
+@dataclass(slots=True)
 class Fetch:
     """A prospective leader asks for entries of the history that the receiver reported."""
 

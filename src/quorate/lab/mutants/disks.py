@@ -9,7 +9,7 @@ from typing import Any
 
 from quorate.consensus.engine import HardStatePersisted
 from quorate.consensus.entry import Damage, Persist, SnapshotChunk
-from quorate.consensus.raft import engine, sending
+from quorate.consensus.raft import doubt, engine, sending
 from quorate.consensus.raft.messages import Append, AppendReply, VoteRequest
 from quorate.consensus.raft.state import RaftState
 from quorate.errors import DiskFailed
@@ -19,7 +19,7 @@ from quorate.lab.simulation.model import host, links
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Host
 from quorate.protocol import peer
-from quorate.storage import record, recovery, snapshot_file, store
+from quorate.storage import last_group, record, recovery, snapshot_file, store
 from quorate.storage.record import (
     GROUP_HEADER_BYTES,
     RECORD_HEADER_BYTES,
@@ -306,3 +306,57 @@ def says_nothing_of_what_it_lost(original: Any, *arguments: Any, **options: Any)
 @GROUP.mutant(sending, "forget_match", "protocol-aware recovery, FAST '18", _REPAIRS)
 def trusts_what_a_damaged_node_acknowledged(_leading: Any, _peer: Any, _last_index: int) -> None:
     """A leader forgets what a damaged node had acknowledged, and sends it again."""
+
+
+# ---- a cut last group ----------------------------------------------------------------------------
+
+_CUT = "protocol-aware recovery, FAST '18; docs/disks.md"
+
+
+@GROUP.mutant(recovery, "entries_in_doubt", _CUT, _REPAIRS)
+def cuts_the_last_group_in_silence(*_: Any) -> int:
+    """A node that cuts a begun group knows that it may have acknowledged it."""
+    return 0
+
+
+@GROUP.mutant(last_group, "_may_be_one_byte", _CUT, _REPAIRS)
+def takes_any_zeros_for_a_tear(*_: Any) -> bool:
+    """A sector of zeros shows no tear if one wrong byte explains the checksum."""
+    return False
+
+
+@GROUP.mutant(store, "save_doubt", _CUT, _REPAIRS)
+def forgets_a_doubt_at_the_next_start(*_: Any) -> None:
+    """A doubt is durable before the cut group is overwritten."""
+
+
+@GROUP.mutant(Wal, "append", _CUT, _REPAIRS)
+def writes_a_vote_only_once(original: Any, self: Wal, records: list[Record]) -> None:
+    """A new term or vote is in two groups before it counts."""
+    if records or self.state.hard_state is None:
+        original(self, records)
+
+
+@GROUP.mutant(doubt, "is_uncovered", _CUT, _REPAIRS)
+def votes_as_if_nothing_was_cut(*_: Any) -> bool:
+    """A node in doubt marks its vote for a log that may lack what it cut."""
+    return False
+
+
+@GROUP.mutant(doubt, "is_decisive", _CUT, _REPAIRS)
+def counts_votes_in_doubt_fully(*_: Any) -> bool:
+    """A majority that needs a vote in doubt elects only if all voters have answered."""
+    return True
+
+
+@GROUP.mutant(doubt, "have_all_answered", _CUT, _REPAIRS)
+def waits_for_ever_after_torn_writes(*_: Any) -> bool:
+    """Nodes in doubt elect a leader once all voters have answered."""
+    return False
+
+
+@GROUP.mutant(doubt, "on_tick", _CUT, _REPAIRS)
+def ends_a_doubt_on_hearing_a_leader(state: RaftState) -> None:
+    """A doubt lasts until the node holds its leader's log."""
+    if state.leader:
+        state.settle_doubt()

@@ -214,6 +214,7 @@ class Run:
             cluster.end_faults()
         for cluster in self.clusters:
             self._wait_for_starts(cluster)
+            self._waive_doubts(cluster)
         end_us = world.now_us + scenario.calm_us
         if isinstance(self.cluster.links, DialledLinks):
             self._wait_for_leaders(self.cluster.links)
@@ -240,17 +241,23 @@ class Run:
                     self.checkers.identity.starts_come_to_an_end(host.node_id, host.waits_for)
                 self.world.run(CALM_STEP_US)
 
+    def _waive_doubts(self, cluster: VirtualCluster) -> None:
+        """Act as the operator if a torn node waits for a voter that is gone for good."""
+        if any(host.retired is not None for host in cluster.hosts.values()):
+            end_us = self.world.now_us + LEADER_US
+            while cluster.torn() and self.world.now_us < end_us:
+                self.world.run(CALM_STEP_US)
+            cluster.waive_doubts()
+
     def _wait_for_leaders(self, links: DialledLinks) -> None:
-        """Check that every cluster elects a leader in time, unless a disk was damaged."""
+        """Check that every cluster elects a leader in time."""
         started_us = self.world.now_us
         stalls_us = [host.timing.busy_until_us for host in self.cluster.hosts.values()]
         end_us = max(started_us, links.noticed_us, *stalls_us) + LEADER_US
         while self.cluster.leaderless() and self.world.now_us < end_us:
             self.world.run(CALM_STEP_US)
-        leaderless = self.cluster.leaderless()
-        if not Exemption.DAMAGED_CLUSTER.excuses(leaderless and not self.cluster.is_whole):
-            waited_us = self.world.now_us - started_us
-            self.checkers.identity.clusters_serve_soon(leaderless, waited_us)
+        waited_us = self.world.now_us - started_us
+        self.checkers.identity.clusters_serve_soon(self.cluster.leaderless(), waited_us)
 
     def _is_settled(self) -> bool:
         if self._acting or any(host.is_being_repaired for host in self._members()):

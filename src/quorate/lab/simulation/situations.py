@@ -88,6 +88,7 @@ SITUATIONS = (
     _any("crash-in-recovery", "a node loses power while it recovers its log"),
     _any("log-backfilled", "a starting node asks the others for what its damaged log lacks"),
     _any("log-damaged", "a node starts with a damaged log, which the leader must repair"),
+    _any("log-in-doubt", "a node cuts a last write that it may have acknowledged"),
     _any("damaged-refuses-vote", "a node refuses its vote because its disk lost data",
          "vote refused: the disk lost something"),
     # membership

@@ -42,6 +42,7 @@ class Watch:
         health: the server's report on leadership and members.
         measures: supplies the turn count; records garbage collection pauses.
         disk: checked for a stalled write.
+        upkeep: called at every check, to look after the files.
         space: checked for free space.
         clients: their load decides the scheduling policy.
         manager: receives status and watchdog notifications.
@@ -56,6 +57,7 @@ class Watch:
         health: Callable[[], dict[str, Any]],
         measures: Measures,
         disk: DiskWatch,
+        upkeep: Callable[[], None],
         space: SpaceWatch,
         clients: ClientListener,
         manager: ServiceManager,
@@ -66,6 +68,7 @@ class Watch:
         self._health = health
         self._measures = measures
         self._disk = disk
+        self._upkeep = upkeep
         self._space = space
         self._clients = clients
         self._preemption = Preemption(is_allowed=may_batch)
@@ -107,6 +110,7 @@ class Watch:
         self._due_seconds = now + CHECK_SECONDS
         self._timer = self._loop.call_later(CHECK_SECONDS, self._check)
         self._disk.check()
+        self._upkeep()
         self._space.check()
         self._preemption.check(self._clients.sender_changes)
         self._report_alive(now)

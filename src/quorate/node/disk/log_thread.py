@@ -5,7 +5,8 @@
 
 While one write is in flight the next batch gathers in the queue; an idle node writes at once. A
 batch costs one queue put, one fsync and one wake-up of the loop. ``try_persist_now`` avoids both
-thread switches for a small write to an idle, fast disk.
+thread switches for a small write to an idle, fast disk. A *chore* is other work on the log's
+files, such as the closing group of an idle log; the thread does it between two writes.
 
 Invariants:
     * steps are persisted in submission order; a step that does not fit on the disk blocks all later
@@ -19,6 +20,7 @@ from __future__ import annotations
 
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from queue import Empty, SimpleQueue
 from typing import Any, Final, Protocol
@@ -26,6 +28,7 @@ from typing import Any, Final, Protocol
 from quorate.consensus.entry import Persist
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.storage.space import next_write
+from quorate.storage.wal import SEAL_AFTER_MS
 
 monotonic: Final = time.monotonic
 
@@ -81,6 +84,7 @@ class DiskThread:
         hard_state_durable: called on the loop with the number of a step whose hard state is
             durable, ahead of steps that do not fit on the disk.
         watch: records the duration of each write.
+        seal: writes a closing group; ``Store.seal``.
     """
 
     def __init__(
@@ -94,6 +98,7 @@ class DiskThread:
         hard_state_durable: Callable[[int], None] = _ignore,
         *,
         watch: DiskWatch,
+        seal: Callable[[], object] = bool,
     ) -> None:
         self._persist = persist
         self._watch = watch
@@ -103,11 +108,18 @@ class DiskThread:
         self._durable = durable
         self._failed = failed
         self._hard_state_durable = hard_state_durable
-        self._queue: SimpleQueue[Persist | None] = SimpleQueue()
+        self._queue: SimpleQueue[Persist | None] = SimpleQueue()  # None: a chore, or the end
+        self._chores: deque[Callable[[], object]] = deque()
+        self._chores_open = 0
+        self._is_stopping = False
+        self._seal = seal
+        self._sealed_sequence = 0
+        self._idle = (0, 0.0)  # the last step, and when that was first seen
         self._last_sequence = 0
         self._durable_sequence = 0
         self._slow_seconds = float("-inf")  # when a write on the loop's thread last took long
         self._is_broken = False
+        self._is_busy = False  # broken, or a chore is open
         self._worker = threading.Thread(target=self._run, name="quorate-disk", daemon=True)
 
     def start(self) -> None:
@@ -128,7 +140,7 @@ class DiskThread:
         A round trip to the thread costs about 0.1 ms, as much as a fast disk needs for the write.
         That pays off for a batch or a slow disk, but not for a few hundred bytes on a fast one.
         """
-        if self._is_broken or self._durable_sequence != self._last_sequence or len(steps) > 1:
+        if self._is_busy or self._durable_sequence != self._last_sequence or len(steps) > 1:
             return False
         now = monotonic()
         if now < self._slow_seconds + COOLDOWN_SECONDS or _size(steps[0]) > NOW_BYTES_MAX:
@@ -139,7 +151,7 @@ class DiskThread:
             self._watch.started_seconds = now
             self._persist(steps)
         except BaseException as error:
-            self._is_broken = True
+            self._is_broken = self._is_busy = True
             self._post_safely(self._failed, error)
             return False
         self._last_sequence = steps[-1].sequence
@@ -150,11 +162,33 @@ class DiskThread:
             self._slow_seconds = done
         return True
 
+    def seal_if_idle(self) -> None:
+        """Have a closing group written once the log has been idle; call often, on the loop."""
+        last, now = self._last_sequence, monotonic()
+        if last != self._idle[0] or last != self._durable_sequence:
+            self._idle = (last, now)
+        elif last != self._sealed_sequence and now - self._idle[1] >= SEAL_AFTER_MS / 1000:
+            self._sealed_sequence = last
+            self.do_chore(self._seal)
+
+    def do_chore(self, chore: Callable[[], object]) -> None:
+        """Run a function on the thread, ahead of steps that are not being written yet."""
+        if not self._is_broken:
+            self._chores_open += 1
+            self._is_busy = True
+            self._chores.append(chore)
+            self._queue.put(None)
+
+    def _chore_done(self, _result: object) -> None:
+        self._chores_open -= 1
+        self._is_busy = self._is_broken or self._chores_open > 0
+
     def stop(self, timeout_seconds: float) -> bool:
         """Write what is queued, end the thread and wait for it; False when it did not end.
 
         Steps that do not fit on the disk are dropped; they were never acknowledged.
         """
+        self._is_stopping = True
         self._queue.put(None)
         self._worker.join(timeout_seconds)
         return not self._worker.is_alive()
@@ -164,9 +198,14 @@ class DiskThread:
         is_stuck = is_ending = False
         while not is_ending or (waiting and not is_stuck):
             is_ending = is_ending or self._gather(waiting, is_stuck=is_stuck)
-            if not waiting:
-                continue
             try:
+                while self._chores:
+                    self._watch.started_seconds = monotonic()
+                    self._chores.popleft()()
+                    self._watch.started_seconds = 0.0
+                    self._post_safely(self._chore_done, None)
+                if not waiting:
+                    continue
                 steps, is_ahead = next_write(waiting, self._has_capacity)
                 is_stuck = not steps
                 if is_stuck:
@@ -198,11 +237,16 @@ class DiskThread:
                 step = self._queue.get_nowait()
         except Empty:
             return False
-        return True
+        return self._is_stopping and self._queue.empty()
 
     def _post_safely(self, function: Callable[..., object], argument: object) -> None:
         try:
             self._post(function, argument)
         except RuntimeError:
             # The loop is closed, after a second SIGTERM.
-            assert function in (self._done, self._failed, self._hard_state_durable)
+            assert function in (
+                self._done,
+                self._failed,
+                self._hard_state_durable,
+                self._chore_done,
+            )

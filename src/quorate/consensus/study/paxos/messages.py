@@ -36,6 +36,7 @@ class Promise:
     ballot: int
     history: History
     acceptances: tuple[tuple[int, int], ...]
+    is_in_doubt: bool = False  # the acceptor may have accepted more; ``raft/doubt.py``
 
 
 @dataclass(slots=True)

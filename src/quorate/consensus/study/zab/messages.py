@@ -38,6 +38,7 @@ class AckEpoch:
     epoch: int
     accepted_epoch: int
     history: History
+    is_in_doubt: bool = False  # the history may have been longer; ``raft/doubt.py``
 
 
 # ---- phase 2: synchronisation ------------------------------------------------------------------

@@ -4,7 +4,7 @@ The checker tracks each persistence step from request to confirmation and compar
 recovery returns.
 
 Invariant: recovery returns everything confirmed, plus at most the writes in flight, or it reports
-damage.
+damage. After injected damage it may instead report a doubt that covers what is missing.
 """
 
 from __future__ import annotations
@@ -64,14 +64,17 @@ class DurabilityChecker:
         self._forgotten: set[int] = set()
         self._lost: dict[int, list[_Loss]] = {}  # by damaged node
 
-    def on_start(self, node_id: int, recovered: Recovered) -> None:
+    def on_start(self, node_id: int, recovered: Recovered, *, is_harmed: bool = False) -> None:
         """Check what a starting node recovered."""
         before = self._lives.get(node_id)
         if before is not None:
             damage = recovered.damage
             if damage is None or damage.is_hard_state_known:
                 self.votes_survive(node_id, before, recovered)
-            if damage is None:
+            if damage is None and is_harmed and recovered.doubted_index:
+                self.doubts_cover_what_is_lost(node_id, before, recovered)
+                self._lost.setdefault(node_id, []).append(_Loss(before.log, set()))
+            elif damage is None:
                 self.entries_survive(node_id, before, recovered)
                 self._lost.pop(node_id, None)
             else:
@@ -139,15 +142,29 @@ class DurabilityChecker:
     @safety("Raft §5.6")
     def entries_survive(self, node_id: int, before: _Life, recovered: Recovered) -> str | None:
         """Every confirmed entry is in the log or covered by a snapshot after a crash."""
-        now = ShadowLog(recovered)
-        covered = recovered.snapshot.index if recovered.snapshot is not None else 0
-        end = before.log.last
-        for step in before.waiting:
-            if step.truncate_from is not None:
-                end = min(end, step.truncate_from - 1)
-            if step.chunk is not None and step.chunk.last and step.chunk.discard_log:
-                end = min(end, step.chunk.meta.index)
-        for index in range(max(before.log.base, covered) + 1, end + 1):
-            if now.at(index) != before.log.at(index):
-                return f"node {node_id} starts without entry {index}, which was durable"
-        return None
+        lost = _missing(before, recovered)
+        return f"node {node_id} starts without entry {lost[0]}, which was durable" if lost else None
+
+    @safety("protocol-aware recovery, FAST '18")
+    def doubts_cover_what_is_lost(
+        self, node_id: int, before: _Life, recovered: Recovered
+    ) -> str | None:
+        """A node that cuts a damaged last group knows how far its log may have reached."""
+        last = max(_missing(before, recovered), default=0)
+        if last <= recovered.doubted_index:
+            return None
+        return f"node {node_id} lost entry {last}, and doubts only {recovered.doubted_index}"
+
+
+def _missing(before: _Life, recovered: Recovered) -> list[int]:
+    """The indexes of confirmed entries that neither the log nor the snapshot holds."""
+    now = ShadowLog(recovered)
+    covered = recovered.snapshot.index if recovered.snapshot is not None else 0
+    end = before.log.last
+    for step in before.waiting:
+        if step.truncate_from is not None:
+            end = min(end, step.truncate_from - 1)
+        if step.chunk is not None and step.chunk.last and step.chunk.discard_log:
+            end = min(end, step.chunk.meta.index)
+    indexes = range(max(before.log.base, covered) + 1, end + 1)
+    return [index for index in indexes if now.at(index) != before.log.at(index)]

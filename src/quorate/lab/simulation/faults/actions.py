@@ -20,6 +20,7 @@ from quorate.lab.simulation.units import format_duration, parse_duration_us, par
 
 ROT_KINDS = ("wal", "snapshot", "identity", "any")
 ROT_AT_END = "end-of-wal"
+ROT_IN_LAST_WRITE = "last-write"
 LISTS = ("corrected", "old")
 NODE_FAULTS = (
     "crash",
@@ -161,7 +162,7 @@ _SPAN = _Shape("DURATION", _parse_span, format_duration)
 _PERIOD = _Shape("DURATION", _parse_period, format_duration)
 _JUMP = _Shape("DURATION", parse_duration_us, format_duration)  # back, when negative
 _FOR = _Shape("[DURATION]", _parse_span, format_duration, is_optional=True)
-_ROT = _one_of((*ROT_KINDS, ROT_AT_END), "does not rot")
+_ROT = _one_of((*ROT_KINDS, ROT_AT_END, ROT_IN_LAST_WRITE), "does not rot")
 _KIND = _one_of(ROT_KINDS, "does not decay")
 _OTHER = _Shape("[NODE]", _parse_node, str, is_optional=True)
 _LIST = _one_of(LISTS, "is not a list of addresses")

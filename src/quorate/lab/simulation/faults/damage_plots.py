@@ -9,7 +9,7 @@ Invariant: only the draft's victims are damaged, so the plots keep to its fault 
 
 from __future__ import annotations
 
-from quorate.lab.simulation.faults.actions import ROT_AT_END
+from quorate.lab.simulation.faults.actions import ROT_AT_END, ROT_IN_LAST_WRITE
 from quorate.lab.simulation.faults.ambush import ELECTED
 from quorate.lab.simulation.faults.draft import MS, SECOND, Draft
 from quorate.lab.simulation.faults.plots import DEATHS
@@ -33,8 +33,9 @@ def add_damage_plots(draft: Draft, rng: Rng, *, certain: bool) -> None:
 
 
 def _rot(draft: Draft, at_us: int, victim: int) -> None:
-    for _ in range(1 + draft.rng.draw(4)):
-        draft.add(at_us, "rot", victim, "wal")
+    where = draft.rng.pick(("wal", ROT_IN_LAST_WRITE))
+    for _ in range(1 + draft.rng.draw(4 if where == "wal" else 2)):
+        draft.add(at_us, "rot", victim, where)
 
 
 def _lost_majority(draft: Draft, at_us: int) -> int:
@@ -104,7 +105,7 @@ def _forgotten_vote(draft: Draft, at_us: int) -> int:
     all_nodes = tuple(draft.nodes)
     draft.add(at_us, "strike-when", ELECTED, all_nodes, "isolate", rng.draw(200), away_us)
     lost_us = at_us + draft.span(3 * MS, deaf_us)
-    draft.add(lost_us, "rot", victim, ROT_AT_END)
+    draft.add(lost_us, "rot", victim, rng.pick((ROT_AT_END, ROT_IN_LAST_WRITE)))
     draft.add(lost_us, "crash", victim)
     draft.add(lost_us + draft.span(MS, 50 * MS), "restart", victim)
     return lost_us + away_us

@@ -20,7 +20,8 @@ from quorate.consensus.configuration import Configuration
 from quorate.consensus.member_change import Change, MemberRole
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.checks.retransmission import TrafficChecker
-from quorate.lab.simulation.faults.actions import ROT_AT_END
+from quorate.lab.simulation.exemptions import Exemption
+from quorate.lab.simulation.faults.actions import ROT_AT_END, ROT_IN_LAST_WRITE
 from quorate.lab.simulation.faults.ambush import ELECTED, Ambush, Ambushes
 from quorate.lab.simulation.model.dialled_links import DialledLinks
 from quorate.lab.simulation.model.direct_links import DirectLinks
@@ -34,6 +35,8 @@ from quorate.lab.simulation.model.peer_ports import PeerPorts
 from quorate.lab.simulation.model.start_up import first_configuration
 from quorate.lab.simulation.world import World
 from quorate.storage.identity import Identity, save_identity
+from quorate.storage.last_group import DOUBT_NAME
+from quorate.storage.repair import remove_marker
 
 FILLED_SLACK_BYTES = 2_000
 
@@ -398,13 +401,16 @@ class VirtualCluster:
     def rot(self, node: int, what: str) -> None:
         """Bits flip in a stored file.
 
-        ``end-of-wal`` damages the newest two groups of the WAL, so the last vote may be lost.
+        ``end-of-wal`` damages the newest two groups of the WAL, so the last vote may be lost;
+        ``last-write`` only the newest, which then looks torn.
         """
         if not self._may_damage(node):
             return
         host = self._harm(node)
         if what == ROT_AT_END:
             host.disk.rot_end_of_log()
+        elif what == ROT_IN_LAST_WRITE:
+            host.disk.rot_newest_write(host.rng.draw)
         else:
             host.disk.rot(host.rng.draw, what)
 
@@ -601,13 +607,17 @@ class VirtualCluster:
                 self.move(member)
             outsiders.start_successors()
 
-    @property
-    def is_whole(self) -> bool:
-        """Whether no member's disk was harmed, and all can run."""
-        return not any(
-            (host.is_harmed or host.retired is not None) and not host.is_leaving
-            for host in self.hosts.values()
-        )
+    def torn(self) -> list[Host]:
+        """The running nodes that are in doubt about a write that a crash really tore."""
+        return [host for host in self.living() if host.is_being_repaired and not host.is_harmed]
+
+    def waive_doubts(self) -> None:
+        """Without a leader, remove the markers of torn nodes, as docs/disks.md tells operators."""
+        for host in [] if is_led(self.living()) else self.torn():
+            Exemption.TORN_WITHOUT_VOTER.excuses()
+            host.kill()
+            remove_marker(host.disk, DOUBT_NAME)
+            self.restart(host.number)
 
     def leaderless(self) -> list[str]:
         """Names of the clusters that have no leader."""

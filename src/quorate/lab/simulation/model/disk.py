@@ -268,7 +268,7 @@ class VirtualDisk:
             inode.durable[offset] ^= mask
 
     def rot(self, draw: Draw, where: Where = "any") -> str | None:
-        """Flip drawn bits of a drawn durable byte; never in the newest write of a log file.
+        """Flip drawn bits of a drawn durable byte.
 
         Args:
             draw: chooses file, byte and bits.
@@ -278,6 +278,10 @@ class VirtualDisk:
             The name of the file that was hit; None: there is nothing to hit.
         """
         return self._faults.rot(draw, where, self._names)
+
+    def rot_newest_write(self, draw: Draw) -> bool:
+        """Flip drawn bits in the newest durable write of the log; whether there is one."""
+        return self._faults.rot_newest_write(draw, self._names)
 
     def rot_end_of_log(self) -> bool:
         """Damage the newest durable write of the log and the one before; whether there are two."""
@@ -290,7 +294,7 @@ class VirtualDisk:
     def misdirect_next_write(self, draw: Draw, where: Where = "any") -> None:
         """The next write to such a file lands elsewhere, in it or in another; all is acknowledged.
 
-        It spares the newest write of each log file, as ``rot`` does.
+        It spares the header of each log file's newest write, which would be gone without a trace.
         """
         self._faults.misdirect = draw, name_test(where)
 

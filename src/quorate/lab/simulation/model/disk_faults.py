@@ -3,10 +3,10 @@
 ``DiskFaults`` holds the faults armed on one ``VirtualDisk``, which consults it before each
 operation. All randomness comes from the ``draw`` passed in.
 
-Damage to only the newest WAL group looks like a torn write (docs/wal-format.md), so a node would
-lose it unknowingly. Rot and misdirected writes therefore spare the newest durable write of a WAL
-file. A *lost* write can still be the newest at a power failure; ``is_silent`` is then set, and the
-host must not let the node vote again with this directory.
+Rot strikes any durable byte. One fault is beyond any node: the newest write of the WAL is confirmed
+and then gone without a trace (docs/guarantees.md). So a misdirected write never lands on that
+write's header. If a *lost* write is still the newest at a power failure, ``is_silent`` is set, and
+the host must not let the node vote again with this directory.
 
 Invariants:
     * an armed write fault strikes one write and is then disarmed
@@ -28,7 +28,7 @@ LANDINGS_TRIED = 8
 
 
 def is_log(name: str) -> bool:
-    """Whether this is a WAL file, where damage to the newest write is undetectable."""
+    """Whether this is a WAL file."""
     return name.startswith("wal-")
 
 
@@ -131,22 +131,25 @@ class DiskFaults:
 
     def rot(self, draw: Draw, where: Where, names: Mapping[str, Inode]) -> str | None:
         """Flip bits of a drawn durable byte; returns the file's name, None: nothing to hit."""
-        eligible = [
-            (name, spans)
-            for name in _chosen(names, where)
-            if (spans := _exposed(name, names[name]))
-        ]
+        eligible = [name for name in _chosen(names, where) if names[name].durable]
         if not eligible:
             return None
-        name, spans = eligible[draw(len(eligible))]
-        at = draw(sum(end - begin for begin, end in spans))
-        for begin, end in spans:
-            if at < end - begin:
-                names[name].rot(begin + at, 1 + draw(255))
-                break
-            at -= end - begin
+        name = eligible[draw(len(eligible))]
+        names[name].rot(draw(len(names[name].durable)), 1 + draw(255))
         self.counts["rotten"] += 1
         return name
+
+    def rot_newest_write(self, draw: Draw, names: Mapping[str, Inode]) -> bool:
+        """Flip bits of a byte of the newest durable WAL write; return whether there is one."""
+        newest = _newest_log(names)
+        if newest is None:
+            return False
+        begin, end = newest.newest[-1]
+        if not begin < end <= len(newest.durable):
+            return False
+        newest.rot(begin + draw(end - begin), 1 + draw(255))
+        self.counts["rotten"] += 1
+        return True
 
     def rot_end_of_log(self, names: Mapping[str, Inode]) -> bool:
         """Damage the two newest durable WAL writes; return whether there are two.
@@ -154,8 +157,7 @@ class DiskFaults:
         Only the last byte of each changes. The newest group's header survives and proves that the
         previous group was acknowledged, so recovery sees damage rather than a torn write.
         """
-        logs = [inode for name, inode in names.items() if is_log(name) and inode.newest]
-        newest = max(logs, key=lambda inode: inode.kept_number, default=None)
+        newest = _newest_log(names)
         if newest is None or newest.pending:
             return False
         begin, end = newest.newest[-1]
@@ -196,7 +198,7 @@ class DiskFaults:
             begin = draw(len(target.durable))
             data = write.data[: len(target.durable) - begin]
             span = begin, begin + len(data)
-            taken = target.guarded() if is_log(name) else []
+            taken = target.newest_headers() if is_log(name) else []
             if target is source:
                 taken = [*taken, write.span]
             if not any(_overlap(span, other) for other in taken):
@@ -218,13 +220,6 @@ def _overlap(one: Span, two: Span) -> bool:
     return one[0] < two[1] and two[0] < one[1]
 
 
-def _exposed(name: str, inode: Inode) -> list[Span]:
-    """The durable bytes that rot may hit."""
-    spans, begin, end = [], 0, len(inode.durable)
-    for low, high in sorted(inode.guarded()) if is_log(name) else ():
-        if begin < min(low, end):
-            spans.append((begin, min(low, end)))
-        begin = max(begin, high)
-    if begin < end:
-        spans.append((begin, end))
-    return spans
+def _newest_log(names: Mapping[str, Inode]) -> Inode | None:
+    logs = [inode for name, inode in names.items() if is_log(name) and inode.newest]
+    return max(logs, key=lambda inode: inode.kept_number, default=None)

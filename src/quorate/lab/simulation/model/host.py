@@ -52,6 +52,7 @@ from quorate.errors import (
     WrongDirectory,
 )
 from quorate.lab.simulation.checks.checkers import Checkers
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.faults.ambush import FORWARDS, SNAPSHOTS
 from quorate.lab.simulation.model.clocks import DiskTiming, VirtualClock
 from quorate.lab.simulation.model.disk import VirtualDisk
@@ -71,11 +72,13 @@ from quorate.replication.turn import Channel, SnapshotJob, Turn
 from quorate.service.controls import CommitWaitOver
 from quorate.service.server import CoordinationServer
 from quorate.storage.identity import Identity, load_identity
+from quorate.storage.last_group import DOUBT_NAME
 from quorate.storage.notes import REMOVED_NAME, check_not_retired
 from quorate.storage.repair import MARKER_NAME
 from quorate.storage.settings import StorageSettings
 from quorate.storage.space import SpaceGauge, next_write
 from quorate.storage.store import Store
+from quorate.storage.wal import SEAL_AFTER_MS
 
 BACKFILLING = "asks the others for what its damaged log lacks"
 CHECKING = "asks whether the nodes in its settings belong to its cluster"
@@ -225,6 +228,7 @@ class Host:
         self._is_start_late = False
         self._queue: list[Persist] = []
         self._disk_busy = False
+        self._seal_at_us = 0  # 0: no closing group is due
         self._driving = False
         self._job: SnapshotJob | None = None
         self._backlog: deque[Callable[[], None]] = deque()
@@ -245,7 +249,7 @@ class Host:
         assert self.retired is None
         self.life += 1
         self.has_power = True
-        self._queue, self._disk_busy, self._job = [], False, None
+        self._queue, self._disk_busy, self._job, self._seal_at_us = [], False, None, 0
         self._backlog, self.paused = deque(), False
         self._is_busy = self._is_tick_late = False
         self.gauge = SpaceGauge(SMALL_STORAGE.reserve_bytes)
@@ -364,7 +368,9 @@ class Host:
         self.checkers.conduct.damage_is_reported_only_if_there_is_some(
             self.node_id, recovered.damage, self.is_harmed
         )
-        self.checkers.durability.on_start(self.node_id, recovered)
+        if recovered.doubted_index:
+            self.checkers.signs.add("log-in-doubt")
+        self.checkers.durability.on_start(self.node_id, recovered, is_harmed=self.is_harmed)
 
         def make_engine(name: str, **arguments: Any) -> Engine:
             engine = create_engine(name, **arguments)
@@ -475,7 +481,7 @@ class Host:
         self.checkers.engine.on_down(self.node_id)
         self._end_process()
         self._backlog, self.paused = deque(), False
-        if self.disk.silent_damage:
+        if Exemption.DROPPED_WRITE.excuses(self.disk.silent_damage):
             self.retired = "its disk undetectably lost an acknowledged write"
         if was_alive:
             for observer in self._observers:
@@ -493,8 +499,10 @@ class Host:
 
     @property
     def is_being_repaired(self) -> bool:
-        """Whether the disk still says that something is missing."""
-        return self.alive and not self.disk.is_dead and MARKER_NAME in self.disk.names()
+        """Whether the disk still says that something is missing, or may be."""
+        if not self.alive or self.disk.is_dead:
+            return False
+        return not {MARKER_NAME, DOUBT_NAME}.isdisjoint(self.disk.names())
 
     # ---- identity --------------------------------------------------------------------------------
 
@@ -666,6 +674,8 @@ class Host:
             self._is_tick_late = True
         elif not self.paused:
             self._tick_once()
+            if 0 < self._seal_at_us <= self._world.now_us and not self._disk_busy:
+                self._seal()
         self._world.after(TICK_US, partial(self._tick, life))
 
     def _tick_once(self) -> None:
@@ -770,6 +780,11 @@ class Host:
     def _guard(self, action: Callable[[], None]) -> None:
         self._guarded(action)
 
+    def _seal(self) -> None:
+        self._seal_at_us = 0
+        if self._store is not None:
+            self._guarded(self._store.seal)
+
     def _pump_disk(self) -> None:
         if self._disk_busy or not self._queue:
             return
@@ -792,6 +807,7 @@ class Host:
             self.core.control(HardStatePersisted(sequence))
         else:
             self._disk_busy = False
+            self._seal_at_us = self._world.now_us + 1_000 * SEAL_AFTER_MS
             self.checkers.durability.on_confirmed(self.node_id, sequence)
             self.core.persisted(sequence)
             self._pump_disk()

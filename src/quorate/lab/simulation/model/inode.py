@@ -5,7 +5,7 @@ of the pending writes.
 
 Invariants:
     * ``sync`` makes every pending write durable, except those marked as lost
-    * ``newest`` covers what the last sync wrote, where damage looks like a torn write
+    * ``newest`` covers what the last sync wrote
     * an unreadable sector becomes readable when it is written
 """
 
@@ -14,6 +14,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
+
+from quorate.storage.record import GROUP_HEADER_BYTES, SEGMENT_HEADER_BYTES
 
 Draw: TypeAlias = Callable[[int], int]
 """``draw(n)`` gives an integer in ``0 .. n-1``."""
@@ -118,9 +120,10 @@ class Inode:
             if mask := self.durable[at] ^ new:
                 self.rot(at, mask)
 
-    def guarded(self) -> list[Span]:
-        """Ranges whose damage could pass for a torn write: the newest durable and the pending."""
-        return self.newest + [write.span for write in self.pending if write.data is not None]
+    def newest_headers(self) -> list[Span]:
+        """In a log file, the only bytes that show that the newest and the pending writes began."""
+        spans = self.newest + [write.span for write in self.pending if write.data is not None]
+        return [(begin, (begin or SEGMENT_HEADER_BYTES) + GROUP_HEADER_BYTES) for begin, _ in spans]
 
     def _is_pending_at(self, offset: int) -> bool:
         return any(

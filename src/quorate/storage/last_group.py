@@ -1,0 +1,123 @@
+"""The log's last group, when it does not parse: what a cut may lose, and the marker ``doubt.q``.
+
+A crash may have torn the group before it was acknowledged, or it was damaged afterwards. Recovery
+cuts it in both cases. Unless the bytes show a tear, the node is then *in doubt* about the group's
+entries (``consensus/raft/doubt.py``). It is never in doubt about term and vote: ``wal.py`` writes
+a new hard state twice before it counts.
+
+Invariant: the marker is durable before the group is overwritten, and stays until the engine reports
+that the doubt is settled.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.consensus.entry import ANY_INDEX
+from quorate.fast_zlib import crc32
+from quorate.storage.disk import Disk
+from quorate.storage.record import (
+    GROUP_HEADER_BYTES,
+    RECORD_HEADER_BYTES,
+    GroupHeader,
+    group_identity,
+    restore_group_header,
+)
+from quorate.storage.whole_file import read_whole, replace_whole
+
+DOUBT_NAME: Final = "doubt.q"
+
+SECTOR_BYTES: Final = 512
+"""A crash leaves each sector old or new."""
+
+_ZEROS_MIN: Final = 128
+"""Fewer zeros at the end of a record show no tear: many requests end in some."""
+
+_SEARCHED_BYTES_MAX: Final = 1 << 20
+_ONES: Final = 0xFFFFFFFF
+_CRC_TABLE: Final = tuple(crc32(bytes([byte]), _ONES) ^ _ONES for byte in range(256))
+_BY_TOP_BYTE: Final = {value >> 24: byte for byte, value in enumerate(_CRC_TABLE)}
+
+
+def entries_in_doubt(data: bytes, offset: int, key: int, sequence: int, chain: int | None) -> int:
+    """How many acknowledged entries the group that is due at ``offset`` may have held.
+
+    ``chain`` is the CRC that it continues; None if the file has no header.
+
+    Returns:
+        0 if it was never begun, or was torn; ``ANY_INDEX`` if nothing tells its size.
+    """
+    header = restore_group_header(data, offset, key, sequence)
+    if header is not None:
+        if _is_torn(data, offset + GROUP_HEADER_BYTES, header):
+            return 0
+        return max(0, header.record_count - 1)  # one record is the hard state
+    found, due = data[offset : offset + GROUP_HEADER_BYTES], group_identity(key, sequence)
+    is_begun = found[8:16] == due[8:] and (found[:4] == due[:4] or found[4:8] == due[4:8])
+    if chain is not None:  # else: an earlier crash may have left this key here
+        is_begun = is_begun or found[4:8] == due[4:8] or found[24:28] == chain.to_bytes(4, "big")
+    first_record = offset + GROUP_HEADER_BYTES
+    if not is_begun or not any(data[first_record : first_record + RECORD_HEADER_BYTES]):
+        return 0
+    return ANY_INDEX
+
+
+def _is_torn(data: bytes, position: int, header: GroupHeader) -> bool:
+    """Whether a part of the records that begin at ``position`` was never written."""
+    end, chain = position + header.length, header.chain
+    if end > len(data):
+        return True
+    for left in range(header.record_count, 0, -1):
+        payload_at = position + RECORD_HEADER_BYTES
+        if not any(data[position:payload_at]):
+            return True
+        stored = int.from_bytes(data[position : position + 4], "big")
+        following = payload_at + int.from_bytes(data[position + 4 : position + 8], "big")
+        if difference := stored ^ crc32(data[position + 4 : following], chain):
+            # Only the last record's length can be checked. A client may have written zeros.
+            is_suspect = left == 1 and following == end and _has_empty_sector(data, position, end)
+            return is_suspect and not _may_be_one_byte(difference, end - position)
+        position, chain = following, stored
+    return False
+
+
+def _has_empty_sector(data: bytes, begin: int, end: int) -> bool:
+    first = -(-begin // SECTOR_BYTES) * SECTOR_BYTES
+    return any(
+        not data[at : min(at + SECTOR_BYTES, end)].strip(b"\0")
+        for at in range(first, end - _ZEROS_MIN + 1, SECTOR_BYTES)
+    )
+
+
+def _may_be_one_byte(difference: int, size_bytes: int) -> bool:
+    """Whether one wrong byte in a record of this size explains a difference of its CRC.
+
+    A CRC is linear: the difference is the wrong bits, advanced once for each byte from there on.
+    """
+    if size_bytes > _SEARCHED_BYTES_MAX or difference.to_bytes(4, "big").count(0) == 3:
+        return True
+    for _ in range(size_bytes):
+        low = _BY_TOP_BYTE[difference >> 24]
+        difference = (difference ^ _CRC_TABLE[low]) << 8 | low
+        if difference < 256:
+            return True
+    return False
+
+
+def load_doubt(disk: Disk) -> int:
+    """The last index that a cut may have lost; 0: none. A damaged marker gives ``ANY_INDEX``."""
+    data = read_whole(disk, DOUBT_NAME)
+    if data is None:
+        return 0
+    index = int.from_bytes(data[:8], "big")
+    return index if index and data == _encode(index) else ANY_INDEX
+
+
+def save_doubt(disk: Disk, index: int) -> None:
+    """Replace the marker; durable on return."""
+    replace_whole(disk, DOUBT_NAME, "doubt.tmp", _encode(index))
+
+
+def _encode(index: int) -> bytes:
+    body = index.to_bytes(8, "big")
+    return body + crc32(body).to_bytes(4, "big")

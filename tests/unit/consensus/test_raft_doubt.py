@@ -1,0 +1,130 @@
+"""Elections with nodes that cut the last group of their log (``consensus/raft/doubt.py``)."""
+
+from __future__ import annotations
+
+from quorate.consensus.raft import codec
+from quorate.consensus.raft.messages import VoteReply
+from support.mutants import catches
+from support.raft_cluster import RaftCluster
+
+
+def stopped(voters: int = 3, *, behind: tuple[int, ...] = ()) -> RaftCluster:
+    """All nodes are down. The write "last" is committed, and on all of them but ``behind``."""
+    cluster = RaftCluster(voters)
+    cluster.elect(1)
+    cluster.propose(1, "first")
+    cluster.run(200)
+    for node in behind:
+        cluster.crash(node)
+    cluster.propose(1, "last")
+    cluster.run(200)
+    assert cluster.nodes[1].applied[-1] == "last"
+    for node in range(1, voters + 1):
+        if node not in behind:
+            cluster.crash(node)
+    return cluster
+
+
+def start(cluster: RaftCluster, *nodes: int) -> None:
+    for node in nodes:
+        cluster.start(node)
+    cluster.run(10_000)
+
+
+def tear(cluster: RaftCluster, *nodes: int) -> None:
+    """These nodes find a begun write of one entry, which no log has."""
+    for node in nodes:
+        disk = cluster.nodes[node].disk
+        disk.doubted_index = disk.entries[-1].index + 1
+
+
+def rot(cluster: RaftCluster, node: int) -> None:
+    """This node's last entry is damaged."""
+    cluster.nodes[node].disk.entries.pop()
+    tear(cluster, node)
+
+
+def has_healed(cluster: RaftCluster, *nodes: int) -> bool:
+    found = [cluster.nodes[node] for node in nodes]
+    return all(each.applied[-1:] == ["last"] and not each.disk.doubted_index for each in found)
+
+
+@catches("votes-as-if-nothing-was-cut")
+@catches("counts-votes-in-doubt-fully")
+def test_a_damaged_write_is_not_voted_away():
+    """Nodes 2 and 3 lack it and wait, whichever campaigns, until node 1 brings it back."""
+    cluster = stopped(behind=(3,))
+    rot(cluster, 2)
+    start(cluster, 2, 3)
+    assert cluster.leader() == 0
+    assert cluster.nodes[2].engine.statistics().role == "repairing"
+    start(cluster, 1)
+    assert has_healed(cluster, 1, 2, 3)
+
+
+def test_a_log_that_covers_the_cut_needs_no_third_node():
+    """Node 1 has the entry, so the vote of node 2 counts."""
+    cluster = stopped(behind=(3,))
+    rot(cluster, 2)
+    start(cluster, 1, 2)
+    assert cluster.leader() == 1
+    assert has_healed(cluster, 1, 2)
+
+
+@catches("waits-for-ever-after-torn-writes")
+def test_torn_writes_on_all_nodes_heal_once_all_are_back():
+    """No log covers any cut; the best one wins when all have answered."""
+    cluster = stopped(behind=(3,))
+    tear(cluster, 1, 2, 3)
+    start(cluster, 2, 3)
+    assert cluster.leader() == 0
+    start(cluster, 1)
+    assert has_healed(cluster, 1, 2, 3)
+
+
+def test_a_single_node_heals():
+    """It is all voters."""
+    cluster = stopped(1)
+    tear(cluster, 1)
+    start(cluster, 1)
+    assert has_healed(cluster, 1)
+
+
+def test_a_majority_without_doubt_elects_alone():
+    """Three of five suffice, with one torn and one away."""
+    cluster = stopped(5)
+    tear(cluster, 1)
+    start(cluster, 1, 2, 3, 4)
+    assert has_healed(cluster, 1, 2, 3, 4)
+
+
+def test_a_voter_under_repair_counts_as_having_answered():
+    """Otherwise it would wait for a leader, and the torn node for its vote."""
+    cluster = stopped()
+    tear(cluster, 1)
+    cluster.nodes[3].disk.lose(1)
+    start(cluster, 1, 2, 3)
+    assert has_healed(cluster, 1, 2, 3)
+
+
+@catches("ends-a-doubt-on-hearing-a-leader")
+def test_the_doubt_lasts_until_the_leaders_log_is_on_disk():
+    """Knowing a leader is not having its entries."""
+    cluster = stopped()
+    rot(cluster, 2)
+    start(cluster, 1, 3)
+    cluster.start(2)
+    state = cluster.nodes[2].state
+    state.disk.is_full = True
+    cluster.run(2_000)
+    assert state.leader == cluster.leader()
+    assert state.doubt is not None
+
+
+def test_earlier_releases_take_a_vote_in_doubt_for_one_of_another_term():
+    """It has their layout, so they neither count it nor close the link."""
+    plain, marked = VoteReply(5, 5, False, True), VoteReply(5, 5, False, True, is_in_doubt=True)
+    assert codec.decode(codec.encode(marked)) == marked
+    one, other = codec.encode(plain), codec.encode(marked)
+    assert (one[:9], one[17:]) == (other[:9], other[17:])
+    assert one[9:17] != other[9:17]
