@@ -8,6 +8,7 @@ from quorate.errors import BadInput
 from quorate.lab.campaigns.trial import Failure, attempt
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
+from support.mutants import catches
 from support.object_mutants import SCRIPTED
 from support.seeded_runs import must_break, scripted
 
@@ -157,6 +158,13 @@ def test_a_wrong_copy_is_repaired(node, effect, count):
     """Also if only that node parks the call, or only the others do."""
     figures = passed(scenario(odd(effect, node, count=count))).figures
     assert (figures["repaired"], figures["overruled"], figures.get("mended")) == (1, 0, None)
+
+
+@catches("lets-a-users-rest-decide", match=SPLIT)
+def test_a_method_that_rests_on_one_node_splits_no_tree():
+    """That node alone puts off the commands behind it, and yet applies each plain write."""
+    calls = "2 1.41s shaky /a x 0 3 value live; 2 1.41s put /a x 1; 2 1.41s note /a"
+    assert passed(scenario(odd("spin", node=3) + calls)).figures["notes"] == 1
 
 
 def test_an_object_that_was_set_at_level_1_has_all_its_fields_at_level_2():

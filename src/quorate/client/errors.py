@@ -263,7 +263,6 @@ _SNAPSHOT_LOSSES: Final[dict[int, str]] = {
 }
 WITHHELD_TEXT: Final = "the cluster was restored, and waits for the leases of the old one to end"
 _SHOWN_CHARS_MAX: Final = 300
-_OVERLOAD_CODES: Final = (ErrorCode.THROTTLED_OP, ErrorCode.RESULTS_FULL)
 
 
 def as_unknown(error: QuorateError, reason: str) -> OutcomeUnknown:
@@ -326,7 +325,7 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
         return Conflict(f"{where}: another transaction is in the way")
     if code == ErrorCode.WITHHELD:
         return Withheld(f"{where}: {WITHHELD_TEXT}; nothing happened. Try again later")
-    if code in _OVERLOAD_CODES:
+    if code == ErrorCode.THROTTLED_OP:
         return Overloaded(f"{where}: the service is refusing writes for now; nothing happened")
     if code == ErrorCode.AUTH_FAILED:
         return AuthFailed(f"{where}: the service does not accept these credentials")

@@ -16,7 +16,7 @@ from quorate.objects.interface import Method, interface_of, unresolved
 from quorate.objects.kept.constants import with_constants
 from quorate.objects.level1.classes import Level1Class
 from quorate.objects.metering import STEPS_MAX, Meter, OutOfSteps, instrument, is_transparent
-from quorate.objects.own_files import code_of
+from quorate.objects.own_files import code_of, is_shipped
 from quorate.objects.raising import is_deliberate
 from quorate.objects.running import within
 from quorate.objects.source import Source
@@ -68,6 +68,7 @@ class ObjectClass:
         name: the name of the class in requests; the same for all versions.
         version: the number that ``@version`` or ``@upgrades`` declares.
         fingerprint: a hash of the class's source files and of the constants that it refers to.
+        is_shipped: it comes with quorate. Equal on all nodes, since the fingerprint covers it.
         methods: the commands and queries, by encoded name.
         findings: the warnings of the determinism check (``determinism.py``).
         is_transparent: attribute access and operators on its state cannot bypass the undo journal.
@@ -82,6 +83,7 @@ class ObjectClass:
         if self.previous is not None and self.previous.version >= self.version:
             raise InvalidClass(f"{name}: version {self.version} cannot follow {self.previous}")
         self.code = with_constants(cls, code_of(cls))
+        self.is_shipped = is_shipped(self.code.files[0].name)
         identity = f"{self.code.fingerprint} {cls.__qualname__} {self.version}".encode()
         self.fingerprint = int.from_bytes(blake2b(identity, digest_size=8).digest()) >> 1
         self.layout: Layout = Layout(

@@ -30,10 +30,14 @@ class Throttle:
     def __init__(self) -> None:
         self.until_us: dict[bytes, int] = {}
 
-    def left_ms(self, method: bytes, time_ms: int) -> int:
-        """Return how long calls of this method remain throttled; 0 if they may run now."""
+    def left_ms(self, method: bytes, time_ms: int, *, is_alone: bool = False) -> int:
+        """Return how long calls of this method remain throttled; 0 if they may run now.
+
+        With ``is_alone``, the debts of other methods do not count.
+        """
         own_us = self._debt_us(method, time_ms) - DEBT_US_MAX
-        return (max(0, own_us, self._debt_us(_ALL, time_ms) - ALL_DEBT_US_MAX) + 999) // 1000
+        all_us = self._debt_us(_ALL, time_ms) - ALL_DEBT_US_MAX
+        return (max(0, own_us, 0 if is_alone else all_us) + 999) // 1000
 
     def _debt_us(self, method: bytes, time_ms: int) -> int:
         debt_us = self.until_us.get(method, 0) - time_ms * 1000

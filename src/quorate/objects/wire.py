@@ -26,6 +26,9 @@ WITHDRAWN: Final = b"w"
 LATER: Final = INACTIVE + b"~"  # text: why nothing happened; send the call again after a pause
 UNSURE: Final = b"u"  # padding: the command was applied, but this node's copy may be wrong
 
+RESTING: Final = LATER + b"the method has taken too much of the nodes' time, and rests"
+"""It follows from the steps of a user's code, and so may differ by node."""
+
 OUT_OF_STEPS: Final = (
     FAILED + b"it needs more steps or memory than a call may have, or recurses too deeply; "
     b"nothing changed"

@@ -97,6 +97,9 @@ def multi(parts: Iterable[Part], opcode: int = OpCode.MULTI) -> Part:
     return Part(opcode, b"".join(framed) + MULTI_END)
 
 
+ORDERED_SERIALS: Final = 1 << 48
+"""A client that numbers from above this asks that no write overtake one that was put off."""
+
 ONCE_HEADER: Final = Struct(">iiiqqi")
 """The request header, then the arguments of ``once``: serial, first unanswered, inner opcode."""
 

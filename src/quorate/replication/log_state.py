@@ -60,6 +60,9 @@ LEVEL_WITH_GROUPS: Final = 2
 LEVEL_WITH_MERGING: Final = 2
 """From this level on, a znode may take the deltas of a merging value."""
 
+LEVEL_WITH_ORDER: Final = 3
+"""From this level on, no write with an ordered serial is executed behind one that was put off."""
+
 GAPS_MAX: Final = 16
 FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20

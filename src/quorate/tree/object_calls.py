@@ -19,6 +19,7 @@ from quorate.objects.wire import (
     LATER,
     PARKED,
     REQUEST_HEAD,
+    RESTING,
     RESULT,
     UNSURE,
     WITHDRAW,
@@ -27,6 +28,7 @@ from quorate.objects.wire import (
 )
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
+from quorate.replication.log_state import LEVEL_WITH_ORDER
 from quorate.tree import unaudited
 from quorate.tree.acl import CREATE, OPEN_ACL, READ, WRITE, Acl, read_acl, resolve_acl
 from quorate.tree.objects import (
@@ -41,6 +43,7 @@ from quorate.tree.objects import (
     method_key,
     note_call,
     publish,
+    rests_alike,
     run,
 )
 from quorate.tree.parked_calls import park, wake, why_not_parked, withdraw
@@ -55,7 +58,7 @@ from quorate.tree.znode import ObjectZnode, Stored, Znode
 FROZEN_PATIENCE_MS: Final = 3_000
 """For this long the callers of a frozen object are asked to try again; then their calls fail."""
 
-_RESTING: Final = LATER + b"the method has taken too much of the nodes' time, and rests"
+_BEHIND: Final = LATER + b"an earlier command of this client rests"
 _REPAIRING: Final = LATER + b"the object is being repaired"
 
 
@@ -103,17 +106,26 @@ def _call(
     znode, parent = state.znodes.get(path), None
     active = state.classes.get(name)
     if active is None:
+        txn.is_put_off = True
         return INACTIVE
     if isinstance(znode, ObjectZnode) and znode.instance.name == name:
         require(znode.acl, WRITE, txn.session)
     elif znode is not None:
         return _mismatch(znode, WRITE, txn.session)
     else:
-        parent = _parent_of_new(state, txn.session, path)
+        parent = _parent_of_new(state, txn, path)
     if state.frozen and path in state.frozen:
-        return _frozen_answer(state, path, state.time_ms)
+        answer = _frozen_answer(state, path, state.time_ms)
+        txn.is_put_off = answer == _REPAIRING
+        return answer
+    if is_behind_a_rest(state, txn.session) and not rests_alike(state, name):
+        return _BEHIND
     if state.throttle.until_us and state.throttle.left_ms(method_key(name, asked), state.time_ms):
-        return _RESTING
+        if not rests_alike(state, name):
+            return RESTING
+        if state.throttle.left_ms(method_key(name, asked), state.time_ms, is_alone=True):
+            txn.is_put_off = True
+            return RESTING
     call = pack_call(asked, state.time_ms, txn.time_ms, txn.zxid << SEED_SHIFT)
     if active.lineage:
         note_call(state, path, txn.zxid)
@@ -129,6 +141,14 @@ def _call(
     if state.host.doubts and path in state.host.doubts and answer[:1] != PARKED:
         return UNSURE.ljust(len(answer))  # the size of stored answers must be equal on all nodes
     return answer
+
+
+def is_behind_a_rest(state: State, session: Session) -> bool:
+    """Whether a user's command of this session rests, and its client has not confirmed that."""
+    results = session.results
+    if results is None or results.rested_serial < results.first_unanswered:
+        return False
+    return state.level >= LEVEL_WITH_ORDER
 
 
 def _command(
@@ -226,7 +246,7 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
     if path in host.doubts:
         return _REPAIRING
     if throttle.until_us and throttle.left_ms(method_key(name, asked), time_ms):
-        return _RESTING
+        return RESTING
     call = (
         pack_call(asked, time_ms, host.date_ms, state.zxid)
         if then is None
@@ -278,13 +298,14 @@ def _new(active: ActiveClass, path: bytes, call: bytes) -> Any:
         raise Refused(ErrorCode.BAD_ARGUMENTS) from None
 
 
-def _parent_of_new(state: State, session: Session, path: bytes) -> Znode:
+def _parent_of_new(state: State, txn: Transaction, path: bytes) -> Znode:
     if not is_valid_path(path) or path.startswith(SYSTEM + b"/"):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     parent = state.find(parent_of(path))
     if parent is None:
+        txn.is_put_off = True  # the client creates the parents
         raise Refused(ErrorCode.NO_NODE)
-    require(parent.acl, CREATE, session)
+    require(parent.acl, CREATE, txn.session)
     if parent.ephemeral_owner > 0 or isinstance(parent, ObjectZnode):
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
     return parent

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.objects.wire import STATE_BYTES_MAX, pack_call
+from quorate.replication.log_state import LEVEL_WITH_ORDER
 from quorate.tree.paths import parent_of
 from quorate.tree.shipped_leases import above_floor, withheld_answer
 from quorate.tree.state import State, Transaction, count_child_change
@@ -22,6 +23,11 @@ UPGRADE: Final = pack_call(b"upgrade ", 0, 0, 0)
 
 def method_key(name: bytes, asked: bytes) -> bytes:
     return name + b"." + asked[:100].partition(b" ")[0]
+
+
+def rests_alike(state: State, name: bytes) -> bool:
+    """Whether a class rests at the same calls on all nodes, whatever users' code does there."""
+    return state.level >= LEVEL_WITH_ORDER and bool(state.classes[name].code().is_shipped)
 
 
 def note_call(state: State, path: bytes, zxid: int) -> None:

@@ -10,8 +10,13 @@ that reply. This is decided at apply, so a command may be in the log many times.
 
     SERIAL_SETTLED   the client has acknowledged this serial; it may have been executed earlier
     SERIAL_REUSED    this serial was used for another command
-    RESULTS_FULL     too many stored replies; the client must acknowledge some first
+    RESULTS_FULL     too many stored replies, or an earlier write was put off; acknowledge first
     UNIMPLEMENTED    the wrapped request is not a write; BAD_ARGUMENTS, MARSHALLING_ERROR: malformed
+
+Serials above ``ORDERED_SERIALS`` keep their order when a write is put off. No reply is stored for
+it, and a write is not executed while the one before it is neither stored nor acknowledged. The rest
+of a user's method is the exception: it may differ by node, so it must not decide what happens to
+the tree. It is stored, and puts off only users' commands (``object_calls.py``).
 
 A node that finds a write over the cap on data logs it with the opcode ``OVER_CAP``, and the
 command's checksum for a body. That stores QUOTA_EXCEEDED, unless a reply is stored already.
@@ -29,7 +34,8 @@ from typing import Final, TypeAlias
 from quorate.fast_zlib import crc32
 from quorate.protocol.integers import header_at
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_REFUSALS
+from quorate.protocol.zookeeper_client import ORDERED_SERIALS
+from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_ORDER, LEVEL_WITH_REFUSALS
 from quorate.tree.refused import Refused
 from quorate.tree.results import AUDITED, Result, Results
 from quorate.tree.sessions import Session
@@ -37,6 +43,7 @@ from quorate.tree.state import State, Transaction
 
 OVER_CAP: Final = 0x71750005
 
+_CALL: Final = int(OpCode.CALL)
 _HEAD: Final = Struct(">qqi")  # serial, first unanswered serial, opcode
 _HEAD_AT: Final = 12  # behind frame length, xid and opcode of the wrapping request
 _INNER_AT: Final = 20  # where the frame of the wrapped write would begin, so that its body fits
@@ -83,16 +90,29 @@ def once_handler(handlers: Mapping[int, Handler], of_level_2: Mapping[int, Handl
             raise Refused(ErrorCode.BAD_ARGUMENTS)
         answer = find_answer(state, txn.session, serial, first_unanswered, checksum)
         if answer is None:
-            inner = (frames, at + _INNER_AT, stop, xid)
-            answer = _perform(write, state, txn, inner)
-            kept = AUDITED + answer if state.is_audited else answer
-            assert txn.session.results is not None
-            txn.session.results.keep(serial, Result(checksum, kept))
+            results = txn.session.results
+            assert results is not None
+            is_ordered = serial > ORDERED_SERIALS and state.level >= LEVEL_WITH_ORDER
+            is_pipelined = is_ordered and serial > results.first_unanswered
+            if is_pipelined and serial - 1 not in results.by_serial:
+                refuse_behind_a_gap()
+            txn.is_put_off = False
+            answer = _perform(write, state, txn, (frames, at + _INNER_AT, stop, xid))
+            if not (is_ordered and txn.is_put_off):
+                kept = AUDITED + answer if state.is_audited else answer
+                results.keep(serial, Result(checksum, kept))
+                if opcode == _CALL:
+                    results.note_rest(serial, kept)
         else:
             txn.zxid = state.zxid  # a duplicate takes no zxid
         return _REPLY_PACK(4 + len(answer), xid) + answer
 
     return apply_once
+
+
+def refuse_behind_a_gap() -> None:
+    """The write before this one was not executed, and its client does not know that yet."""
+    raise Refused(ErrorCode.RESULTS_FULL)
 
 
 def _refuse_over_cap(

@@ -38,6 +38,7 @@ from quorate.tree.objects import (
     is_over_quota,
     method_key,
     note_call,
+    rests_alike,
     run,
 )
 from quorate.tree.refused import Refused
@@ -142,7 +143,8 @@ def retry(state: State, watches: EventSink, path: bytes, date_ms: int) -> bool:
         set_timer(state, path, LOCKED_RETRY_MS)
         return False
     method = method_key(znode.instance.name, b"")
-    if left_ms := state.throttle.left_ms(method, state.time_ms):
+    is_alone = rests_alike(state, znode.instance.name)
+    if left_ms := state.throttle.left_ms(method, state.time_ms, is_alone=is_alone):
         set_timer(state, path, left_ms)
         return False
     if znode.instance.is_outdated:

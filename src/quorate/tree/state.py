@@ -382,15 +382,17 @@ class Transaction:
         zxid: the number this write gets if it succeeds.
         time_ms: the date in the log entry.
         watches: receives the watch events.
+        is_put_off: every node has put off this command, for a reason that will pass (``once.py``).
     """
 
-    __slots__ = ("session", "time_ms", "watches", "zxid")
+    __slots__ = ("is_put_off", "session", "time_ms", "watches", "zxid")
 
     def __init__(self, session: Session, zxid: int, time_ms: int, watches: EventSink) -> None:
         self.session = session
         self.zxid = zxid
         self.time_ms = time_ms
         self.watches = watches
+        self.is_put_off = False
 
 
 def count_child_change(parent: Znode, zxid: int) -> None:

@@ -77,23 +77,27 @@ def play(monkeypatch: pytest.MonkeyPatch) -> Any:
     return play
 
 
-@pytest.mark.parametrize("method", ["take", "total"])
-def test_a_call_that_is_put_off_is_sent_again_after_growing_pauses(play: Any, method: str) -> None:
+def test_a_query_that_is_put_off_is_sent_again_after_growing_pauses(play: Any) -> None:
     """For longer than a class may take to become active, if the handle has no timeout."""
-    result, engine = play(*[BUSY] * 40, SEVEN, method=method)
-    assert (result, len(engine.pauses_ms)) == (7, 40)
+    result, engine = play(*[BUSY] * 25, SEVEN, method="total")
+    assert (result, len(engine.pauses_ms)) == (7, 25)
     assert 25 <= engine.pauses_ms[0] <= 50
     assert all(500 <= each <= 1_000 for each in engine.pauses_ms[5:])
     assert len(set(engine.pauses_ms[5:])) > 1
 
 
-@pytest.mark.parametrize("method", ["take", "total"])
-def test_a_call_that_is_put_off_until_its_timeout_did_not_happen(play: Any, method: str) -> None:
+@pytest.mark.parametrize(
+    ("timeout_ms", "kind"), [(3_000, quorate.TimedOutBefore), (None, quorate.Overloaded)]
+)
+def test_a_query_is_put_off_only_until_a_timeout(play: Any, timeout_ms: Any, kind: type) -> None:
     """The error has the node's reason, and nothing is sent at the deadline."""
-    error, engine = play(*[BUSY] * 40, method=method, timeout_ms=3_000)
-    assert isinstance(error, quorate.TimedOutBefore)
+    error, engine = play(*[BUSY] * 99, method="total", timeout_ms=timeout_ms)
+    assert isinstance(error, kind)
     assert str(error).endswith(": Stock.take is resting")
-    assert (sum(engine.pauses_ms), len(engine.sent)) == (3_000, len(engine.pauses_ms))
+    assert (sum(engine.pauses_ms), len(engine.sent)) == (
+        timeout_ms or 30_000,
+        len(engine.pauses_ms),
+    )
 
 
 @pytest.mark.parametrize("before", [(), (PARKED,)])
@@ -105,10 +109,9 @@ def test_a_command_whose_answer_is_in_doubt_is_not_sent_again(play: Any, before:
     assert engine.sent.count(b"call") == 1
 
 
-@pytest.mark.parametrize("data", [wire.WITHDRAWN, BUSY])
-def test_a_parked_call_that_the_service_gives_back_is_sent_again(play: Any, data: bytes) -> None:
+def test_a_parked_call_that_the_service_gives_back_is_sent_again(play: Any) -> None:
     """Its child is forgotten first, or children would pile up."""
-    result, engine = play(PARKED, data, wire.WITHDRAWN, SEVEN)
+    result, engine = play(PARKED, wire.WITHDRAWN, wire.WITHDRAWN, SEVEN)
     assert (result, engine.sent) == (7, [b"call", wire.FORGET, b"call"])
 
 

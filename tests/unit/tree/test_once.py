@@ -173,6 +173,25 @@ def test_results_are_bounded_by_number(client):
     assert client.stat(b"/a").version == version + 1
 
 
+@pytest.mark.parametrize(
+    ("level", "base", "is_ordered"),
+    [(3, wire.ORDERED_SERIALS, True), (2, wire.ORDERED_SERIALS, False), (3, 0, False)],
+)
+def test_an_ordered_write_waits_for_one_that_was_refused(
+    client, monkeypatch, level, base, is_ordered
+):
+    """Even if it confirms enough replies. Earlier levels and other serials go on as they did."""
+    monkeypatch.setattr(results_module, "RESULTS_MAX", 1)
+    client.create(b"/a")
+    client.tree.begin_batch(client.tree.time_ms, level)
+    part = wire.set_data(b"/a", b"")
+    errors = [
+        ask(client, base + serial, part, base + first).error
+        for serial, first in ((1, 1), (2, 1), (3, 2), (4, 4))
+    ]
+    assert errors == [0, ErrorCode.RESULTS_FULL, ErrorCode.RESULTS_FULL * is_ordered, 0]
+
+
 def test_results_are_bounded_by_bytes(client, monkeypatch):
     """A few long answers count as many short ones."""
     assert RESULT_BYTES_MAX < 1 << 20

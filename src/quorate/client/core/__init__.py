@@ -2,7 +2,8 @@
 
 Read the files in this order. None imports a later one, not even for a type.
 
-    requests    requests, frames, host_selector, sasl, numbering, in_doubt_writes, lease, traffic
+    requests    requests, frames, host_selector, sasl, numbering, in_doubt_writes, lease,
+                put_off, traffic
     services    session_state, watching, one_shot_watches, made_paths
     recipes     participant, contender, sweeper, parties, calls, cache, agenda, job
     session     lease_keeper, participants, effects, session
@@ -31,7 +32,7 @@ A session (``Phase``). Callers see CONNECTED only in READY, once logins and limi
 A request. A timeout, a cancellation or closing settles it in any state:
 
     queued -> sent -> settled, once; ``future`` gets the result (``Moved``: renewed and queued)
-       ^-------+      disconnected: a read or a numbered write
+       ^-------+      disconnected: a read or a numbered write; or put off (``put_off.py``)
        ^--- in doubt  disconnected: another write; settled as unknown unless provably not applied
 
 A participant (``Stage``). The end of the client leads from any stage to OUT:

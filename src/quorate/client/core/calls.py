@@ -10,7 +10,8 @@ Invariants:
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable, Sequence
+from typing import Any, Final
 
 from quorate.client.core import requests
 from quorate.client.core.participant import (
@@ -23,19 +24,27 @@ from quorate.client.core.participant import (
     ask,
 )
 from quorate.client.core.requests import Kind, Request
-from quorate.client.errors import Conflict, NoAuth, NoNode
-from quorate.errors import OutcomeUnknown, QuorateError
-from quorate.objects.wire import FORGET, INACTIVE, PARKED, REQUEST_HEAD, WITHDRAW, WITHDRAWN
+from quorate.client.errors import Conflict, NoAuth, NoNode, Unsupported
+from quorate.client.values import AclEntry
+from quorate.errors import CallFailed, OutcomeUnknown, QuorateError
+from quorate.objects.wire import (
+    DESCRIBE,
+    FAILED,
+    FORGET,
+    INACTIVE,
+    PARKED,
+    REQUEST_HEAD,
+    RESULT,
+    WITHDRAW,
+    WITHDRAWN,
+)
 from quorate.protocol.jute import INT
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 
-ANSWERS_FULL: Final = b"-"
-"""The value of a call that was refused because the session's reply cache is full; resend it."""
+ACTIVATION_MS: Final = 10_000
+"""How long a call waits for a class that its node has, but the cluster does not run yet."""
 
-_VALUES_OF_ERRORS: Final[dict[int, bytes]] = {
-    ErrorCode.UNIMPLEMENTED: INACTIVE,  # no class is active at all
-    ErrorCode.RESULTS_FULL: ANSWERS_FULL,
-}
+_VALUES_OF_ERRORS: Final[dict[int, bytes]] = {ErrorCode.UNIMPLEMENTED: INACTIVE}  # no class at all
 _CALL: Final = int(OpCode.CALL)
 _ASK: Final = int(OpCode.ASK)
 _WRITE: Final = Kind.WRITE
@@ -59,6 +68,65 @@ def command(
 def query(wire_path: bytes, path: str, name: bytes, asked: bytes) -> Request[bytes]:
     """Build a call of an object's read-only method, which the client's node answers locally."""
     return Request("query", path, (_ASK, _body(wire_path, name, asked, 0, b"")), requests.raw_body)
+
+
+def lack_of_class(name: bytes, described: bytes, waited_ms: int) -> CallFailed | None:
+    """The error for an answer to ``DESCRIBE``; None if the class is active, or may soon be."""
+    reason = described[1:].decode(errors="replace")
+    if described[:1] == FAILED:
+        return CallFailed(f"{name.decode()}: {reason}")
+    if described[:1] == RESULT or waited_ms < ACTIVATION_MS:
+        return None
+    return CallFailed(f"{name.decode()} is not active: {reason or 'it is retired'}")
+
+
+class Callee:
+    """An object and its class, with the requests that help a command that was put off.
+
+    Args:
+        wire_path, path: of the object.
+        name: of the class.
+        acl: for missing parents.
+        is_shipped: the class comes with quorate, so no write overtakes a command that rests.
+    """
+
+    def __init__(
+        self,
+        wire_path: bytes,
+        path: str,
+        name: bytes,
+        acl: Sequence[AclEntry],
+        *,
+        is_shipped: bool,
+    ) -> None:
+        self.is_shipped = is_shipped
+        self._wire_path, self._path, self._name, self._acl = wire_path, path, name, acl
+
+    def make_parents(self) -> list[Request[Any]]:
+        """Create the object's ancestors. If that fails, so does the command."""
+        names = self._wire_path.split(b"/")
+        above = [b"/".join(names[:end]) for end in range(2, len(names))]
+        creates: list[Request[Any]] = [
+            requests.create(requests.create_part(each, b"", self._acl), each, self._path)
+            for each in above
+        ]
+        for create in creates:
+            create.for_task(lambda _: None)
+        return creates
+
+    def ask_for_class(self, waited_ms: int, fail: Callable[[QuorateError], None]) -> Request[Any]:
+        """Ask the node about the class, and call ``fail`` if waiting for it is of no use."""
+
+        def on_answer(answer: bytes | QuorateError) -> None:
+            if isinstance(answer, QuorateError):  # such as Moved, which the command gets too
+                if isinstance(answer, Unsupported):
+                    fail(answer)
+            elif error := lack_of_class(self._name, answer, waited_ms):
+                fail(error)
+
+        request = query(self._wire_path, self._path, self._name, DESCRIBE)
+        request.for_task(on_answer)
+        return request
 
 
 class ParkedCall(Participant):
@@ -123,13 +191,10 @@ class ParkedCall(Participant):
     def _send(self, asked: bytes) -> Steps[bytes]:
         while True:
             try:
-                answer = yield from ask(command(*self._at(), b"", asked, self._token))
+                return (yield from ask(command(*self._at(), b"", asked, self._token)))
             except Conflict:  # the call has moved here, and is not claimed yet
                 self._ask_for_claim(ADOPTED)
                 yield self.core.now_ms + RETRY_MS
-                continue
-            if answer != ANSWERS_FULL:
-                return answer
 
     def _ask_for_claim(self, owner: int) -> None:
         """Have the router claim the moved call, once per owner, so a failed claim cannot loop."""

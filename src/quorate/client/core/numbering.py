@@ -7,6 +7,8 @@ stops numbering, until the next session.
 The service caches replies until the client acknowledges them, and refuses writes when that cache is
 full. The client holds back writes whose replies might overflow it.
 
+On the wire, serials begin above ``ORDERED_SERIALS`` (``put_off.py``).
+
 Invariants: a write keeps its number while it may be resent; numbers increase in sending order; the
 client acknowledges only replies that have arrived.
 """
@@ -19,7 +21,7 @@ from typing import Any, Final
 
 from quorate.client.core.requests import Request
 from quorate.protocol.zookeeper import OpCode, encode_request
-from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX, ONCE_HEADER
+from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX, ONCE_HEADER, ORDERED_SERIALS
 
 ANSWERS_BYTES_MAX: Final = 192 << 10
 """Maximum size of the replies cached for this client; the service refuses writes at 256 KiB."""
@@ -65,8 +67,9 @@ class Numbering:
         if not request.serial:
             request.serial = self.serial = self.serial + 1
         self._answers_bytes += request.answer_bytes
-        size, first = HEADS_BYTES_MAX + len(body), self._settled + 1
-        return _pack_header(size, request.xid, _ONCE, request.serial, first, request.opcode) + body
+        size, serial = HEADS_BYTES_MAX + len(body), ORDERED_SERIALS + request.serial
+        first = ORDERED_SERIALS + self._settled + 1
+        return _pack_header(size, request.xid, _ONCE, serial, first, request.opcode) + body
 
     def answered(self, request: Request[Any]) -> None:
         """Record a reply, which implies that all earlier writes were answered."""
@@ -74,6 +77,15 @@ class Numbering:
         self.known = True
         self._settled = request.serial
         self._answers_bytes -= request.answer_bytes
+
+    def withhold(self, request: Request[Any]) -> None:
+        """Record a reply that must not be acknowledged before ``confirm``."""
+        self.known = True
+        self._answers_bytes -= request.answer_bytes
+
+    def confirm(self) -> None:
+        """Acknowledge all replies; no write is in flight."""
+        self._settled = self.serial
 
     def skip_to(self, serial: int) -> None:
         """Record that the writes up to ``serial`` were sent and answered (``shortcut.py``)."""

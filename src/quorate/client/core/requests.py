@@ -21,6 +21,7 @@ from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 from quorate.client.errors import BadVersion, Unsupported, error_of, where_of
 from quorate.client.values import OPEN_ACL, Acl, AclEntry, Stat, Znode, inherits
 from quorate.errors import QuorateError, RemoteProtocolError, UsageError
+from quorate.objects.wire import INACTIVE
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import (
     COUNTER_MODE,
@@ -93,6 +94,17 @@ class Future(Protocol):
     def set_exception(self, error: Any, /) -> object: ...
 
 
+class Callee(Protocol):
+    """The object and class that a command goes to; ``calls.py`` documents these."""
+
+    is_shipped: bool
+
+    def make_parents(self) -> list[Request[Any]]: ...
+    def ask_for_class(
+        self, waited_ms: int, fail: Callable[[QuorateError], None]
+    ) -> Request[Any]: ...
+
+
 class Callback:
     """A ``Future`` that passes the value or the error to one function."""
 
@@ -120,6 +132,8 @@ _GET_CHILDREN: Final = int(OpCode.GET_CHILDREN)
 _WRITE: Final = Kind.WRITE
 _SAME_DATA: Final = Clue.SAME_DATA
 _CALLER: Final = Origin.CALLER
+_RESULTS_FULL: Final = int(ErrorCode.RESULTS_FULL)
+_NOT_READY: Final = (int(ErrorCode.NO_NODE), int(ErrorCode.UNIMPLEMENTED))  # no parent; no class
 
 DISCARD: Final = Callback(lambda _answer: None)
 """The future of a request whose result nobody needs."""
@@ -139,6 +153,7 @@ class Request(Generic[T]):
     Attributes:
         answer_bytes: estimated maximum size of its reply.
         values_of_errors: the error codes that are no failure, each with the value to return.
+        callee: set for a command of an object, which the service may put off.
         origin: who waits for the result.
         future: receives the value or the error.
         deadline_ms: when ``request_timeout_ms`` has passed.
@@ -157,6 +172,7 @@ class Request(Generic[T]):
     __slots__ = (
         "answer_bytes",
         "body",
+        "callee",
         "clue",
         "deadline_ms",
         "decode",
@@ -196,6 +212,7 @@ class Request(Generic[T]):
         self.clue = clue
         self.answer_bytes = ANSWER_BYTES + 3 * len(path)
         self.values_of_errors: dict[int, T] | None = None
+        self.callee: Callee | None = None
         self.origin = _CALLER
         self.future: Future = DISCARD
         self.due_ms: int | None = None
@@ -215,6 +232,12 @@ class Request(Generic[T]):
         """Reset a request that was refused with ``Moved``, so that it can be sent as a new one."""
         self.is_settled = self.in_doubt = False
         self.serial = self.sendings = 0
+
+    def is_put_off(self, code: int, frame: bytes) -> bool:
+        """Whether a reply says that this write has not happened, and should be sent again."""
+        if self.callee is None or code == _RESULTS_FULL:
+            return code == _RESULTS_FULL
+        return code in _NOT_READY if code else frame[_BODY_AT : _BODY_AT + 1] == INACTIVE
 
     def read(self, code: int, frame: bytes) -> tuple[T | None, QuorateError | None]:
         """Decode a reply into a value or an error.

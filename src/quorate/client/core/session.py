@@ -89,6 +89,7 @@ class SessionCore(SessionState):
             settings.outstanding_max,
             settings.request_bytes_max,
             settings.credentials,
+            rng,
         )
         self.lease_keeper = LeaseKeeper(self, self.traffic)
         self.participants = Participants(

@@ -7,9 +7,13 @@ so no lookup is needed. When a connection breaks:
     numbered writes      are sent again, too: the service applies each once (``numbering.py``)
     other writes         are in doubt; ``in_doubt_writes.py`` resolves them on the next connection
 
+A write that the service puts off is sent again, and so is all behind it (``put_off.py``).
+
 Invariants:
     * writes take effect in the order in which they were submitted; a read sees all writes before
       it (and later ones only if it had to be sent again)
+    * only users' commands are in flight behind a user's command, and no write behind an unnumbered
+      command: the service cannot keep others from overtaking it
     * a request is finished exactly once, or cancelled
     * at most ``outstanding_max`` requests are in flight; only callers bound the queue
 """
@@ -23,10 +27,12 @@ from functools import partial
 from itertools import chain
 from typing import Any, Final, Protocol
 
-from quorate.client.core import in_doubt_writes, requests
+from quorate.client.core import in_doubt_writes, put_off, requests
+from quorate.client.core.host_selector import Rng
 from quorate.client.core.lease import Lease
 from quorate.client.core.numbering import Numbering
-from quorate.client.core.requests import Kind, Multi, Origin, Request, internal
+from quorate.client.core.put_off import PutOff
+from quorate.client.core.requests import Callee, Kind, Multi, Origin, Request, internal
 from quorate.client.errors import (
     ClientClosed,
     ConnectionLost,
@@ -39,7 +45,7 @@ from quorate.client.errors import (
     where_of,
 )
 from quorate.client.values import Stat
-from quorate.errors import OutcomeUnknown, QuorateError, RemoteProtocolError, UsageError
+from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode, Xid, encode_request
 
@@ -63,6 +69,7 @@ _CALL: Final = int(OpCode.CALL)
 _NEWER_OPCODES: Final = (int(OpCode.CALL), int(OpCode.CUT))
 """A cluster that numbers writes may still answer these with UNIMPLEMENTED."""
 _UNIMPLEMENTED: Final = int(ErrorCode.UNIMPLEMENTED)
+_RESULTS_FULL: Final = int(ErrorCode.RESULTS_FULL)
 _VIEW_MISSING: Final = int(ErrorCode.VIEW_MISSING)
 _ASK_ELSEWHERE: Final = frozenset(
     map(int, (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED, _VIEW_MISSING))
@@ -114,6 +121,7 @@ class Traffic:
         outstanding_max: int,
         request_bytes_max: int,
         credentials: tuple[tuple[str, bytes], ...],
+        rng: Rng,
     ) -> None:
         self.last_zxid = 0
         self.credentials = [wire.auth(*each).body for each in credentials]
@@ -133,6 +141,9 @@ class Traffic:
         self._sent: deque[Request[Any]] = deque()
         self._auths: deque[Request[Any]] = deque()  # answered out of order by some services
         self._unresolved = 0  # in-doubt writes whose probes are in flight
+        self._rng = rng
+        self._put_off: PutOff | None = None
+        self._may_rest: Request[Any] | None = None  # the last such command in flight
 
     def add_credentials(self, body: bytes) -> bool:
         """Keep the body of an auth request for later connections; return whether it is new."""
@@ -156,13 +167,14 @@ class Traffic:
     # ---- what callers wait for -----------------------------------------------------------------
 
     def __len__(self) -> int:
-        return len(self._queue) + len(self._sent)
+        returned = 0 if self._put_off is None else len(self._put_off.returned)
+        return returned + len(self._queue) + len(self._sent)
 
     @property
     def is_quiet(self) -> bool:
         """Whether nothing waits to be sent or to be answered."""
         is_waiting = self._queue or self._sent or self._auths or self._pings or self.out
-        return not (is_waiting or self.is_congested or self._unresolved)
+        return not (is_waiting or self.is_congested or self._unresolved) and self._put_off is None
 
     @property
     def oldest_sent(self) -> Request[Any] | None:
@@ -202,9 +214,10 @@ class Traffic:
 
     def pending(self) -> Iterator[Request[Any]]:
         """The unfinished requests that came through ``submit``, roughly oldest first."""
+        returned = [] if self._put_off is None else self._put_off.returned
         return (
             request
-            for request in chain(self._sent, self._auths, self._queue)
+            for request in chain(returned, self._sent, self._auths, self._queue)
             if request.deadline_ms and not request.is_settled
         )
 
@@ -228,6 +241,9 @@ class Traffic:
 
     def first_deadline_ms(self) -> int:
         """The deadline of the oldest pending request, or 0; faster than using ``pending``."""
+        if self._put_off is not None:  # the requests are not in the order of their deadlines
+            times_ms = [self._put_off.resume_ms, *[each.deadline_ms for each in self.pending()]]
+            return min([each for each in times_ms if each], default=0)
         for queue in (self._sent, self._auths, self._queue):
             if queue:
                 for request in queue:
@@ -237,11 +253,19 @@ class Traffic:
 
     def expire(self, now_ms: int, last_failure: str) -> None:
         """Fail the requests whose deadline has passed."""
+        if self._put_off is not None:
+            self._put_off.is_pausing(now_ms)  # also without a connection, or its end stays due
         for request in list(self.pending()):
             if request.deadline_ms > now_ms:
-                return
-            timeout = f"no answer within {self._timeout_ms} ms"
-            reason = f"{where_of(request.name, request.path)}: {timeout}; {last_failure}"
+                if self._put_off is None:
+                    return
+                continue
+            where = where_of(request.name, request.path)
+            if why := self._why_put_off(request):
+                reason = f"{where}: not run within request_timeout_ms, and nothing happened; {why}"
+                self.finish(request, None, Overloaded(reason))
+                continue
+            reason = f"{where}: no answer within {self._timeout_ms} ms; {last_failure}"
             is_unknown = request.kind is _WRITE and request.sendings
             self.finish(request, None, (ConnectionLost if is_unknown else Unreachable)(reason))
 
@@ -249,22 +273,31 @@ class Traffic:
         """Fail a request because its caller's own timeout has passed."""
         if request.is_settled:
             return
-        reason = f"{where_of(request.name, request.path)}: no answer within timeout_ms{note}"
+        where, why = where_of(request.name, request.path), self._why_put_off(request)
+        reason = f"{where}: no answer within timeout_ms{note}"
+        if why:
+            reason = f"{where}: not run within timeout_ms; {why}"
         if request.kind is _WRITE and request.sendings:
             self.finish(request, None, TimedOutMeanwhile(f"{reason}; it may still happen"))
         else:
             self.finish(request, None, TimedOutBefore(reason))
+
+    def _why_put_off(self, request: Request[Any]) -> str:
+        return "" if self._put_off is None or request.sendings else self._put_off.reason
 
     # ---- what goes out -------------------------------------------------------------------------
 
     def pump(self, now_ms: int) -> None:
         """Send queued requests as far as flow control allows."""
         queue = self._queue
-        if not queue or self._unresolved or self.is_congested:
+        if (not queue and self._put_off is None) or self._unresolved or self.is_congested:
             return
         capacity = self._outstanding_max - len(self._sent)
+        stop: Request[Any] | None = None
+        if self._put_off is not None:
+            capacity, stop = self._hold_back(self._put_off, capacity, now_ms)
         body_bytes_max = self.request_bytes_max - wire.HEADS_BYTES_MAX
-        while queue and capacity > 0:
+        while queue and capacity > 0 and queue[0] is not stop:
             request = queue[0]
             if request.is_settled:
                 pass
@@ -276,6 +309,10 @@ class Traffic:
                 if request.kind is _WRITE:
                     if not self.numbering.has_capacity(request):
                         return
+                    if self._may_rest is not None and self.could_overtake(request):
+                        return
+                    if request.callee is not None and self._is_unguarded(request.callee):
+                        self._may_rest = request
                     if request.is_ephemeral and request.origin is _CALLER:
                         self.has_ephemerals = True
                     if self.hooks is not None and (request.is_ephemeral or request.opcode == _CALL):
@@ -285,6 +322,32 @@ class Traffic:
                 self.send(request)
                 capacity -= 1
             queue.popleft()
+
+    def _is_unguarded(self, callee: Callee) -> bool:
+        """Whether the service may put off a command of this callee, and execute later writes."""
+        return not callee.is_shipped or self.numbering.known is False
+
+    def could_overtake(self, write: Request[Any]) -> bool:
+        """Whether the service would execute this write although an earlier command rests."""
+        return write.callee is None or write.callee.is_shipped or self.numbering.known is False
+
+    def _hold_back(
+        self, state: PutOff, capacity: int, now_ms: int
+    ) -> tuple[int, Request[Any] | None]:
+        """After a write was put off: how many requests may be sent, and before which to stop."""
+        queue = self._queue
+        while queue and queue[0].is_settled:
+            queue.popleft()
+        if state.returned:
+            if self._sent or (queue and queue[0].sendings):
+                return capacity, put_off.first_unsent(queue)
+            self.numbering.confirm()
+            state.restore(queue, now_ms)
+        if state.is_pausing(now_ms):
+            return capacity, put_off.let_recipes_pass(queue)
+        if not self._sent and all(request.is_settled for request in queue):
+            self._put_off = None
+        return min(capacity, state.window - len(self._sent)), None
 
     def send(self, request: Request[Any]) -> None:
         """Assign an xid, record the request as in flight, and encode it."""
@@ -360,10 +423,36 @@ class Traffic:
                 self.expects_close = True
                 raise Reconnect("it lacks the view of a snapshot", retry_same_node=False)
         request = waiting.popleft()
-        if request.serial:
+        if request is self._may_rest:
+            self._may_rest = None
+        if self._put_off is not None or (
+            (request.callee is not None or error == _RESULTS_FULL)
+            and request.is_put_off(error, frame)
+        ):
+            if self._comes_back(request, error, frame, now_ms):
+                return
+        elif request.serial:
             self.numbering.answered(request)
         if not request.is_settled:
             self._finish_with(request, error, frame, now_ms)
+
+    def _comes_back(self, request: Request[Any], error: int, frame: bytes, now_ms: int) -> bool:
+        """Process a reply at or after a write that was put off; return whether it is not final."""
+        if self._put_off is None:
+            self._put_off = PutOff(self._rng, now_ms, self._timeout_ms, self._fail_unsent)
+        state = self._put_off
+        is_back = request.kind is not _AUTH and state.comes_back(request, error, frame, now_ms)
+        if request.serial and state.returned:
+            self.numbering.withhold(request)
+        elif request.serial:
+            self.numbering.answered(request)
+        if is_back:
+            request.serial = request.sendings = 0
+        return is_back
+
+    def _fail_unsent(self, request: Request[Any], error: QuorateError) -> None:
+        if not (request.is_settled or request.sendings):
+            self.finish(request, None, error)
 
     def _detects_numbering(self, xid: int) -> bool:
         """Whether the reply to this request tells if the service supports numbered writes.
@@ -403,6 +492,9 @@ class Traffic:
         """Requeue the unanswered requests of a lost connection, ahead of the queued ones."""
         self.out.clear()
         self._pings = 0
+        self._may_rest = None
+        if self._put_off is not None:
+            self._put_off.reason = ""  # from now on, requests wait for a connection
         if self.hooks is not None:
             self.hooks.on_disconnect()
         self.is_congested = self.expects_close = False
@@ -429,6 +521,9 @@ class Traffic:
         design, or on an earlier write that fails here.
         """
         self.numbering.begin_session()
+        if self._put_off is not None:
+            self._queue.extendleft(reversed(self._put_off.returned))
+            self._put_off = None
         must_fail, self.has_ephemerals = self.has_ephemerals, False
         for request in self._queue:
             if request.kind is not _WRITE or request.is_settled:
@@ -449,6 +544,7 @@ class Traffic:
             else:
                 error = failure or ClientClosed(f"{request.name}: the client was closed")
             self.finish(request, None, error)
+        self._put_off = None
         for queue in (self._queue, self._sent, self._auths):
             queue.clear()
 

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, T
 
 from quorate.client.address import encode_path
 from quorate.client.core import calls, requests
+from quorate.client.core.put_off import PAUSE_MIN_MS, next_pause_ms
 from quorate.client.engine import Engine
 from quorate.client.errors import NoNode, TimedOutBefore, Unsupported, shown_path
 from quorate.client.values import OPEN_ACL, AclEntry
-from quorate.errors import CallFailed, DidNotHappen, OutcomeUnknown, QuorateError, UsageError
+from quorate.errors import DidNotHappen, OutcomeUnknown, Overloaded, QuorateError, UsageError
 from quorate.objects.wire import (
-    DESCRIBE,
     FAILED,
     INACTIVE,
     LATER,
@@ -31,12 +31,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 T = TypeVar("T")
 
-ACTIVATION_MS: Final = 10_000
-"""How long a call waits for a class that its node has, but the cluster does not run yet."""
-
 _POLL_MS: Final = 25
-_PAUSE_MIN_MS: Final = 25
-_PAUSE_MAX_MS: Final = 1_000
 
 
 class ObjectLink:
@@ -63,25 +58,32 @@ class ObjectLink:
         self._acl = acl
         self._wire_acl = b"" if acl is OPEN_ACL else requests.encode_acl(acl)
         self._answer_bytes = 0  # a decaying maximum, for flow control
+        self._callees: dict[bytes, calls.Callee] = {}
+
+    def introduce(self, name: bytes, *, is_shipped: bool) -> calls.Callee:
+        """Record whether the class ``name`` comes with quorate; by default it is a user's."""
+        callee = calls.Callee(self._wire_path, self.path, name, self._acl, is_shipped=is_shipped)
+        self._callees[name] = callee
+        return callee
 
     async def command(self, name: bytes, asked: bytes) -> bytes:
-        """Send the encoded command ``asked`` to the class ``name``; wait for its final answer."""
-        engine, due_ms, pause_ms = self._engine, self._begin(), _PAUSE_MIN_MS
+        """Send the encoded command ``asked`` to the class ``name``; wait for its final answer.
+
+        The session resends a command that is put off. This loop is for one that was parked.
+        """
+        engine, due_ms = self._engine, self._begin()
+        callee = self._callees.get(name) or self.introduce(name, is_shipped=False)
         while True:
             token = next(engine.core.call_tokens)
             request = calls.command(self._wire_path, self.path, name, asked, token, self._wire_acl)
-            request.due_ms = due_ms
+            request.due_ms, request.callee = due_ms, callee
             request.answer_bytes += self._answer_bytes
             try:
                 answer = await engine.call(request)
-            except NoNode:
+            except NoNode:  # the session could not create the parents; this raises the reason
                 parent = self.path.rpartition("/")[0] or "/"
-                if self.path == "/":
-                    raise
-                await self._client.ensure(
-                    parent, acl=self._acl, timeout_ms=self._engine.left(due_ms)
-                )
-                continue
+                await self._client.ensure(parent, acl=self._acl, timeout_ms=engine.left(due_ms))
+                raise
             except (DidNotHappen, UsageError):
                 raise
             except BaseException:  # withdraw it: if it is parked, it could still run later
@@ -96,14 +98,12 @@ class ObjectLink:
             if tag == PARKED:
                 answer = await self._wait_while_parked(token, answer, due_ms)
                 tag = answer[:1]
-            if tag == INACTIVE:
-                pause_ms = await self._wait_to_retry(name, answer, pause_ms, due_ms)
-            elif tag == UNSURE:
+            if tag == UNSURE:
                 engine.detach(calls.ParkedCall(self.path, token, b"", root=self._root))
                 raise OutcomeUnknown(
                     f"call {shown_path(self.path)}: the node's copy is under repair"
                 )
-            elif tag not in (calls.ANSWERS_FULL, WITHDRAWN):
+            if tag != WITHDRAWN:
                 return answer
 
     async def _wait_while_parked(self, token: int, answer: bytes, due_ms: int | None) -> bytes:
@@ -118,9 +118,16 @@ class ObjectLink:
 
     async def query(self, name: bytes, asked: bytes) -> bytes:
         """Send the encoded query ``asked`` to the class ``name``; return the encoded answer."""
-        due_ms, pause_ms = self._begin(), _PAUSE_MIN_MS
+        engine, due_ms, pause_ms, since_ms = self._engine, self._begin(), PAUSE_MIN_MS, None
         while (answer := await self._ask(name, asked, due_ms))[:1] == INACTIVE:
-            pause_ms = await self._wait_to_retry(name, answer, pause_ms, due_ms)
+            since_ms = engine.now_ms() if since_ms is None else since_ms
+            wait_ms, reason = _POLL_MS, "its class is not active"
+            if answer.startswith(LATER):
+                pause_ms, wait_ms = next_pause_ms(pause_ms, engine.random)
+                reason = answer[len(LATER) :].decode(errors="replace")
+            elif error := calls.lack_of_class(name, answer, engine.now_ms() - since_ms):
+                raise error
+            await self._pause(wait_ms, reason, since_ms, due_ms)
         return answer
 
     async def _ask(self, name: bytes, asked: bytes, due_ms: int | None) -> bytes:
@@ -136,33 +143,17 @@ class ObjectLink:
                 raise answer
         return cast("bytes", answers[1])
 
-    async def _wait_to_retry(
-        self, name: bytes, answer: bytes, pause_ms: int, due_ms: int | None
-    ) -> int:
-        """Back off after a throttled call, or wait for an inactive class; return the next pause."""
-        if not answer.startswith(LATER):
-            await self._wait_for_class(name, due_ms)
-            return pause_ms
-        next_ms = min(2 * pause_ms, _PAUSE_MAX_MS)
-        drawn_ms = self._engine.random.randint(next_ms // 2, next_ms)
-        left_ms = self._engine.left(due_ms)
-        await self._engine.sleep(drawn_ms if left_ms is None else min(drawn_ms, left_ms))
-        if left_ms is not None and (drawn_ms >= left_ms or self._engine.left(due_ms) == 0):
-            reason = answer[len(LATER) :].decode(errors="replace")
-            raise TimedOutBefore(
-                f"call {shown_path(self.path)}: not run within timeout_ms: {reason}"
-            )
-        return next_ms
-
-    async def _wait_for_class(self, name: bytes, due_ms: int | None) -> None:
-        until_ms = self._engine.now_ms() + ACTIVATION_MS
-        while (answer := await self._ask(name, DESCRIBE, due_ms))[:1] != RESULT:
-            reason = answer[1:].decode(errors="replace")
-            if answer[:1] == FAILED:
-                raise CallFailed(f"{name.decode()}: {reason}")
-            if self._engine.now_ms() >= until_ms:
-                raise CallFailed(f"{name.decode()} is not active: {reason or 'it is retired'}")
-            await self._engine.sleep(_POLL_MS)
+    async def _pause(self, wait_ms: int, reason: str, since_ms: int, due_ms: int | None) -> None:
+        """Wait before a query is sent again; raise if its time ends first."""
+        engine, where = self._engine, f"call {shown_path(self.path)}"
+        end_ms = since_ms + engine.core.settings.request_timeout_ms
+        left_ms = (end_ms if due_ms is None else min(end_ms, due_ms)) - engine.now_ms()
+        await engine.sleep(max(0, min(wait_ms, left_ms)))
+        if wait_ms < left_ms:
+            return
+        if due_ms is not None and due_ms <= end_ms:
+            raise TimedOutBefore(f"{where}: not run within timeout_ms: {reason}")
+        raise Overloaded(f"{where}: not run within request_timeout_ms: {reason}")
 
     def _begin(self) -> int | None:
         """Check that the service supports objects; return the deadline for a new call."""
@@ -180,6 +171,7 @@ class Handle(Generic[T]):
         from quorate.objects.interface import interface_of  # noqa: PLC0415 - loads msgspec
 
         self.__link, self.__interface = link, interface_of(cls)
+        link.introduce(self.__interface.name.encode(), is_shipped=self.__interface.is_shipped)
         for name, method in self.__interface.methods.items():
             setattr(self, name, _stub(link, self.__interface.name.encode(), method))
 

@@ -11,6 +11,9 @@ import asyncio
 from typing import Any
 
 from quorate.client.core import calls
+from quorate.client.core.numbering import Numbering
+from quorate.client.core.put_off import PutOff
+from quorate.client.core.traffic import Traffic
 from quorate.client.driver import Driver
 from quorate.client.recipes.objects import ObjectLink
 from quorate.errors import OutcomeUnknown
@@ -81,6 +84,48 @@ async def repeats_a_command_in_doubt(original: Any, *given: Any) -> Any:
         return await original(*given)
     except OutcomeUnknown:
         return await original(*given)
+
+
+# ---- the order behind a command that is put off --------------------------------------------------
+
+_ORDER = "documentation: exactly-once"
+
+
+@GROUP.mutant(once, "refuse_behind_a_gap", _ORDER)
+def executes_writes_behind_a_gap() -> None:
+    """No write is executed behind one that was put off, until its client knows."""
+
+
+@GROUP.mutant(object_calls, "is_behind_a_rest", _ORDER)
+def executes_commands_behind_a_rest(*_: Any) -> bool:
+    """No command of a user's class is executed behind one that rests, until its client knows."""
+    return False
+
+
+@GROUP.mutant(Traffic, "could_overtake", _ORDER)
+def sends_writes_behind_a_command(*_: Any) -> bool:
+    """A plain write waits for the answers to earlier commands of users' classes."""
+    return False
+
+
+@GROUP.mutant(PutOff, "restore", _ORDER)
+def resends_at_the_end_of_the_queue(original: Any, self: PutOff, queue: Any, now_ms: int) -> None:
+    """Writes that were put off are sent again before those that were made later."""
+    later = len(queue)
+    original(self, queue, now_ms)
+    queue.rotate(later)
+
+
+@GROUP.mutant(Numbering, "withhold", _ORDER)
+def confirms_a_put_off_at_once(self: Numbering, request: Any) -> None:
+    """The client confirms a reply that puts a write off only when no other is in flight."""
+    self.answered(request)
+
+
+@GROUP.mutant(object_calls, "rests_alike", _ORDER)
+def lets_a_users_rest_decide(*_: Any) -> bool:
+    """The rest of a user's method may differ by node, so it decides no write to the tree."""
+    return True
 
 
 # ---- snapshots -----------------------------------------------------------------------------------

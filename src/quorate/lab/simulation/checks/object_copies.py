@@ -76,6 +76,7 @@ class CopyChecker:
         offered: by text, the nodes that have been started with it.
         stayers: the nodes that have always been members with data.
         overruled: how many repairs took a wrong copy, because too many were wrong.
+        rests: session and serial of commands that were put off by a rest.
     """
 
     def __init__(self, nodes: int, kinds: list[Any]) -> None:
@@ -95,6 +96,8 @@ class CopyChecker:
         self.odd: dict[int, set[bytes]] = {}
         self.offered: dict[type, set[int]] = defaultdict(set)
         self.overruled = 0
+        self.rests: set[tuple[int, int]] = set()
+        self._tried: dict[tuple[int, int, int], list[Call]] = {}
         self.stayers = set(range(1, nodes + 1))
         self._majority = nodes // 2 + 1  # the smallest that there has been
         self._endings: dict[tuple[int, int, int], Ending] = {}
@@ -112,8 +115,12 @@ class CopyChecker:
         """A batch is about to be applied for the first time."""
         foreign = copy(context)
         foreign.local = False
+        self.objects.tried = self._tried[context.node, context.incarnation, context.number] = []
         for run in read_runs(payload):
             self._apply(run, foreign)
+        for session_id, session in self.reference.sessions.items():
+            if session.results is not None and session.results.rested_serial:
+                self.rests.add((session_id, session.results.rested_serial))
         self.objects.compare()
         for path in self.reference.state.frozen:
             self.only_spoiled_objects_are_frozen(path)
@@ -170,9 +177,12 @@ class CopyChecker:
         self.stayers &= with_data
         self._majority = min(self._majority, voters // 2 + 1)
 
-    def on_applied(self, node: int, tree: Tree, context: ApplyContext) -> None:
-        """A node has applied a batch."""
-        self._compare(node, tree, self._endings[context.node, context.incarnation, context.number])
+    def on_applied(self, node: int, tree: Tree, context: ApplyContext, tokens: list[int]) -> None:
+        """A node has applied a batch, and has tried the calls with these tokens."""
+        batch = (context.node, context.incarnation, context.number)
+        for call in self._tried[batch] if node in self.spoiled[b""] else ():
+            call.is_skipped |= call.token not in tokens
+        self._compare(node, tree, self._endings[batch])
 
     def on_restored(self, node: int, tree: Tree, index: int, *, is_own: bool) -> None:
         """A node has loaded a snapshot; that of a peer has the peer's copies."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from copy import deepcopy
 from dataclasses import dataclass, fields
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from quorate.client.core.calls import ParkedCall
 from quorate.errors import NotYet, Refused
@@ -21,6 +21,7 @@ from quorate.objects.declare import version_of
 from quorate.objects.interface import interface_of
 from quorate.objects.wire import INACTIVE, OUT_OF_STEPS, PARKED, WITHDRAWN, pack_call
 from quorate.protocol.zookeeper import Permission
+from quorate.replication.log_state import LEVEL_WITH_ORDER
 from quorate.simulation.workloads.object_classes import TEXTS, Stock, StockV1
 from quorate.tree.state import State
 from quorate.tree.znode import data_of
@@ -35,9 +36,23 @@ REST_MS: Final = 500
 DOCS: Final = "documentation: objects"
 
 
+class Made(NamedTuple):
+    """A write of a client.
+
+    Attributes:
+        number: rises in the order in which writes are made.
+        is_ordered: the cluster had the feature level at which no later write may overtake it.
+        done: the client's writes that were executed, each with its place in the log.
+    """
+
+    number: int
+    is_ordered: bool
+    done: list[tuple[float, Made]]
+
+
 @dataclass(eq=False, slots=True)
 class Call:
-    """One attempt at a call. A handle makes another if the nodes put a command off.
+    """One attempt at a call. A handle makes another if the nodes give a parked command back.
 
     Attributes:
         number: of the call; its attempts share it.
@@ -48,6 +63,8 @@ class Call:
         position: of its change among all changes.
         is_denied: the caller was told that it did not happen, or the handle has sent it again.
         is_suspect: while it was open, some node had a wrong copy of its object.
+        is_skipped: a node with a fault of the class did not try it where the reference did.
+        made: its place among the writes of its client.
     """
 
     number: int
@@ -62,6 +79,8 @@ class Call:
     session_id: int = 0
     is_denied: bool = False
     is_suspect: bool = False
+    is_skipped: bool = False
+    made: Made | None = None
 
     @property
     def is_exempt(self) -> bool:
@@ -109,6 +128,7 @@ class ObjectChecker:
         text: of the class, in the log.
         converted: how many switches have met existing objects.
         unusable: paths whose calls may have failed without being run.
+        tried: the calls that the reference has tried in this batch.
     """
 
     def __init__(self, state: State) -> None:
@@ -120,7 +140,9 @@ class ObjectChecker:
         self.text: Any = None
         self.converted = 0
         self.unusable: set[bytes] = set()
+        self.tried: list[Call] = []
         self._state = state
+        self._made = 0
         self._since = b""  # the switch, as a call
         self._parked: list[Call] = []  # oldest first
         self._asleep: set[bytes] = set()  # their parked calls wait for the leader's timer
@@ -168,6 +190,11 @@ class ObjectChecker:
         key = (path, shown.look())
         self._looks[key] = (self._looks.get(key, (self._position,))[0], self._position)
 
+    def make_write(self, done: list[tuple[float, Made]]) -> Made:
+        """Number a write that a client makes now; ``done`` is that client's."""
+        self._made += 1
+        return Made(self._made, self._state.level >= LEVEL_WITH_ORDER, done)
+
     # ---- the reference -------------------------------------------------------------------------
 
     def on_tried(
@@ -176,7 +203,10 @@ class ObjectChecker:
         """The reference has tried a command."""
         self.follow()
         call = self.calls[token]
+        self.tried.append(call)
         self.commands_happen_once(call)
+        if call.outcome is None and call.made is not None:  # without audits it has no zxid yet
+            self.writes_keep_their_order(call.made, self._state.zxid + 0.5)
         self.calls_run_only_with_their_rights(call)
         self.runaway_methods_rest(call)
         with HERE.of(packed):
@@ -258,7 +288,20 @@ class ObjectChecker:
         """A command is tried again only while it is parked."""
         if call.outcome is None or call in self._parked:
             return None
+        if Exemption.DIFFERING_COPIES.excuses(call.is_skipped):  # its client was told to resend
+            return None
         return f"{call} is tried again after its outcome {call.outcome!r}"
+
+    @safety("ZooKeeper §2.3")
+    def writes_keep_their_order(self, made: Made, place: float) -> str | None:
+        """A client's writes are executed, or parked, in the order made, also if one is put off."""
+        for other_place, other in made.done:
+            first, second = (made, other) if made.number < other.number else (other, made)
+            is_swapped = place > other_place if first is made else place < other_place
+            if is_swapped and first.is_ordered:
+                return f"write {second.number} has overtaken write {first.number} of its client"
+        made.done.append((place, made))
+        return None
 
     @safety(DOCS)
     def objects_behave_like_plain_ones(self, what: str, found: object, plain: object) -> str | None:

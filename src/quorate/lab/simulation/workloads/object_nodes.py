@@ -45,6 +45,7 @@ class ObjectNodes:
         self._kept: dict[int, set[int]] = defaultdict(set)
         self._effects: dict[int, dict[int, int | str]] = defaultdict(dict)  # by node and tag
         self._next_effects: dict[tuple[int, int], int | str | None] = {}
+        self._tokens: list[int] = []  # of the calls that a node has tried in this batch
         self._checkers.application.on_first = self._on_first
 
     def settings(self, host: Host, *, is_own: bool) -> ServerSettings:
@@ -74,11 +75,12 @@ class ObjectNodes:
 
         def checked_apply(payload: bytes, context: ApplyContext) -> Any:
             EFFECTS.update(self._effects[node])
+            self._tokens.clear()
             try:
                 result = apply(payload, context)
             finally:
                 EFFECTS.clear()
-            self.checker.on_applied(node, tree, context)
+            self.checker.on_applied(node, tree, context, self._tokens)
             return result
 
         def ticked(runs: list[Run]) -> None:
@@ -124,6 +126,7 @@ class ObjectNodes:
         self.checker.spoiled[b"" if effect == "spin" else call.path].add(node)
 
     def _on_tried(self, node: int, *tried: Any) -> None:
+        self._tokens.append(tried[-1])
         tag = self.checker.objects.calls[tried[-1]].number
         if (node, tag) in self._next_effects:
             effect = self._next_effects.pop((node, tag))

@@ -27,7 +27,8 @@ USAGE: Final = {
     "hold": "PATH MILLISECONDS",
     "pad": "PATH BYTES",
     **dict.fromkeys(("seal", "look", "withdraw", "spin", "stare", "split"), "PATH"),
-    **dict.fromkeys(("set", "forbid", "permit"), "PATH"),
+    **dict.fromkeys(("set", "forbid", "permit", "nest"), "PATH"),
+    "note": "PATH",
     **dict.fromkeys(("shaky", "first"), "PATH ITEM COUNT NODE EFFECT WHEN"),
     **dict.fromkeys(FAULTS, "TIME"),
     **dict.fromkeys((*INSTALLS, "renew"), "NODE TIME"),
@@ -111,6 +112,13 @@ def _mishaps(rng: Rng, scenario: Scenario) -> Iterator[tuple[int, list[str]]]:
         # A node that alone does not create an object has another parent znode, and stops.
         if "spin" not in effects and rng.chance(0.3):
             yield moment(), [f"first /new{number} x 0 {odd} {rng.pick(('value', 'wait'))} {when}"]
+    for number in range(rng.pick((0, 1, 1, 2))):
+        # Writes behind a command that is put off: its method rests, or its parent is missing.
+        is_nested = "spin" not in effects and rng.chance(0.5)
+        first = [f"nest /nest{number}"] if is_nested else [f"spin {rng.pick(_PATHS)}"] * 2
+        later = [rng.pick((_call(rng), "put /a x 1", "note /a")) for _ in range(rng.between(2, 5))]
+        fault = [f"deafen {rng.draw(300)}ms"] if rng.chance(0.3) else []
+        yield moment(), [*first, *later, *fault]
 
 
 def _call(rng: Rng) -> str:

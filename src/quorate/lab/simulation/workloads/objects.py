@@ -9,6 +9,7 @@ completes an upgrade that has started, and sets the objects that the nodes canno
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -18,7 +19,7 @@ from quorate.client.errors import NoAuth
 from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.errors import CallFailed, DidNotHappen, OutcomeUnknown
 from quorate.lab.simulation.checks.object_copies import ending_of
-from quorate.lab.simulation.checks.objects import DENIED, RUNS_AWAY, UNKNOWN, Call, set_fields
+from quorate.lab.simulation.checks.objects import DENIED, RUNS_AWAY, UNKNOWN, Call, Made, set_fields
 from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess, sleep
@@ -63,6 +64,7 @@ class ObjectsWorkload(ProgramWorkload):
         if self._is_for_outsiders:
             return
         self._nodes = ObjectNodes(stage, self._counts)
+        self._done: dict[Any, list[tuple[float, Made]]] = defaultdict(list)  # by client's loop
         self._copies, self._checker = self._nodes.checker, self._nodes.checker.objects
         self._open, self._abandoned = self._checker.open, self._checker.abandoned
         for client in range(0, stage.scenario.clients + 1, 4):
@@ -127,6 +129,11 @@ class ObjectsWorkload(ProgramWorkload):
         elif verb in ("set", "forbid", "permit"):
             with suppress(*CALL_ERRORS):
                 await self._write(process, verb, path)
+        elif verb == "note":
+            with suppress(*CALL_ERRORS):
+                await self._note(process, path)
+        elif verb == "nest":
+            await self._call(process, self._new_call("put", f"{path}/in/it", ["x", 1]))
         elif verb in NEED_LEVEL_2 and not self._copies.reference.state.is_audited:
             return
         elif verb in ("shaky", "split") and self._may_split_a_creation(path, arguments):
@@ -148,6 +155,18 @@ class ObjectsWorkload(ProgramWorkload):
         else:
             self._checker.unusable.add(path.encode())
             await process.client.set_acl(path, OPEN_ACL if verb == "permit" else FORBIDDING_ACL)
+
+    async def _note(self, process: ClientProcess, path: str) -> None:
+        """Make a plain write or a transaction, only for its place among the client's commands."""
+        made = self._checker.make_write(self._done[process.loop])
+        if made.number % 2:
+            stat = await process.client.set("/", path.encode())
+        else:
+            async with process.client.transaction() as change:
+                result = change.set("/", path.encode())
+            stat = result.value
+        self._counts["notes"] += 1
+        self._checker.writes_keep_their_order(made, stat.mzxid)
 
     def _new_call(self, verb: str, path: str, arguments: list[Any]) -> Call:
         self._counts["calls"] += 1
@@ -206,12 +225,12 @@ class ObjectsWorkload(ProgramWorkload):
     def _next_token(self) -> int:
         """Number the command that a handle sends, so that the checker finds its call in the log."""
         call = self._open[task := asyncio.current_task()]
-        if call.token >= 0:  # the handle sends the command again
-            self._counts["put_off"] += not call.is_early
+        if call.token >= 0:  # the nodes have given the parked command back
             self._check(call, DENIED)
             call = Call(call.number, call.path, call.verb, call.arguments)
             self._copies.on_open(task, call)
         call.token = len(self._checker.calls)
+        call.made = self._checker.make_write(self._done[asyncio.get_running_loop()])
         self._checker.calls.append(call)
         return call.token
 
@@ -328,4 +347,4 @@ class ObjectsWorkload(ProgramWorkload):
 
     def counters(self) -> dict[str, int]:
         observed = {"upgraded": self._checker.converted, "overruled": self._copies.overruled}
-        return {**self._counts, **observed}
+        return {**self._counts, **observed, "put_off": len(self._copies.rests)}

@@ -1,0 +1,148 @@
+"""Sends writes that the service has put off again, in their order (docs/exactly-once.md#order).
+
+A write is *put off* if the service did not execute it, and will if it is sent again: too many
+replies are stored, its method rests, or its object is not ready. The service then puts off the
+session's later writes too, until the client confirms that reply. The client goes through:
+
+    draining   nothing new is sent; the writes that are put off come back, and the reads behind them
+    pausing    the first of them waits; the requests of recipes pass it
+    resuming   all are sent as new requests: few at first, and one more for each that is answered
+
+Invariants:
+    * no reply at or behind a write that was put off is confirmed while a request is in flight
+    * requests of callers never pass each other
+    * a recipe's write does not pass a caller's write that was made under a hold
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from quorate.client.core.host_selector import Rng
+from quorate.client.core.requests import Kind, Origin, Request
+from quorate.errors import QuorateError
+from quorate.objects.wire import INACTIVE, LATER
+from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode
+
+PAUSE_MIN_MS: Final = 25
+PAUSE_MAX_MS: Final = 1_000
+ACTIVATION_PAUSE_MAX_MS: Final = 100
+WINDOW_MIN: Final = 8
+"""How many requests are resent at first, unless there was a pause: then it is one."""
+
+_BODY_AT: Final = REPLY_HEADER.size
+
+
+def next_pause_ms(pause_ms: int, rng: Rng, pause_max_ms: int = PAUSE_MAX_MS) -> tuple[int, int]:
+    """Double a backoff; return it, and a random time in its upper half."""
+    next_ms = min(2 * pause_ms, pause_max_ms)
+    return next_ms, next_ms - rng.randrange(next_ms // 2 + 1)
+
+
+class PutOff:
+    """The state of one session from a write that is put off until its queue is empty.
+
+    Args:
+        timeout_ms: the request timeout.
+        fail: completes a request with an error, unless it is complete or in flight.
+
+    Attributes:
+        returned: the requests that have come back, in their order; empty unless it is draining.
+        window: how many requests may be in flight.
+        resume_ms: when the pause ends; 0 without one.
+        reason: why the service put off the first write; for the error of a timeout.
+    """
+
+    def __init__(
+        self,
+        rng: Rng,
+        now_ms: int,
+        timeout_ms: int,
+        fail: Callable[[Request[Any], QuorateError], None],
+    ) -> None:
+        self.returned: list[Request[Any]] = []
+        self.window = WINDOW_MIN
+        self.resume_ms = 0
+        self.reason = ""
+        self._rng, self._timeout_ms, self._fail = rng, timeout_ms, fail
+        self._first: Request[Any] | None = None
+        self._orphan: Request[Any] | None = None  # the last command whose parents were made
+        self._remedy: list[Request[Any]] = []
+        self._pause_ms = PAUSE_MIN_MS
+        self._since_ms = now_ms  # of the last progress
+
+    def comes_back(self, request: Request[Any], code: int, frame: bytes, now_ms: int) -> bool:
+        """Take the reply to a request; return whether the request must be sent again."""
+        if request.kind is not Kind.WRITE:
+            is_back = bool(self.returned) and request.origin is not Origin.SESSION
+        else:
+            is_refused = code == ErrorCode.NO_NODE and request is self._orphan
+            is_back = request.is_put_off(code, frame) and not is_refused
+            if is_back and not self.returned:
+                self._begin(request, code, frame[_BODY_AT:], now_ms)
+        if is_back:
+            self.returned.append(request)
+        elif not self.returned and request.origin is Origin.CALLER:
+            self.window += 1
+            self._pause_ms, self._since_ms = PAUSE_MIN_MS, now_ms
+        return is_back
+
+    def _begin(self, request: Request[Any], code: int, answer: bytes, now_ms: int) -> None:
+        self.window, self.reason = WINDOW_MIN, "the service has put off a write of this client"
+        if request.callee is None or request.is_settled or code == ErrorCode.RESULTS_FULL:
+            return
+        if code == ErrorCode.NO_NODE:
+            self._orphan, self._remedy = request, request.callee.make_parents()
+            return
+        pause_max_ms = PAUSE_MAX_MS
+        if answer.startswith(LATER):
+            self.reason = f"{request.path}: {answer[len(LATER) :].decode(errors='replace')}"
+        else:
+            assert code or answer[:1] == INACTIVE
+            self.reason = f"{request.path}: its class is not active"
+            pause_max_ms = ACTIVATION_PAUSE_MAX_MS
+            waited_ms = now_ms - max(self._since_ms, request.deadline_ms - self._timeout_ms)
+            self._remedy = [request.callee.ask_for_class(waited_ms, partial(self._fail, request))]
+        self._pause_ms, drawn_ms = next_pause_ms(self._pause_ms, self._rng, pause_max_ms)
+        self.window, self._first, self.resume_ms = 1, request, now_ms + drawn_ms
+
+    def restore(self, queue: deque[Request[Any]], now_ms: int) -> None:
+        """End the draining: queue what has come back, behind the requests that may help it."""
+        for request in self._remedy:
+            request.deadline_ms = now_ms + self._timeout_ms
+        queue.extendleft(reversed([*self._remedy, *self.returned]))
+        self._remedy, self.returned = [], []
+
+    def is_pausing(self, now_ms: int) -> bool:
+        """Whether callers' requests wait. The pause ends early if its command has been given up."""
+        if self._first is None or self._first.is_settled or now_ms >= self.resume_ms:
+            self._first, self.resume_ms = None, 0
+        return self._first is not None
+
+
+def first_unsent(queue: deque[Request[Any]]) -> Request[Any] | None:
+    """The first request that is not left over from a lost connection."""
+    return next((each for each in queue if not each.sendings), None)
+
+
+def let_recipes_pass(queue: deque[Request[Any]]) -> Request[Any] | None:
+    """Move the requests that need not wait for a pause to the front; return the first other one."""
+    passing: list[Request[Any]] = []
+    waiting: list[Request[Any]] = []
+    is_under_hold = is_stopped = False
+    for request in queue:
+        if request.is_settled:
+            continue
+        is_write = request.kind is Kind.WRITE
+        if request.origin is Origin.CALLER:
+            is_under_hold |= is_write and request.is_bound
+            waiting.append(request)
+        else:
+            is_stopped |= is_write and is_under_hold  # it may be the release of that hold
+            (waiting if is_stopped and request.origin is Origin.TASK else passing).append(request)
+    queue.clear()
+    queue.extend(passing + waiting)
+    return waiting[0] if waiting else None

@@ -1,0 +1,280 @@
+"""One client's writes keep their order when the nodes put one of them off."""
+
+import asyncio
+from dataclasses import dataclass, field
+
+import pytest
+
+import quorate
+from quorate.objects.classes import register
+from quorate.objects.shipped import KeyValue, Queue, SharedKeyValue, SharedQueue
+from quorate.tree.audits import FREEZE, Audit
+from support.mutants import catches
+from support.shop import Stock
+from support.virtual_time import in_virtual_time, until
+
+
+@dataclass
+class Diary:
+    lines: list[int] = field(default_factory=list)
+
+    @quorate.command
+    def write(self, line: int, effort: int = 0) -> int:
+        for _ in range(effort):
+            bytes(100_000)  # many steps in little real time
+        self.lines.append(line)
+        return len(self.lines)
+
+    @quorate.command
+    def after(self, count: int) -> int:
+        if len(self.lines) < count:
+            raise quorate.NotYet
+        return len(self.lines)
+
+    @quorate.query
+    def read(self) -> list[int]:
+        return self.lines
+
+
+CLASSES = tuple(map(register, (Diary, KeyValue, Queue)))
+HEAVY = 150
+"""A call with this effort makes its method rest for about 0.1 s."""
+
+
+async def changes_of(client, *paths):
+    """Watch these paths; return a function that lists those that have changed, in log order."""
+    watch = client.watch("/", recursive=True)
+    await watch.__aenter__()
+
+    async def changed():
+        await client.create("/end")
+        found = []
+        while (event := await watch.next()).path != "/end":
+            found += [event.path] * (event.path in paths)
+        return found
+
+    return changed
+
+
+async def in_transaction(client, path):
+    async with client.transaction() as change:
+        change.set(path, b"")
+
+
+async def fill(client):
+    """Return calls whose answers are more than a node stores for one session."""
+    queue = client.object("/queue", SharedQueue)
+    for _ in range(14):
+        await queue.put(bytes(30_000))
+    return [queue.take() for _ in range(14)]
+
+
+@catches("resends-at-the-end-of-the-queue")
+@in_virtual_time(objects=CLASSES)
+async def test_writes_behind_large_answers_succeed_in_order(client):
+    """Commands and plain writes alike, and more of them than may be in flight."""
+    store = client.object("/store", SharedKeyValue)
+    await client.create("/plain")
+    calls = await fill(client)
+    for number in range(600):
+        calls += [store.set("key", b"%d" % number), client.set("/plain", b"")]
+    results = await asyncio.gather(*calls)
+    assert [job.id for job in results[:14]] == list(range(1, 15))
+    assert results[14::2] == [stat.version for stat in results[15::2]] == list(range(1, 601))
+
+
+@pytest.mark.parametrize("groups", [1, 2])
+def test_commands_that_rest_keep_their_place_among_other_writes(groups):
+    """Plain writes, transactions and commands of shipped classes; a read sees all before it."""
+
+    @catches("sends-writes-behind-a-command")
+    @in_virtual_time(objects=CLASSES, groups=groups)
+    async def story(ann, bob):
+        diary, store = ann.object("/diary", Diary), ann.object("/store", SharedKeyValue)
+        paths = ("/diary", "/diary", "/plain", "/diary", "/store", "/multi")
+        await asyncio.gather(diary.write(0), store.set("key", b""))
+        await asyncio.gather(ann.create("/plain"), ann.create("/multi"))
+        changed, calls = await changes_of(bob, *paths), []
+        for _ in range(3):
+            calls += [diary.write(1, HEAVY), diary.write(2), ann.set("/plain", b"")]
+            calls += [diary.write(3, HEAVY), diary.read(), store.set("key", b"")]
+            calls += [in_transaction(ann, "/multi")]
+        results = await asyncio.gather(*calls)
+        assert await changed() == [*paths] * 3
+        assert [len(lines) for lines in results[4::7]] == [4, 7, 10]
+
+    story()
+
+
+@pytest.mark.parametrize("seed", range(6))
+@in_virtual_time(objects=CLASSES, nodes=3)
+async def test_the_order_outlasts_lost_replies_and_leaders(cluster, client, seed):
+    """Each write happens once, too."""
+    diary, store = client.object("/diary", Diary), client.object("/store", SharedKeyValue)
+    calls = await fill(client)
+    for number in range(24):
+        calls += [diary.write(number, HEAVY * (number % 3 == 0))]
+        calls += [] if number % 6 else [store.set("key", b"")]
+    work, rng = asyncio.gather(*calls), cluster.world.rng("faults")
+    for turn in range(8):
+        await asyncio.sleep(rng.draw(60) / 1e3)
+        with cluster.deafen(client):
+            await asyncio.sleep(rng.draw(20) / 1e3)
+            cluster.disconnect(client)
+        if turn == seed:
+            await cluster.restart()
+    assert [job.id for job in (await work)[:14]] == list(range(1, 15))
+    assert await diary.read() == list(range(24))
+
+
+@catches("confirms-a-put-off-at-once")
+@in_virtual_time(objects=CLASSES)
+async def test_the_order_outlasts_a_connection_that_breaks_among_the_replies(cluster, client):
+    """The client knows that the first command was put off, and sends the second again."""
+    diary = client.object("/diary", Diary)
+    await diary.write(0, 4 * HEAVY)
+    first = asyncio.create_task(diary.write(1))
+    with cluster.deafen(client):
+        await asyncio.sleep(0.01)
+        lost = cluster._hold(client._engine._process.outbound)
+        second = asyncio.create_task(diary.after(0))
+        await asyncio.sleep(0.001)
+    await asyncio.sleep(0.01)
+    cluster.disconnect(client)
+    lost.end()
+    assert (await first, await second) == (2, 2)
+
+
+@catches("executes-writes-behind-a-gap")
+@in_virtual_time(objects=CLASSES)
+async def test_a_shipped_method_that_rests_holds_back_plain_writes_on_the_node(cluster, client):
+    """The client need not wait for its answers; the debts of users' methods do not delay it."""
+    store = client.object("/store", SharedKeyValue)
+    await store.set("key", b"")
+    state = cluster.tree().state
+    state.throttle.until_us[b""] = (state.time_ms + 60_000) * 1000
+    state.throttle.until_us[b"KeyValue.set"] = (state.time_ms + 500) * 1000
+    began = cluster.loop.time()
+    _, created = await asyncio.gather(store.set("key", b""), client.create("/later"))
+    assert 0.4 < cluster.loop.time() - began < 2
+    assert (await client.exists("/store")).mzxid < created.stat.czxid
+
+
+@in_virtual_time(objects=CLASSES)
+async def test_a_command_keeps_its_place_while_its_class_or_its_parents_are_made(client):
+    """The first call of a cluster; the later write needs the parent too."""
+    store = client.object("/a/b/store", SharedKeyValue)
+    calls = store.set("key", b""), client.create("/a/b/later"), store.set("key", b"")
+    first, _, second = await asyncio.gather(*calls)
+    assert (first, second) == (1, 2)
+
+
+@in_virtual_time(objects=CLASSES)
+async def test_a_command_that_cannot_run_fails_alone(cluster, client):
+    """Its class is missing, it may not create its parents, or its object stays frozen."""
+    await client.create("/shut", acl=[quorate.AclEntry(quorate.Permission.READ, "world", "anyone")])
+    diary = client.object("/diary", Diary)
+    await diary.write(0)
+    cluster.tree().audit(Audit(FREEZE, 0, (b"/diary",)), 0)
+    missing, shut, thawed, later = await asyncio.gather(
+        client.object("/stock", Stock).put("apple"),
+        client.object("/shut/in/diary", Diary).write(1),
+        diary.write(1),
+        client.create("/later"),
+        return_exceptions=True,
+    )
+    assert "add it to --objects" in str(missing)
+    assert (type(shut), thawed, later) == (quorate.NoAuth, 2, "/later")
+
+
+@in_virtual_time(objects=CLASSES)
+async def test_a_parked_command_holds_back_no_later_write(client):
+    """It has taken its place when it began to wait."""
+    diary = client.object("/diary", Diary)
+    assert await asyncio.gather(diary.after(2), diary.write(1), diary.write(2)) == [2, 1, 2]
+
+
+def rest_for_an_hour(cluster):
+    state = cluster.tree().state
+    state.throttle.until_us[b"Diary.write"] = (state.time_ms + 3_600_000) * 1000
+
+
+@pytest.mark.parametrize("timeout_ms", [None, 2_000])
+@in_virtual_time(objects=CLASSES)
+async def test_a_command_is_put_off_only_until_a_timeout(cluster, client, timeout_ms):
+    """The error says why it did not happen, and then the next write runs."""
+    diary = client.object("/diary", Diary, timeout_ms=timeout_ms)
+    await diary.write(0)
+    rest_for_an_hour(cluster)
+    began, command = cluster.loop.time(), asyncio.create_task(diary.write(1))
+    await asyncio.sleep(1)
+    await client.create("/later")
+    assert cluster.loop.time() - began == pytest.approx((timeout_ms or 30_000) / 1e3, abs=0.1)
+    with pytest.raises(quorate.TimedOutBefore if timeout_ms else quorate.Overloaded, match="rests"):
+        await command
+    assert await diary.read() == [0]
+
+
+@in_virtual_time(objects=CLASSES)
+async def test_locks_are_taken_renewed_and_released_beside_a_command_that_rests(cluster, ann, bob):
+    """Only a write that was made under a hold delays a release."""
+    diary = ann.object("/diary", Diary)
+    await diary.write(0)
+    rest_for_an_hour(cluster)
+    command = asyncio.create_task(diary.write(1))
+    await asyncio.sleep(0.1)
+    async with ann.lock("/lock") as hold:
+        await asyncio.sleep(20)
+        assert hold.is_sure
+    assert await bob.lock("/lock").try_acquire()
+    assert not command.done()
+    command.cancel()
+
+    hold = await ann.lock("/other").acquire()
+    command = asyncio.gather(diary.write(2), hold.release())
+    await asyncio.sleep(5)
+    assert not await bob.lock("/other").try_acquire()
+    cluster.tree().state.throttle.until_us.clear()
+    await bob.lock("/other").acquire()
+    assert await bob.object("/diary", Diary).read() == [0, 2]
+    await command
+
+
+@in_virtual_time(objects=CLASSES)
+async def test_a_client_closes_its_session_although_a_command_rests(cluster, client):
+    """The command did not happen."""
+    diary = client.object("/diary", Diary)
+    await diary.write(0)
+    rest_for_an_hour(cluster)
+    command, session = asyncio.create_task(diary.write(1)), client.session.id
+    await asyncio.sleep(0.5)
+    await client.close()
+    assert session not in cluster.tree().sessions
+    with pytest.raises(quorate.ClientClosed):
+        await command
+
+
+@in_virtual_time(objects=CLASSES)
+async def test_commands_that_rest_go_on_in_the_next_session(cluster, client):
+    """None of them has happened in the one that expired."""
+    diary = client.object("/diary", Diary)
+    await diary.write(0, 6 * HEAVY)
+    work = asyncio.gather(*(diary.write(number) for number in range(1, 5)))
+    await asyncio.sleep(0.01)
+    await cluster.expire(client)
+    assert await work == [2, 3, 4, 5]
+
+
+@pytest.mark.parametrize("exactly_once", [None, False])
+@in_virtual_time(objects=CLASSES, replica={"level_max": 2})
+async def test_at_feature_level_2_the_client_keeps_what_order_it_can(cluster, exactly_once):
+    """No write fails, and those that it had not sent yet do not overtake."""
+    async with cluster.connect(exactly_once=exactly_once) as client:
+        diary = client.object("/diary", Diary)
+        await client.create("/plain")
+        await until(lambda: cluster.tree().state.classes)
+        calls = [*await fill(client), *(client.set("/plain", b"") for _ in range(20))]
+        calls += [diary.write(number, HEAVY) for number in range(6)]
+        await asyncio.gather(*calls, client.create("/later"))
+        assert await diary.read() == list(range(6))
+        assert (await client.exists("/diary")).mzxid < (await client.exists("/later")).czxid
