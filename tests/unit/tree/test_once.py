@@ -183,7 +183,7 @@ def test_an_ordered_write_waits_for_one_that_was_refused(
     """Even if it confirms enough replies. Earlier levels and other serials go on as they did."""
     monkeypatch.setattr(results_module, "RESULTS_MAX", 1)
     client.create(b"/a")
-    client.tree.begin_batch(client.tree.time_ms, level)
+    client.level = level
     part = wire.set_data(b"/a", b"")
     errors = [
         ask(client, base + serial, part, base + first).error
