@@ -78,6 +78,15 @@ groups:
             (quorate_disk_write_duration_seconds), its process starved (quorate_loop_delay_seconds),
             or it is receiving a snapshot.
 
+      - alert: QuorateNodeLostData
+        expr: max_over_time(quorate_role{role="repairing"}[15m]) == 1
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has lost data that it had acknowledged"
+          action: >-
+            Its log says whether its disk is damaged or its volume was reverted. It does not vote
+            until a leader has repaired it; after a revert that needs all other voters.
+
       - alert: QuorateLeaderChanges
         expr: max by (cluster) (increase(quorate_leader_changes_total[10m])) > 3
         labels: {severity: ticket}

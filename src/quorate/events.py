@@ -750,6 +750,20 @@ LOG_SETTLED = Event(
     "this node has caught up or was elected; its vote counts fully again",
     "after log_in_doubt",
 )
+DIRECTORY_REVERTED = Event(
+    "directory_reverted",
+    ERROR,
+    "{reason}. This node restarts, and neither votes nor serves until a leader has repaired it. "
+    "That needs all other voters: start them, or remove those that are gone",
+    "a peer has shown that this node has forgotten what it acknowledged",
+)
+FOLLOWER_FORGOT = Event(
+    "follower_forgot",
+    WARNING,
+    "node {peer} lacks entry {index}, which it has acknowledged: its data directory is damaged "
+    "or was reverted, or its disk drops writes. See the log of that node",
+    "on the leader: a member denies an acknowledgement",
+)
 BACKFILL_STARTED = Event(
     "mending_log",
     WARNING,

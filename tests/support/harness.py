@@ -23,6 +23,7 @@ from typing import Any, Self
 
 import quorate
 from quorate.node.versions import LEVEL_VARIABLE
+from quorate.replication.marks import MARK_EVERY_MS
 from support.ports import HOST, free_ports
 
 SOURCE = Path(quorate.__file__).parents[1]
@@ -330,16 +331,21 @@ class Cluster:
     def wait_quiet_log(self, seconds: float = PATIENCE) -> None:
         """Wait until all running nodes have applied the whole log.
 
-        That includes what a new cluster writes by itself, of which the feature level comes last.
+        That includes what a new cluster writes by itself, of which the feature level comes last,
+        and the leader's note with the members' marks, which follows any entry within a second.
         """
+        seen = (0, 0.0)  # an index, and since when all have it
         is_held_back = any(node.environ.get(LEVEL_VARIABLE) == "0" for node in self.nodes.values())
 
         def is_quiet() -> bool:
+            nonlocal seen
             pages = [node.status() for node in self.nodes.values() if node.is_running]
             if not all(page and (page["feature_level"] or is_held_back) for page in pages):
                 return False
             indexes = {page[key] for page in pages for key in ("last_index", "applied_index")}
-            return len(indexes) == 1
+            if indexes != {seen[0]}:
+                seen = (max(indexes), time.monotonic())
+            return time.monotonic() - seen[1] > 1.5 * MARK_EVERY_MS / 1000
 
         wait_until(is_quiet, seconds, "the log is quiet")
 

@@ -167,7 +167,7 @@ class MemoryDisk:
 def describe_message(message: RaftMessage) -> str:
     """One short line: the kind and its fields, entries as index:term."""
     parts = [type(message).__name__]
-    for name in [each.name for each in fields(message)]:
+    for name in [each.name for each in fields(message) if each.repr]:
         value = getattr(message, name)
         if isinstance(value, SnapshotMeta):
             parts.append(f"snapshot={value.index}:t{value.epoch}")

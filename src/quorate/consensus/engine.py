@@ -37,6 +37,7 @@ install                     after the persist that completed the snapshot is dur
                             emits it then) and before any ``committed`` of the same turn
 leadership                  after ``committed`` of the same turn
 role_changes                any time; nothing depends on them
+denial                      of this node: first; it must stop, and carry out nothing else
 membership                  after ``committed`` of the same turn: a change that is done is applied
 ==========================  ====================================================================
 
@@ -188,6 +189,22 @@ class DiskSpace(NamedTuple):
     is_full: bool
 
 
+class Mark(NamedTuple):
+    """The epoch and index of an entry that a member has acknowledged, and can never drop."""
+
+    epoch: int
+    last: int
+
+
+NO_MARK: Final = Mark(0, 0)
+
+
+class Marks(NamedTuple):
+    """The members' marks according to the log. Only for engines that can use them: Raft."""
+
+    marks: tuple[tuple[int, Mark], ...]
+
+
 class SnapshotSaved(NamedTuple):
     """Our own snapshot at ``meta.index`` is durable; the log before it may be compacted.
 
@@ -237,6 +254,7 @@ Event: TypeAlias = (
     | TransferLeadership
     | ChangeMembership
     | DiskSpace
+    | Marks
     | SnapshotSaved
     | SnapshotRead
     | LogRead
@@ -268,6 +286,15 @@ class RoleChange(NamedTuple):
     role: str
     epoch: int
     cause: str
+
+
+class Denial(NamedTuple):
+    """The log of ``node`` ends at ``last``, but ``by`` knows that it has acknowledged ``held``."""
+
+    node: int
+    by: int
+    held: int
+    last: int
 
 
 class ChangeOutcome(Enum):
@@ -342,6 +369,7 @@ class Effects:
     read_snapshot: list[ReadSnapshot]
     read_log: tuple[ReadLog, ...] = ()  # rare, so not allocated per turn
     role_changes: list[RoleChange]
+    denial: Denial | None = None
 
     def __init__(self) -> None:
         self.messages = []
@@ -369,6 +397,7 @@ class Effects:
             or self.read_snapshot
             or self.read_log
             or self.role_changes
+            or self.denial
         )
 
 
@@ -459,7 +488,7 @@ class Engine(Protocol):
         """The configuration in force."""
 
     def statistics(self) -> EngineStatistics:
-        """Statistics for monitoring; never used for a decision."""
+        """Statistics for monitoring, and for the leader's record of marks."""
 
     def describe(self) -> str:
         """A stable multi-line dump of the state, for traces and failure messages."""

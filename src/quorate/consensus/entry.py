@@ -147,10 +147,13 @@ class Damage:
         is_hard_state_known: the recovered hard state is the newest that was ever durable. If false,
             a later vote may be lost.
         reason: what is damaged, and where.
+        is_reverted: the directory is intact, but in an earlier state. Later votes may be lost, and
+            the engine makes up for them.
     """
 
     is_hard_state_known: bool
     reason: str
+    is_reverted: bool = False
 
     def refuse_lost_vote(self) -> None:
         """Stop a node that may have forgotten a vote, and so could help two leaders at once.

@@ -15,7 +15,7 @@ Tracks indexes, bytes and the state, not messages or terms (dissertation §10.2.
 
 Invariants:
     * ``match_index`` never falls: what a member acknowledged stays on its disk, unless it reports
-      disk damage or rejects a probe at that index (``lost``)
+      a loss, or rejects a probe at that index in a cluster without marks (``lost``)
     * ``match_index < next_index``
     * bytes and messages in flight are bounded; an empty window always admits one message
 """
@@ -51,9 +51,12 @@ class Progress:
         "_inflight",
         "_inflight_bytes",
         "_stall_mark",
+        "asked_round",
         "awaited",
+        "has_denied",
         "is_paused",
         "is_reading",
+        "is_repairing",
         "is_witness",
         "match_index",
         "next_index",
@@ -63,6 +66,7 @@ class Progress:
         "snapshot_offset",
         "snapshot_sent_ms",
         "state",
+        "term_query",
     )
 
     def __init__(self, node_id: int, next_index: int) -> None:
@@ -75,6 +79,10 @@ class Progress:
         # after each timeout and then answers all requests at once; only the first answer is sent.
         self.is_reading = False
         self.is_witness = False  # it keeps no data, so it is sent none
+        self.has_denied = False  # it has denied an acknowledgement on this connection
+        self.is_repairing = False  # it has reported a loss, so its log may end before its mark
+        self.term_query = (0, 0)  # its nonce, and the round that all voters must answer
+        self.asked_round = 0  # the latest round that it answered with such a query
         self.sent_commit = 0  # the highest commit index we told it
         self.snapshot: SnapshotMeta | None = None
         self.snapshot_offset = 0
@@ -160,6 +168,7 @@ class Progress:
         # Without any acknowledgement in this leadership, next_index is still the better guess.
         known = self.match_index + 1 if self.match_index else self.next_index
         self.become_probe(min(known, last_index + 1))
+        self.has_denied = self.is_repairing = False  # it may be another process
 
     def is_stalled(self) -> bool:
         """Whether the oldest message in flight is the same as at the last call.

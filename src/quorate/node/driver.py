@@ -326,6 +326,7 @@ class Driver:
             or turn.excesses
             or turn.changed_timeouts
             or turn.audit_records
+            or turn.denial is not None
         ):
             self._log_turn(turn)
 

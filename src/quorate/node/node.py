@@ -29,7 +29,14 @@ from quorate.cluster.steps import Message, Task
 from quorate.compiling import build_info
 from quorate.consensus.engine import DiskSpace, HardStatePersisted, TransferLeadership
 from quorate.consensus.entry import Recovered
-from quorate.errors import ClassMissing, CorruptData, DiskFull, QuorateError, WasRemoved
+from quorate.errors import (
+    ClassMissing,
+    CorruptData,
+    DiskFull,
+    QuorateError,
+    StorageError,
+    WasRemoved,
+)
 from quorate.node import exit_codes
 from quorate.node.admin.cluster import ClusterPages
 from quorate.node.admin.explanations import warnings
@@ -318,7 +325,8 @@ class Node:
             if outcome.exit_code != exit_codes.RESTART:  # a re-exec is not a stop to systemd
                 self._manager.stopping()
             events.NODE_STOPPING.log(reason=outcome.reason)
-            await self._drain()
+            if not self._server.replica.is_reverted:  # else it takes no more turns
+                await self._drain()
         else:
             events.NODE_FAILED.log(reason=outcome.reason)
             self._clients.abort_all()
@@ -535,7 +543,21 @@ class Node:
         if not self._outcome.done():
             self._outcome.set_result(_Outcome(code, reason))
 
+    def _reverted(self, reason: str) -> None:
+        """Restart under repair, with an incarnation that this directory has never had."""
+        events.DIRECTORY_REVERTED.log(reason=reason)
+        self._peers.close()
+        self._clients.abort_all()
+        try:
+            self._store.note_reverted(reason)
+        except StorageError as error:
+            self._disk_failed(error)
+        self._finish(exit_codes.RESTART, "a repair needs a restart")
+
     def _broken(self, reason: str) -> None:
+        if self._server.replica.is_reverted:
+            self._reverted(reason)
+            return
         self._finish(exit_codes.EXIT_INVARIANT, f"{reason}; this node stops to protect the data")
 
     def _wrong_directory(self, reason: str) -> None:

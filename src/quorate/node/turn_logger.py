@@ -40,6 +40,8 @@ class TurnLogger:
             _BY_ROLE[change.role].log(epoch=change.epoch, cause=change.cause)
         if turn.leadership is not None:
             self._log_leadership(turn.leadership)
+        if (denial := turn.denial) is not None:
+            events.FOLLOWER_FORGOT.log(peer=denial.node, index=denial.held)
         for closed in turn.closed_connections:
             ended = closed.reason in _BY_CLIENT
             event = events.CONNECTION_ENDED if ended else events.CONNECTION_CLOSED

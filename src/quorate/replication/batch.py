@@ -110,9 +110,10 @@ def encode_entry(time_ms: int, sub_batches: Sequence[bytes]) -> bytes:
 
 
 def encode_note(time_ms: int, note: bytes) -> bytes:
-    """The payload of an entry with a note and nothing else."""
-    assert 0 < len(note) < HEADER_BYTES
-    return _TIME.pack(time_ms) + note
+    """The payload of an entry with a note and nothing else; a long one is a batch of node 0."""
+    assert note
+    is_short = len(note) < HEADER_BYTES
+    return _TIME.pack(time_ms) + (note if is_short else encode_sub_batch(0, 0, 0, note))
 
 
 def decode_entry(payload: bytes) -> tuple[int, list[SubBatch]]:
@@ -135,6 +136,13 @@ def decode_entry(payload: bytes) -> tuple[int, list[SubBatch]]:
         found.append(sub)
         offset += HEADER_BYTES + len(sub.payload)
     return _TIME.unpack_from(payload)[0], found
+
+
+def first_note_in(payload: bytes) -> bytes:
+    """The batch of node 0 with which an entry's payload begins; empty if there is none."""
+    if len(payload) < _ENTRY_BYTES_MIN or _HEADER.unpack_from(payload, _TIME_BYTES)[0]:
+        return b""
+    return read_sub_batch(payload, _TIME_BYTES).payload
 
 
 def note_in(payload: bytes) -> bytes:

@@ -63,6 +63,9 @@ LEVEL_WITH_MERGING: Final = 2
 LEVEL_WITH_ORDER: Final = 3
 """From this level on, no write with an ordered serial is executed behind one that was put off."""
 
+LEVEL_WITH_MARKS: Final = 3
+"""From this level on, the log records what each member has acknowledged (``marks.py``)."""
+
 GAPS_MAX: Final = 16
 FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20
@@ -75,6 +78,8 @@ _GAPS_TAG: Final = 1
 _GAP: Final = Struct(">qq")
 _WAIT_TAG: Final = 2
 _WAIT: Final = Struct(">BQ")
+_MARKS_TAG: Final = 9
+_FIELD: Final = Struct(">BH")
 
 
 def level_note(level: int, release: str) -> bytes:
@@ -98,9 +103,10 @@ class LogState:
         still_ms: lower bound of the date.
         gaps: the newest ranges of zxids that a floor skipped, without their ends.
         wait_ms: the length of the wait after a restore (``restore_wait.py``); 0 once it is over.
+        marks: the last note with marks; empty if there was none.
     """
 
-    __slots__ = ("gaps", "level", "offset_ms", "release", "still_ms", "time_ms", "wait_ms")
+    __slots__ = ("gaps", "level", "marks", "offset_ms", "release", "still_ms", "time_ms", "wait_ms")
 
     def __init__(self, time_ms: int = 0) -> None:
         self.time_ms = time_ms
@@ -110,6 +116,7 @@ class LogState:
         self.still_ms = 0
         self.gaps: list[tuple[int, int]] = []
         self.wait_ms = 0
+        self.marks = b""
 
     def refuse_above(self, level_max: int) -> None:
         """Check that a release supporting up to ``level_max`` can continue.
@@ -187,13 +194,15 @@ class LogState:
     def encode_with_gaps(self) -> bytes:
         """Encode all but the time, for a snapshot. Later releases may only append fields.
 
-        The digest leaves the gaps out, because earlier releases drop them.
+        The digest leaves the gaps out, because earlier releases drop them, and the marks, because
+        no entry depends on them.
         """
+        marks = _FIELD.pack(_MARKS_TAG, len(self.marks)) + self.marks if self.marks else b""
         if not self.gaps:
-            return self.encode()
+            return self.encode() + marks
         gaps = [_GAP.pack(before, after) for before, after in self.gaps]
         wait = _WAIT.pack(_WAIT_TAG, self.wait_ms) if self.wait_ms else b""
-        return b"".join([self._encode(), bytes([_GAPS_TAG, len(gaps)]), *gaps, wait])
+        return b"".join([self._encode(), bytes([_GAPS_TAG, len(gaps)]), *gaps, wait, marks])
 
     def _encode(self) -> bytes:
         release = self.release.encode()
@@ -211,12 +220,17 @@ class LogState:
             self.level, self.offset_ms, self.still_ms, size = _BYTES.unpack_from(data)
             self.release = data[_BYTES.size : _BYTES.size + size].decode()
             rest = data[_BYTES.size + size :]
-            for number in range(rest[1] if len(rest) > 1 and rest[0] == _GAPS_TAG else 0):
-                before, after = _GAP.unpack_from(rest, 2 + number * _GAP.size)
-                self.skip(before, after)
-            rest = rest[2 + len(self.gaps) * _GAP.size :] if self.gaps else b""
-            if rest and rest[0] == _WAIT_TAG:
+            if len(rest) > 1 and rest[0] == _GAPS_TAG:
+                for number in range(rest[1]):
+                    before, after = _GAP.unpack_from(rest, 2 + number * _GAP.size)
+                    self.skip(before, after)
+                rest = rest[2 + rest[1] * _GAP.size :]
+            if self.gaps and rest and rest[0] == _WAIT_TAG:
                 self.wait_ms = _WAIT.unpack_from(rest)[1]
+                rest = rest[_WAIT.size :]
+            if rest and rest[0] == _MARKS_TAG:
+                _, size = _FIELD.unpack_from(rest)
+                self.marks = rest[_FIELD.size : _FIELD.size + size]
         except (struct_error, UnicodeDecodeError) as error:
             raise RemoteProtocolError(f"malformed level and date: {error}") from None
 

@@ -24,17 +24,19 @@ Invariants:
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Final
 
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     NO_LEADER,
     Clock,
+    Denial,
     DiskSpace,
     Effects,
     Engine,
     Leadership,
+    Marks,
     PeerClosed,
     PeerOpened,
     Persisted,
@@ -58,7 +60,14 @@ from quorate.replication.controls import (
 )
 from quorate.replication.counters import ReplicaCounters, ReplicaStatistics
 from quorate.replication.digests import DigestAgreement
-from quorate.replication.log_state import LEVEL_WITH_FLOORS
+from quorate.replication.log_state import LEVEL_WITH_FLOORS, LEVEL_WITH_MARKS
+from quorate.replication.marks import (
+    MARK_EVERY_MS,
+    MarkWriter,
+    decode_marks,
+    is_marks_note,
+    last_marks_note,
+)
 from quorate.replication.outbox import Outbox
 from quorate.replication.proposer import Proposer
 from quorate.replication.replicated import Replicated
@@ -69,7 +78,7 @@ from quorate.replication.snapshots import SnapshotPolicy, split_withheld
 from quorate.replication.state_machine import StateMachine
 from quorate.replication.timekeeper import Timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, SnapshotJob, Turn
-from quorate.replication.zxid_floor import is_floor_due
+from quorate.replication.zxid_floor import ERA_SHIFT, is_floor_due
 
 # Comparing with an enum member is slow, compiled or not.
 _ENGINE: Final = int(Channel.ENGINE)
@@ -97,6 +106,11 @@ class Replica(Replicated):
         may_compare: whether the state machine's digest is cheap now; else a comparison is left out.
         may_snapshot: whether a snapshot that is due may be taken now.
         restore_wait: handles the gap after a restore; None: there are no zxids and no holds.
+        entries: what the log held at the start.
+
+    Attributes:
+        is_reverted: the fatal error is that its data directory was reverted. The driver calls
+            ``Store.note_reverted``, and starts the node again.
     """
 
     def __init__(
@@ -111,6 +125,7 @@ class Replica(Replicated):
         may_compare: Callable[[], bool] = lambda: True,
         may_snapshot: Callable[[], bool] | None = None,
         restore_wait: RestoreWait | None = None,
+        entries: Sequence[Entry] = (),
     ) -> None:
         assert incarnation > 0
         super().__init__(state_machine, settings.level_max)
@@ -149,6 +164,10 @@ class Replica(Replicated):
         self._restore_wait = restore_wait
         self._new_turn = new_turn
         self._out = new_turn()
+        self.is_reverted = False
+        self._marks = MarkWriter(node_id, incarnation >> ERA_SHIFT)
+        self._has_marks = engine.statistics().engine == "raft"
+        self._use_marks(last_marks_note(entries))
 
     # ---- start ---------------------------------------------------------------------------------
 
@@ -169,6 +188,8 @@ class Replica(Replicated):
         self.engine.step(Tick(now_ms))
         if self.timekeeper.tick(now_ms, wall_ms, self.log_state):
             self._keep_time()
+        if now_ms >= self._marks.due_ms:
+            self._write_marks()
         if now_ms >= self.reporter.due_ms:
             reports = self.reporter.check(
                 self.engine.statistics(),
@@ -453,6 +474,31 @@ class Replica(Replicated):
         if may_propose and (note := keeper.note(self.log_state, configuration)):
             self.engine.step(Propose(self._proposer.note(keeper.clock.time_ms, note)))
 
+    def _write_marks(self) -> None:
+        """Propose a note with the members' marks, if one is due."""
+        self._marks.due_ms = self._now_ms + MARK_EVERY_MS
+        state = self.log_state
+        may_propose = self._takes_batches and self.engine.is_established()
+        if may_propose and self._has_marks and state.level >= LEVEL_WITH_MARKS:
+            note = self._marks.note(self.engine.statistics(), state.marks, self.applied_index)
+            if note:
+                self.engine.step(Propose(self._proposer.note(self.timekeeper.clock.time_ms, note)))
+
+    def _use_marks(self, note: bytes) -> None:
+        if self._has_marks and (marks := decode_marks(note, self._marks.era)):
+            self.engine.step(Marks(tuple(marks.items())))
+
+    def _on_denial(self, denial: Denial, turn: Turn) -> None:
+        if denial.node != self.node_id:
+            turn.denial = denial
+        elif self._fatal is None:
+            self.is_reverted = True
+            self._fatal = (
+                f"node {denial.by} knows that this node has acknowledged entry {denial.held}, "
+                f"which its log of {denial.last} entries lacks: the data directory was reverted "
+                "to a snapshot or an old copy, or its disk has dropped writes"
+            )
+
     # ---- effects -------------------------------------------------------------------------------
 
     def _carry_out(self, effects: Effects, turn: Turn) -> None:
@@ -479,6 +525,8 @@ class Replica(Replicated):
             turn.read_snapshot += effects.read_snapshot
             turn.role_changes += effects.role_changes
             self._barriers.unanswered += effects.barriers_failed
+        if effects.denial is not None:
+            self._on_denial(effects.denial, turn)
         if effects.read_log:
             turn.read_log += effects.read_log
         for token, index in effects.barriers:
@@ -516,6 +564,7 @@ class Replica(Replicated):
                 self._restore_wait.lead(is_floor_due=self.is_before_floor())
             self.timekeeper.clock.observe(self.observed_ms)
             self.timekeeper.lead(self.log_state, leadership.epoch, self._context.epoch)
+            self._marks.lead(self._now_ms, self.applied_index)
         if leadership.leader != NO_LEADER and self._barriers.unanswered:
             self._retry_barriers()
         self._ship(turn)
@@ -631,6 +680,11 @@ class Replica(Replicated):
                 self._out.results.append((number, result))
 
     def _apply_note(self, note: bytes, index: int) -> None:
+        if is_marks_note(note):
+            self.log_state.marks = note
+            self._marks.noted(index)
+            self._use_marks(note)
+            return
         if self._restore_wait is None or not self._restore_wait.apply(self.log_state, note):
             self._take_note(note)
             self.timekeeper.noted()
@@ -684,6 +738,7 @@ class Replica(Replicated):
         self._is_witness, chunks = split_withheld(self._snapshots.loading(chunks))
         if not self._is_witness:
             self._replace(chunks)
+            self._use_marks(self.log_state.marks)
             if self._restore_wait is not None:
                 self._restore_wait.follow(self.log_state)
         self._context.epoch = meta.epoch

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from quorate.consensus.engine import (
     ConfigurationInForce,
+    Denial,
     Leadership,
     MembershipAnswer,
     ReadLog,
@@ -75,8 +76,9 @@ class Turn:
         departed: local batches up to this number are in the leader's log, or on their way to the
             leader; 0 if unchanged. For timing, too.
         role_changes: this node asked for votes, won or stepped down; for logs.
+        denial: a member has denied an acknowledgement to this leader; for logs.
         again: there is more to decide already: take another turn without waiting for an event.
-        fatal: the node must stop now, with this message.
+        fatal: the node must stop now, with this message; see also ``Replica.is_reverted``.
     """
 
     sends: list[tuple[int, int, bytes]]
@@ -96,6 +98,7 @@ class Turn:
     submitted: int = 0
     departed: int = 0
     role_changes: list[RoleChange]
+    denial: Denial | None = None
     again: bool = False
     fatal: str | None = None
 

@@ -213,6 +213,7 @@ class CoordinationServer:
             may_compare=self._may_compare_digests,
             may_snapshot=self._begins_snapshot,
             restore_wait=RestoreWait(gap, now_ms),
+            entries=recovered.entries,
         )
         self.service.handshakes.is_skipped = self._is_skipped
         if recovered.snapshot is not None:

@@ -38,7 +38,7 @@ _REASON_BYTES_MAX = 4_000
 
 _MAGIC = b"QUORREPR"
 _VERSION = 1
-_HEAD = struct.Struct(">8sI??xxII")
+_HEAD = struct.Struct(">8sI??x?II")
 _CRC = struct.Struct(">I")
 
 
@@ -64,6 +64,7 @@ class Marker(NamedTuple):
             _VERSION,
             self.damage.is_hard_state_known,
             self.is_pending,
+            self.damage.is_reverted,
             len(hard_state),
             len(reason),
         )
@@ -75,15 +76,14 @@ class Marker(NamedTuple):
         """Inverse of ``encode``. If the marker is damaged, assume that the hard state is lost."""
         body, tail = data[: -_CRC.size], data[-_CRC.size :]
         if len(body) >= _HEAD.size and tail == _CRC.pack(crc32(body)):
-            magic, version, is_known, is_pending, state_bytes, reason_bytes = _HEAD.unpack_from(
-                body
-            )
+            head = _HEAD.unpack_from(body)
+            magic, version, is_known, is_pending, is_reverted, state_bytes, reason_bytes = head
             is_whole = len(body) == _HEAD.size + state_bytes + reason_bytes
             if magic == _MAGIC and version == _VERSION and is_whole:
                 reason_at = _HEAD.size + state_bytes
                 reason = body[reason_at:].decode(errors="replace")
                 hard_state = body[_HEAD.size : reason_at] or None
-                return cls(Damage(is_known, reason), is_pending, hard_state)
+                return cls(Damage(is_known, reason, is_reverted), is_pending, hard_state)
         return cls(Damage(is_hard_state_known=False, reason=f"{MARKER_NAME} itself is damaged"))
 
 
@@ -139,7 +139,8 @@ def set_damage_aside(
                 "the newest vote may be in what cannot be read, so nothing was changed: try again, "
                 "and replace the disk, or this node, if it stays so",
             )
-        before = Marker(Damage(is_known, str(error)), is_pending=True, hard_state=hard_state)
+        damage = Damage(is_known, str(error), before is not None and before.damage.is_reverted)
+        before = Marker(damage, is_pending=True, hard_state=hard_state)
         save_marker(disk, before)
         _remove_earlier_evidence(disk)
     _cut(disk, found, prefix)

@@ -30,6 +30,7 @@ from typing import NamedTuple
 
 from quorate.consensus.entry import (
     ANY_INDEX,
+    Damage,
     Entry,
     Persist,
     Recovered,
@@ -70,6 +71,8 @@ from quorate.storage.wal import Wal
 
 _READ_BYTES = 1 << 20
 _ATTEMPTS_MAX = 3
+REVERTED_STARTS = 1_000
+"""Incarnations that a reverted directory skips: it may have used them after the copy was made."""
 GAP_BYTES_MAX = 64 << 20
 """Maximum payload bytes served for one gap in a peer's log."""
 
@@ -120,6 +123,7 @@ class Store:
         self.settled: Callable[[], object] = bool
         self._own: SnapshotWriter | None = None
         self._identity_lock = Lock()
+        self._is_reverted = False
         self._stamp = Stamp(identity.files_id, identity.directory_id, identity.node_id)
 
     @classmethod
@@ -232,10 +236,7 @@ class Store:
                 self._wal.append(records)
             self._wal.drop_unneeded()
             if any(step.is_repaired for step in steps):
-                if remove_marker(self._disk, DOUBT_NAME):
-                    self.settled()
-                if remove_marker(self._disk):
-                    self.repaired()
+                self._end_repair()
         except BaseException:
             self._wal.fail()
             raise
@@ -248,6 +249,13 @@ class Store:
         """
         if self.has_capacity([]):
             self._wal.append([])
+
+    def _end_repair(self) -> None:
+        if remove_marker(self._disk, DOUBT_NAME):
+            self.settled()
+        with self._identity_lock:  # the marker of a revert is for the next start
+            if not self._is_reverted and remove_marker(self._disk):
+                self.repaired()
 
     def _records_of(self, steps: Sequence[Persist]) -> list[Record]:
         records: list[Record] = []
@@ -375,6 +383,20 @@ class Store:
             if identity is not self._identity:
                 save_identity(self._disk, identity)
                 self._identity = identity
+
+    def note_reverted(self, reason: str) -> None:
+        """Record that the directory is in an earlier state; the next start repairs it. Any thread.
+
+        Raises:
+            DiskFull, DiskFailed: it may not be recorded; peers will tell the node again.
+        """
+        with self._identity_lock:
+            self._is_reverted = True
+            incarnation = self._identity.incarnation + REVERTED_STARTS
+            self._identity = replace(self._identity, incarnation=incarnation)
+            save_identity(self._disk, self._identity)
+            damage = Damage(is_hard_state_known=True, reason=reason, is_reverted=True)
+            save_marker(self._disk, Marker(damage))
 
     def note_floor_saved(self) -> None:
         """Clear ``Identity.awaits_floor``, durably. Any thread.

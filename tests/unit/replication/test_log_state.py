@@ -148,6 +148,7 @@ def test_snapshots_carry_level_and_date(size):
         "offset_ms": -5,
         "still_ms": 1_030_000,
         "gaps": [],
+        "marks": b"",
     }
     assert table.encode() == applied.encode()
     assert b"".join(rest) == b"tree"

@@ -77,6 +77,7 @@ The dissertation
 
 In neither
     damaged disks                                ``repair.begin``
+    reverted disks                               ``forgetting.has_forgotten``
     full disks                                   ``space.on_disk_space``
     a log that is larger than memory             ``log_paging.evict``
     witnesses                                    ``sending.withheld``

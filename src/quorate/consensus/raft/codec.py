@@ -5,6 +5,7 @@ Payload bytes are copied, never parsed: what a client sent is what every node st
 
     Append        header, then per entry: epoch u64, kind u8, length u32; then all payloads
     InstallChunk  header, then the identity, the configuration, the data
+    VoteRequest   with a mark: that mark under a kind of its own, then the request without it
 
 This module knows nothing of roles or terms beyond what makes a message well-formed. What comes
 from the wire is checked here, once, so that the rest may trust it.
@@ -22,7 +23,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.consensus.configuration import Configuration
-from quorate.consensus.engine import Message
+from quorate.consensus.engine import Mark, Message
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.consensus.raft.messages import (
     Append,
@@ -36,10 +37,13 @@ from quorate.consensus.raft.messages import (
     RaftMessage,
     ReadReply,
     ReadRequest,
+    Reminder,
     RemovalNotice,
     RepairAnswer,
     RepairQuery,
+    TermAnswer,
     TermNotice,
+    TermQuery,
     TimeoutNow,
     VoteReply,
     VoteRequest,
@@ -50,6 +54,7 @@ _VOTE_REPLY: Final = 2
 _APPEND: Final = 3
 _APPEND_REPLY: Final = 4
 _INSTALL_CHUNK: Final = 11
+_WITH_MARK: Final = 53
 _BATCH: Final = int(EntryKind.BATCH)
 
 _APPEND_HEADER: Final = struct.Struct(">BQQQQI")  # kind, term, prev index, prev term, commit, count
@@ -58,6 +63,7 @@ _APPEND_HEADER_BYTES: Final = _APPEND_HEADER.size
 _ENTRY_HEADER_BYTES: Final = _ENTRY_HEADER.size
 _REPLY: Final = struct.Struct(">BQQ")  # kind, term, match index
 _REPLY_BYTES: Final = _REPLY.size
+_MARK: Final = struct.Struct(">BQQ")  # kind, epoch, index
 
 _VOTE: Final = struct.Struct(">BQQ??")  # kind, term, the request's term, pre-vote, granted
 _IN_DOUBT: Final = 1 << 63
@@ -84,6 +90,9 @@ _FIXED: Final[tuple[tuple[int, type[Any], str, tuple[str, ...]], ...]] = (
     (15, LeasePromise, "QQI", ("term", "round", "length_ms")),
     (40, RepairQuery, "QQQ", ("term", "number", "last_index")),
     (41, RepairAnswer, "QQQ", ("term", "number", "end_index")),
+    (50, Reminder, "QQQ", ("term", "epoch", "index")),
+    (51, TermQuery, "QQQ", ("term", "number", "round")),
+    (52, TermAnswer, "QQ", ("term", "number")),
 )
 
 
@@ -242,6 +251,18 @@ def _decode_chunk(data: bytes) -> InstallChunk:
     )
 
 
+def _decode_with_mark(data: bytes) -> VoteRequest:
+    rest = data[_MARK.size :]
+    request = decode(rest) if rest and rest[0] != _WITH_MARK else None
+    if not isinstance(request, VoteRequest):
+        raise RemoteProtocolError("a mark without a VoteRequest")
+    _, epoch, last = _MARK.unpack_from(data)
+    if not last:
+        raise RemoteProtocolError("a VoteRequest with an empty mark")
+    request.mark = Mark(epoch, last)
+    return request
+
+
 _ENCODERS: Final[dict[type[Any], Callable[[Any], bytes]]] = {
     InstallChunk: _encode_chunk,
     VoteReply: _encode_vote,
@@ -250,6 +271,7 @@ _ENCODERS: Final[dict[type[Any], Callable[[Any], bytes]]] = {
 _DECODERS: Final[dict[int, Callable[[bytes], RaftMessage]]] = {
     _INSTALL_CHUNK: _decode_chunk,
     _VOTE_REPLY: _decode_vote,
+    _WITH_MARK: _decode_with_mark,
     **{kind: _fixed_decoder(cls, layout) for kind, cls, layout, _ in _FIXED},
 }
 
@@ -260,7 +282,10 @@ def encode(message: RaftMessage) -> bytes:
         return _REPLY.pack(_APPEND_REPLY, message.term, message.match_index)
     if isinstance(message, Append):
         return encode_append(message)
-    return _ENCODERS[type(message)](message)
+    data = _ENCODERS[type(message)](message)
+    if isinstance(message, VoteRequest) and message.mark.last:
+        return _MARK.pack(_WITH_MARK, message.mark.epoch, message.mark.last) + data
+    return data
 
 
 def decode(data: bytes) -> RaftMessage:

@@ -21,7 +21,7 @@ Invariants:
 
 from __future__ import annotations
 
-from quorate.consensus.engine import NO_LEADER
+from quorate.consensus.engine import NO_LEADER, NO_MARK
 from quorate.consensus.quorum import VoteResult
 from quorate.consensus.raft import doubt, leader, timers
 from quorate.consensus.raft.follower_state import Campaign
@@ -87,8 +87,8 @@ def _ask(state: RaftState, member: int) -> None:
     is_pre_vote = state.role is Role.PRE_CANDIDATE
     term = state.term + 1 if is_pre_vote else state.term
     log = state.log
-    forced = state.campaign.is_forced
-    state.send(member, VoteRequest(term, log.last_index, log.last_epoch, is_pre_vote, forced))
+    forced, mark = state.campaign.is_forced, state.marks.get(member, NO_MARK)
+    state.send(member, VoteRequest(term, log.last_index, log.last_epoch, is_pre_vote, forced, mark))
 
 
 # ---- counting ----------------------------------------------------------------------------------

@@ -33,6 +33,7 @@ from quorate.consensus.engine import (
     Event,
     HardStatePersisted,
     LogRead,
+    Marks,
     Message,
     PeerClosed,
     PeerOpened,
@@ -51,6 +52,7 @@ from quorate.consensus.raft import (
     doubt,
     election,
     follower,
+    forgetting,
     leader,
     membership,
     reads,
@@ -75,10 +77,13 @@ from quorate.consensus.raft.messages import (
     RaftMessage,
     ReadReply,
     ReadRequest,
+    Reminder,
     RemovalNotice,
     RepairAnswer,
     RepairQuery,
+    TermAnswer,
     TermNotice,
+    TermQuery,
     TimeoutNow,
     VoteReply,
     VoteRequest,
@@ -245,6 +250,8 @@ def _on_received(state: RaftState, event: Received) -> None:
             _on_older_term(state, event.sender, message)
             return
         timers.adopt_epoch(state, message.term)
+    if state.repair is not None and forgetting.is_held_back(state, event.sender, message):
+        return
     _ON_MESSAGE[kind](state, event.sender, message)
 
 
@@ -339,7 +346,7 @@ def _on_term_notice(state: RaftState, sender: int, message: TermNotice) -> None:
     assert message.term == state.term, "terms are settled before"
 
 
-_WITHOUT_TERM: Final = (VoteRequest, VoteReply, RemovalNotice)
+_WITHOUT_TERM: Final = (VoteRequest, VoteReply, RemovalNotice, Reminder)
 """Messages exempt from the term check in ``_on_received``."""
 
 _ON_EVENT: Final[dict[type[Any], Callable[[RaftState, Any], None]]] = {
@@ -355,6 +362,7 @@ _ON_EVENT: Final[dict[type[Any], Callable[[RaftState, Any], None]]] = {
     TransferLeadership: _on_transfer,
     ChangeMembership: _on_change_membership,
     DiskSpace: _on_disk_space,
+    Marks: forgetting.on_marks,
     SnapshotSaved: _on_snapshot_saved,
     SnapshotRead: _on_snapshot_read,
     LogRead: _on_log_read,
@@ -377,5 +385,8 @@ _ON_MESSAGE: Final[dict[type[Any], Callable[[RaftState, int, Any], None]]] = {
     TimeoutNow: election.on_timeout_now,
     RepairQuery: repair.on_query,
     RepairAnswer: repair.on_answer,
+    Reminder: forgetting.on_reminder,
+    TermQuery: forgetting.on_term_query,
+    TermAnswer: forgetting.on_term_answer,
     RemovalNotice: membership.on_removal_notice,
 }

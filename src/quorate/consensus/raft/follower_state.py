@@ -79,6 +79,7 @@ class Repair:
     ask_at_ms: int = 0
     goal_term: int = 0  # of the leader whose log we must have
     goal_index: int = 0  # up to here
+    is_term_lost: bool = False  # it follows no leader yet (``forgetting.py``)
 
 
 @dataclass(slots=True)

@@ -109,6 +109,13 @@ _KINDS: Final[dict[type, Kind]] = {
     messages.ReadReply: Kind(
         "ReadReply", Purpose.DATA, "The read index is {0} (0: try again)", "index"
     ),
+    messages.Reminder: Kind(
+        "Reminder", Purpose.REPAIR, "The member has acknowledged entry {0}", "index"
+    ),
+    messages.TermQuery: Kind(
+        "TermQuery", Purpose.REPAIR, "A reverted node asks whether this leader is the latest"
+    ),
+    messages.TermAnswer: Kind("TermAnswer", Purpose.REPAIR, "No voter knows a later leader"),
     messages.RepairQuery: Kind(
         "RepairQuery", Purpose.REPAIR, "The damaged log ends with entry {0}", "last_index"
     ),

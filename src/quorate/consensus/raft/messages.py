@@ -10,9 +10,10 @@ is never modified. Frequent messages have explicit constructors, which mypyc com
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from quorate.consensus.engine import NO_MARK, Mark
 from quorate.consensus.entry import Entry, SnapshotMeta
 
 
@@ -25,6 +26,7 @@ class VoteRequest:
     last_term: int
     is_pre_vote: bool
     is_forced: bool  # the leader itself told us to campaign: overrides stickiness (§3.10)
+    mark: Mark = field(default=NO_MARK, repr=False)  # the voter's (``forgetting.py``)
 
 
 @dataclass(slots=True)
@@ -205,6 +207,35 @@ class RepairAnswer:
 
 
 @dataclass(slots=True)
+class Reminder:
+    """A leader tells a member its mark (``forgetting.py``)."""
+
+    term: int
+    epoch: int
+    index: int
+
+
+@dataclass(slots=True)
+class TermQuery:
+    """A reverted node's answer to the heartbeat of ``round``: is there no later term?
+
+    ``number`` is a nonce drawn at each start.
+    """
+
+    term: int
+    number: int
+    round: int
+
+
+@dataclass(slots=True)
+class TermAnswer:
+    """Reply to a TermQuery: since it came, all other voters have been heard in ``term``."""
+
+    term: int
+    number: int
+
+
+@dataclass(slots=True)
 class RemovalNotice:
     """The committed configuration at ``index`` excludes the recipient (§4.2.3)."""
 
@@ -229,5 +260,8 @@ RaftMessage: TypeAlias = (
     | TimeoutNow
     | RepairQuery
     | RepairAnswer
+    | Reminder
+    | TermQuery
+    | TermAnswer
     | RemovalNotice
 )

@@ -2,7 +2,8 @@
 
 Storage reports the loss (``Damage``). From then on, across restarts, the node follows and
 acknowledges, but neither votes nor campaigns, until it holds the leader's log up to where that
-ended at some moment after this start. A node that may have lost its vote does not start at all.
+ended at some moment after this start. A node that may have lost its vote does not start at all,
+unless it was reverted (``forgetting.py``).
 
 Why no committed entry is lost (after Alagappan et al., FAST '18):
 
@@ -28,7 +29,7 @@ from __future__ import annotations
 
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Damage
-from quorate.consensus.raft import sending
+from quorate.consensus.raft import forgetting, sending
 from quorate.consensus.raft.follower_state import Repair
 from quorate.consensus.raft.messages import RepairAnswer, RepairQuery
 from quorate.consensus.raft.state import RaftState, Role
@@ -49,7 +50,7 @@ def begin(state: RaftState, damage: Damage) -> None:
             f"{damage.reason}. This is the only voter, so no other node has the lost data: restore "
             "a backup (quorate snapshot restore), or accept the loss (quorate cluster recover)",
         )
-    state.repair = Repair(state.draw(1 << 62))
+    state.repair = Repair(state.draw(1 << 62), is_term_lost=damage.is_reverted)
 
 
 # ---- the damaged node ----------------------------------------------------------------------------
@@ -111,6 +112,9 @@ def on_query(state: RaftState, sender: int, message: RepairQuery) -> None:
     if leading is not None:
         end_index = state.log.last_index
         peer = leading.progress.get(sender)
+        if peer is not None:
+            forgetting.remind(state, leading, peer)  # it may have lost more than it knows
+            peer.is_repairing = True
         if peer is not None and message.last_index < peer.match_index:
             sending.forget_match(leading, peer, message.last_index)
     state.send(sender, RepairAnswer(state.term, message.number, end_index))

@@ -15,7 +15,7 @@ from __future__ import annotations
 from quorate.consensus.engine import NO_LEADER, LogRead
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import DISK, PROBE, REPLICATE, SNAPSHOT, Progress
-from quorate.consensus.raft import log_paging, reads, snapshots, transfer
+from quorate.consensus.raft import forgetting, log_paging, reads, snapshots, transfer
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import (
     Append,
@@ -206,6 +206,8 @@ def on_log_read(state: RaftState, event: LogRead) -> None:
 def _repair_losses(state: RaftState, leading: LeaderState) -> None:
     """Once per heartbeat: ask again where a message or its answer may have been lost."""
     for peer in leading.peers:
+        if peer.state is not REPLICATE:
+            forgetting.remind(state, leading, peer)
         if peer.state is PROBE:
             if peer.is_paused:
                 # The member's disk may be stalled: probe without resending the entries.
@@ -238,6 +240,8 @@ def on_append_rejected(state: RaftState, sender: int, message: AppendRejected) -
     leading, peer = state.leading, mark_active(state, sender)
     if leading is None or peer is None:
         return
+    if forgetting.is_denial(state, leading, peer, message):
+        return
     rejected = message.rejected_index
     if peer.has_lost(rejected):
         forget_match(leading, peer, next_after_rejection(state, message) - 1)
@@ -248,7 +252,8 @@ def on_append_rejected(state: RaftState, sender: int, message: AppendRejected) -
     if is_outdated or peer.state is SNAPSHOT:
         state.ignore("outdated rejection")
         return
-    peer.become_probe(next_after_rejection(state, message))
+    held = forgetting.mark_of(state, leading, peer).last
+    peer.become_probe(max(next_after_rejection(state, message), held + 1))
 
 
 def forget_match(leading: LeaderState, peer: Progress, last_index: int) -> None:
@@ -306,4 +311,5 @@ def on_peer_opened(state: RaftState, leading: LeaderState, member: int) -> None:
     peer = leading.progress.get(member)
     if peer is not None:
         peer.reconnected(state.log.last_index)
+        forgetting.remind(state, leading, peer)
         leading.is_heartbeat_due = True  # assert leadership there before it campaigns

@@ -26,6 +26,7 @@ from quorate.consensus.engine import (
     Draw,
     Effects,
     Leadership,
+    Mark,
     Message,
     RoleChange,
 )
@@ -122,6 +123,7 @@ class RaftState:
         self.disk = DiskState()
         self.repair: Repair | None = None  # set while the disk is missing acknowledged data
         self.doubt: Doubt | None = None  # set while it may be; ``doubt.py``
+        self.marks: dict[int, Mark] = {}  # by member; see ``forgetting.py``
 
         # Configurations in the log: (index, configuration), the first one is the base.
         self.configurations: Configurations = [(0, configuration)]

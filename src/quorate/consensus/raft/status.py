@@ -1,7 +1,7 @@
 """An engine's statistics, from the state that all engines share.
 
-They serve status pages, metrics and tests. Reading them changes nothing, and no decision depends on
-them.
+They serve status pages, metrics and tests. Reading them changes nothing, and no decision of an
+engine depends on them.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ Invariants:
 from __future__ import annotations
 
 from quorate.consensus.engine import NO_LEADER
-from quorate.consensus.raft import doubt, membership, timers
+from quorate.consensus.raft import doubt, forgetting, membership, timers
 from quorate.consensus.raft.messages import VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.raft.timers import has_live_leader
@@ -20,6 +20,8 @@ from quorate.consensus.raft.timers import has_live_leader
 
 def on_vote_request(state: RaftState, sender: int, message: VoteRequest) -> None:
     """Answer a vote or pre-vote request, even from a non-member (dissertation §4.1)."""
+    if forgetting.is_found_out(state, sender, message.mark):
+        return
     if sender not in state.configuration.members:
         membership.tell_removed(state, sender)
     if state.repair is not None:

@@ -27,6 +27,7 @@ _MODULES = (
     "membership",
     "load",
     "identity",
+    "reverts",
     "member_requests",
     "start_up",
     "locks",

@@ -22,6 +22,8 @@ class Exemption(Enum):
     EMPTY_FOUNDERS = "no disk is emptied if no other node could tell that the cluster exists"
     DROPPED_WRITE = "a node whose disk drops its last confirmed write without a trace is retired"
     TORN_WITHOUT_VOTER = "an operator ends the wait of a torn node for a voter that is gone"
+    UNSEEN_REVERT = "a reverted node hears no peer that has no record of what it has forgotten"
+    REVERTED_CLUSTER = "no volume is reverted if the others could not repair its node"
     DELETED_HOLDER = "a holder whose znode another client deletes may overlap with the next"
     DRIFTING_CLOCKS = "a duration on the log's time may be short by the drift of a clock"
     WRONG_DATES = "a job may run early or twice while the nodes' clocks are set wrong"

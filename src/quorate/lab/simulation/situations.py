@@ -91,6 +91,8 @@ SITUATIONS = (
     _any("log-in-doubt", "a node cuts a last write that it may have acknowledged"),
     _any("damaged-refuses-vote", "a node refuses its vote because its disk lost data",
          "vote refused: the disk lost something"),
+    _on(_RAFT, "revert-found", "a peer shows a node that its volume was reverted"),
+    _on(_RAFT, "revert-unseen", "no peer with a record of what a reverted node forgot reaches it"),
     # membership
     _on(_RAFT, "change-given-up", "a change of members is rolled back"),
     _on(_RAFT, "change-in-doubt", "a leader is deposed during a change of members"),

@@ -63,6 +63,7 @@ class DurabilityChecker:
         self._lives: dict[int, _Life] = {}
         self._forgotten: set[int] = set()
         self._lost: dict[int, list[_Loss]] = {}  # by damaged node
+        self._reverted: dict[int, list[_Loss]] = {}
 
     def on_start(self, node_id: int, recovered: Recovered, *, is_harmed: bool = False) -> None:
         """Check what a starting node recovered."""
@@ -80,6 +81,11 @@ class DurabilityChecker:
             else:
                 self._lost.setdefault(node_id, []).append(_Loss(before.log, set()))
         self._lives[node_id] = _Life(recovered)
+
+    def on_reverted(self, node_id: int) -> None:
+        """A node gets a directory in another state, and cannot report that at its start."""
+        if (before := self._lives.pop(node_id, None)) is not None:
+            self._reverted.setdefault(node_id, []).append(_Loss(before.log, set()))
 
     def on_asked(self, node_id: int, steps: list[Persist]) -> None:
         """The node passes these steps to its disk."""
@@ -102,8 +108,11 @@ class DurabilityChecker:
 
     def on_told(self, node_id: int, sender: int) -> None:
         """A node learns that ``sender`` lost data."""
-        for loss in self._lost.get(sender, ()):
+        for loss in self._losses(sender):
             loss.told.add(node_id)
+
+    def _losses(self, node_id: int) -> list[_Loss]:
+        return self._lost.get(node_id, []) + self._reverted.get(node_id, [])
 
     def may_count_on(self, node_id: int, entry: Entry, by: int) -> bool:
         """Whether ``by`` may count a node among those that have stored an entry.
@@ -113,7 +122,7 @@ class DurabilityChecker:
         """
         if self.has(node_id, entry):
             return True
-        return any(by not in loss.told and loss.had(entry) for loss in self._lost.get(node_id, ()))
+        return any(by not in loss.told and loss.had(entry) for loss in self._losses(node_id))
 
     def has(self, node_id: int, entry: Entry) -> bool:
         """Whether a node was told that this entry, or a snapshot of it, is durable.

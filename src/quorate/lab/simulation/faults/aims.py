@@ -61,10 +61,12 @@ _OF_CONSENSUS = (
     Profile(("load",)),
     Profile(("identity",)),
 )
-_OF_MEMBERSHIP = (
+_OF_RAFT = (
     *[Profile(("membership",))] * 3,
     Profile(("membership", "unrest", "ambush")),
     Profile(("ambush:left-alone",), leases=True),
+    Profile(("revert",)),
+    Profile(("revert", "unrest", "links")),
 )
 
 
@@ -88,7 +90,7 @@ def draw_profile(seed: int, workload: str, engine: str) -> Profile:
         return Profile()
     if workload != "cells" and rng.chance(0.5):
         return QUIET
-    return rng.pick(_OF_CONSENSUS + (_OF_MEMBERSHIP if engine == DEFAULT_ENGINE else ()))
+    return rng.pick(_OF_CONSENSUS + (_OF_RAFT if engine == DEFAULT_ENGINE else ()))
 
 
 def draw_log_memory_bytes(seed: int) -> int:

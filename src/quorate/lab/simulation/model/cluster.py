@@ -25,6 +25,7 @@ from quorate.lab.simulation.faults.actions import ROT_AT_END, ROT_IN_LAST_WRITE
 from quorate.lab.simulation.faults.ambush import ELECTED, Ambush, Ambushes
 from quorate.lab.simulation.model.dialled_links import DialledLinks
 from quorate.lab.simulation.model.direct_links import DirectLinks
+from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Build, Host, HostSettings, WrapEngine
 from quorate.lab.simulation.model.links import LinkQuality
 from quorate.lab.simulation.model.member_tasks import Supervision
@@ -32,6 +33,7 @@ from quorate.lab.simulation.model.network import VirtualNetwork
 from quorate.lab.simulation.model.operator import Operator
 from quorate.lab.simulation.model.outsiders import Outsiders, is_led
 from quorate.lab.simulation.model.peer_ports import PeerPorts
+from quorate.lab.simulation.model.reverts import Reverts
 from quorate.lab.simulation.model.start_up import first_configuration
 from quorate.lab.simulation.world import World
 from quorate.storage.identity import Identity, save_identity
@@ -113,6 +115,8 @@ class VirtualCluster:
         machines.update(self.hosts)
         self._nodes = nodes
         self._moves = 0
+        self._damaged: set[int] = set()
+        self.reverts = Reverts(world, self.hosts, checkers)
         self.outsiders: Outsiders | None = None
         self.links: DirectLinks | DialledLinks
         self.links = DirectLinks(world, self.network, self.ports, self.hosts, hints=hints)
@@ -207,8 +211,6 @@ class VirtualCluster:
     def _start_again(self, node: int, power_lost_after: int | None) -> None:
         host = self._at(node)
         if host.alive or host.is_starting or (host.retired is not None and not host.is_removed):
-            return
-        if host.is_old_copy and host.life:  # each start makes it look newer, until nobody can tell
             return
         if host.start(power_lost_after=power_lost_after):
             self._host_up(host)
@@ -433,7 +435,7 @@ class VirtualCluster:
         """The whole directory is lost, while the node is down."""
         if self.needs_all_nodes() or not self.operator.may_harm(node):
             return
-        if not self._may_lose_directory(self.hosts[node]):
+        if self.reverts.is_pending or not self._may_lose_directory(self.hosts[node]):
             return
         host = self._harm(node)
         self.crash(node)
@@ -446,7 +448,8 @@ class VirtualCluster:
     def _may_damage(self, node: int) -> bool:
         """Founding needs every founder, so none is damaged before a leader was elected."""
         is_founded = self.outsiders is None or bool(self.checkers.engine.leaders)
-        return is_founded and not self.needs_all_nodes() and self.operator.may_harm(node)
+        is_needed = self.needs_all_nodes() or self.reverts.is_pending
+        return is_founded and not is_needed and self.operator.may_harm(node)
 
     def _may_lose_directory(self, host: Host) -> bool:
         """Whether this node can lose its directory without a second cluster being founded."""
@@ -455,7 +458,40 @@ class VirtualCluster:
     def _harm(self, node: int) -> Host:
         host = self.hosts[node]
         host.is_harmed = True
+        self._damaged.add(node)
         return host
+
+    def snapshot_volume(self, node: int) -> None:
+        """A snapshot of a node's volume is taken, whether or not the node runs."""
+        self.reverts.take_snapshot(self.hosts[node])
+
+    def revert(self, node: int) -> None:
+        """A node is started again with the last snapshot of its volume."""
+        self._revert(node, self.reverts.snapshot_of(node))
+
+    def _revert(self, node: int, copy: VirtualDisk | None) -> None:
+        host = self.hosts[node]
+        if copy is not None and not Exemption.REVERTED_CLUSTER.excuses(not self._may_revert(host)):
+            self.kill(node)
+            self.reverts.put(host, copy)
+            self.restart(node)
+
+    def _may_revert(self, host: Host) -> bool:
+        """The repair needs all other voters, and a majority that has forgotten nothing."""
+        if self._damaged or self.needs_all_nodes() or not self.operator.may_harm(host.number):
+            return False
+        if self._at(host.number) is not host or host.retired is not None or host.disk.is_dead:
+            return False
+        hosts = [each for each in self.hosts.values() if each is not host]
+        others = sum(self.reverts.is_unaware(each) or each.knows_of_revert for each in hosts)
+        return not self.reverts.is_unaware(host) and 2 * (others + 1) < self._nodes
+
+    def _put_back(self, node: int) -> None:
+        host = self.hosts[node]
+        if self.reverts.is_unaware(host) and self._at(node) is host:
+            self.kill(node)
+            self.reverts.put_back(host)
+            self.restart(node)
 
     def fail_sync(self, node: int) -> None:
         """The next fsync fails, and the kernel drops the unsynced writes."""
@@ -528,7 +564,7 @@ class VirtualCluster:
 
     def old_copy(self, node: int) -> None:
         """A node is started again with a copy of its directory from before its last starts."""
-        self._exchange_directory(node, lambda outsiders: outsiders.put_old_copy(node))
+        self._revert(node, self.reverts.old_copy_of(node))
 
     def wrong_volume(self, node: int) -> None:
         """A node is started again with the directory of another cluster's only node."""
@@ -537,6 +573,7 @@ class VirtualCluster:
     def mount(self, node: int) -> None:
         """The right data directory is in its place again, and its node is started."""
         self._exchange_directory(node, lambda outsiders: outsiders.mount(node))
+        self._put_back(node)
 
     def _exchange_directory(self, node: int, exchange: Callable[[Outsiders], bool]) -> None:
         """Swap the data directory, and restart the node if it was running."""
@@ -644,6 +681,9 @@ class VirtualCluster:
             host.resume()
         if self.outsiders is not None:
             self.outsiders.leave()
+        for node in sorted(self.reverts.unaware):
+            self._put_back(node)
+        if self.outsiders is not None:
             self._correct_settings()
         for host in self.hosts.values():
             if host.life or host.node_id <= self._nodes:
@@ -690,6 +730,9 @@ class VirtualCluster:
 
     def _deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         self.world.mark(payload)
+        if self.reverts.unaware and not self.reverts.may_deliver(sender, receiver, payload):
+            self.network.note_lost()
+            return
         self.links.deliver(sender, receiver, channel, payload)
 
     def _host_up(self, host: Host) -> None:

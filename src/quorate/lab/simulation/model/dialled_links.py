@@ -380,10 +380,9 @@ class Link:
         if answered is DialOutcome.LINKED:
             assert isinstance(listener, Process)
             one, other = process.host, listener.host
-            if not (_may_be_deceived(one, other) or _may_be_deceived(other, one)):
-                self._exchange.checker.outsiders_are_never_linked(
-                    one.node_id, self.node_id, one.outsider, other.outsider
-                )
+            self._exchange.checker.outsiders_are_never_linked(
+                one.node_id, self.node_id, one.outsider, other.outsider
+            )
             self.far, self.hello, self.is_established = listener, hello, True
             self.established_seconds = self._exchange.world.now_us / 1e6
             self.book.worked(str(self.address))
@@ -394,8 +393,3 @@ class Link:
         if answered is DialOutcome.STOP:
             process.host.obey(f"node {self.node_id} {reason}")
         return answered
-
-
-def _may_be_deceived(member: Host, peer: Host) -> bool:
-    """Only its log tells a restarted member that a copy is old, and damage can take that away."""
-    return peer.is_old_copy and member.is_harmed and not member.outsider

@@ -67,6 +67,7 @@ from quorate.lab.simulation.model.start_up import (
 from quorate.lab.simulation.observer import Observer
 from quorate.lab.simulation.world import World
 from quorate.replication.controls import ReplicaControl, SnapshotFailed
+from quorate.replication.marks import last_marks_note
 from quorate.replication.replica import Replica
 from quorate.replication.turn import Channel, SnapshotJob, Turn
 from quorate.service.controls import CommitWaitOver
@@ -74,7 +75,7 @@ from quorate.service.server import CoordinationServer
 from quorate.storage.identity import Identity, load_identity
 from quorate.storage.last_group import DOUBT_NAME
 from quorate.storage.notes import REMOVED_NAME, check_not_retired
-from quorate.storage.repair import MARKER_NAME
+from quorate.storage.repair import MARKER_NAME, load_marker
 from quorate.storage.settings import StorageSettings
 from quorate.storage.space import SpaceGauge, next_write
 from quorate.storage.store import Store
@@ -158,7 +159,8 @@ class Host:
         is_id_auto: whether it runs with ``--id auto``.
         joins: whether its settings say that it joins a cluster.
         outsider: its description if it is not part of the cluster (``outsiders.py``), else empty.
-        is_old_copy: this outsider runs on a member's directory from an earlier start.
+        doubted_index: how far the group that it cut at the start may have reached.
+        marks_at_start: the last note with marks that its log held at the start.
         is_foreign: this outsider runs on the directory of a single node of another cluster.
         is_leaving: the operator asked for its removal.
         is_removed: the node was removed from its cluster.
@@ -185,7 +187,9 @@ class Host:
         self.listed: dict[int, str] = {}
         self.joins = self.is_id_auto = False
         self.outsider = ""
-        self.is_old_copy = self.is_foreign = False
+        self.is_foreign = False
+        self.marks_at_start = b""
+        self.doubted_index = 0
         self.is_leaving = False
         self.is_removed = False
         self.joins_as: MemberRole | None = MemberRole.VOTER
@@ -363,6 +367,8 @@ class Host:
 
     def _run(self, store: Store, recovered: Recovered) -> None:
         self.damage = recovered.damage
+        self.doubted_index = recovered.doubted_index
+        self.marks_at_start = last_marks_note(recovered.entries)
         if recovered.damage is not None:
             self.checkers.signs.add("log-damaged")
         self.checkers.conduct.damage_is_reported_only_if_there_is_some(
@@ -503,6 +509,14 @@ class Host:
         if not self.alive or self.disk.is_dead:
             return False
         return not {MARKER_NAME, DOUBT_NAME}.isdisjoint(self.disk.names())
+
+    @property
+    def knows_of_revert(self) -> bool:
+        """Whether the disk says that it was reverted, and is not repaired yet."""
+        if self.alive:
+            return self.damage is not None and self.damage.is_reverted and self.is_being_repaired
+        marker = load_marker(self.disk.clone())  # reading must neither meet a fault nor use one up
+        return marker is not None and marker.damage.is_reverted
 
     # ---- identity --------------------------------------------------------------------------------
 
@@ -713,6 +727,9 @@ class Host:
     def _carry_out(self, core: Core, turn: Turn) -> bool:
         store = self._store
         assert store is not None
+        if turn.fatal is not None and self.replica.is_reverted:
+            self._restart_under_repair(store, turn.fatal)
+            return False
         if turn.fatal is not None:
             self.checkers.conduct.replicas_agree_with_themselves(self.node_id, turn.fatal)
         if self.members is not None and not self._guarded(partial(_report, self.members, turn)):
@@ -742,6 +759,19 @@ class Host:
         for request in reads:
             self._soon(self.timing.next_us(), partial(self._read, request))
         return turn.again or turn.install is not None
+
+    def _restart_under_repair(self, store: Store, reason: str) -> None:
+        self.checkers.signs.add("revert-found")
+        self.checkers.conduct.damage_is_reported_only_if_there_is_some(
+            self.node_id, Damage(is_hard_state_known=True, reason=reason), self.is_harmed
+        )
+        if self._guarded(partial(store.note_reverted, reason)):
+            self.kill()
+            self._world.after(MOMENT_US, partial(self._start_again, self.life))
+
+    def _start_again(self, life: int) -> None:
+        if life == self.life and self.retired is None and self.start():
+            self.on_up(self)
 
     def _install(self, core: Core, store: Store, meta: SnapshotMeta) -> None:
         core.install(meta, store.open_snapshot(meta))

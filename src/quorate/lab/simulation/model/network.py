@@ -200,6 +200,10 @@ class VirtualNetwork:
         """How many messages did not arrive, or not undamaged."""
         return self._faults["lost"] + self._faults["cut"] + self._faults["corrupted"]
 
+    def note_lost(self) -> None:
+        """Count a message that was dropped on arrival."""
+        self._faults["lost"] += 1
+
     def counts(self) -> NetworkCounts:
         """What became of messages so far."""
         return NetworkCounts(self.sent, **self._faults)

@@ -1,11 +1,11 @@
 """Outsiders: nodes with a wrong data directory, clones and recovered clusters.
 
-They model an unmounted or wrong volume, a restored old backup, a machine copied while running, and
+They model an unmounted or wrong volume, a machine copied while running, and
 a recovery from a cluster that is still alive. Each outsider is a host with its own disk and no
 clients, on the cluster's network. The cluster must neither admit it nor be disrupted by it.
 
 Only detectable cases are injected: some node always remains that can tell the outsider from the
-original (see ``unmount`` and ``put_old_copy``).
+original (see ``unmount``).
 
 Invariants:
     * the directory that belongs to a machine is set aside unharmed, and put back by ``mount``
@@ -14,7 +14,6 @@ Invariants:
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
@@ -30,12 +29,11 @@ from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Build, Host, HostSettings
 from quorate.lab.simulation.world import World
 from quorate.replication.stored_incarnations import newest_used
-from quorate.storage.identity import Identity, load_identity, save_identity
+from quorate.storage.identity import Identity, save_identity
 from quorate.storage.inspection import inspect_directory
 from quorate.storage.survivor import Survivor, read_survivor
 from quorate.storage.transplant import NewDirectory, transplant
 
-COPIES_MAX = 6
 FIRST_NUMBER = 100
 """Machines of outsiders that have no place in the cluster are numbered from here."""
 
@@ -76,11 +74,7 @@ class Outsiders:
         self._settings = settings
         self._checkers = checkers
         self._parties = self._numbers = 0
-        self._copies: dict[int, deque[VirtualDisk]] = {}
         self._successors: dict[str, list[Host]] = {}
-        for host in hosts.values():
-            self._copies[host.number] = deque(maxlen=COPIES_MAX)
-            host.on_open = self._keep_copy
 
     # ---- in the place of a machine's own directory ---------------------------------------------
 
@@ -116,27 +110,6 @@ class Outsiders:
             if other is not host
         )
 
-    def put_old_copy(self, number: int) -> bool:
-        """Substitute a copy from an earlier start; return False unless all peers can detect it.
-
-        An old copy that others cannot tell from the original would vote a second time. That of a
-        removed member is linked, as every removed node is, to be told that it was removed.
-        """
-        host = self._hosts[number]
-        if host.is_leaving:
-            return False
-        others = [each for each in self._hosts.values() if each is not host and each.life]
-        if not all(other.alive for other in others) or not others:
-            return False
-        known = min(other.core.incarnation_of(host.node_id) for other in others)
-        for copy in reversed(self._copies[number]):
-            identity = load_identity(copy)
-            if identity is not None and identity.incarnation + 1 < known:
-                self._displace(host, copy.clone(), "an old copy")
-                self.at(number).is_old_copy = True
-                return True
-        return False
-
     def put_foreign(self, number: int) -> bool:
         """Substitute the directory of another cluster's only node; False if no peer is listed."""
         host = self._hosts[number]
@@ -169,10 +142,6 @@ class Outsiders:
         """Whether all other nodes that run take this one for a member."""
         others = [each for each in self._hosts.values() if each.alive and each is not host]
         return bool(others) and all(host.node_id in o.configuration().members for o in others)
-
-    def _keep_copy(self, host: Host) -> None:
-        """Back up the directory of a starting node."""
-        self._copies[host.number].append(self._copy(host))
 
     def _copy(self, host: Host) -> VirtualDisk:
         twin = host.disk.clone()

@@ -145,6 +145,7 @@ class ReplicaWorkload(Workload):
             ),
             state_machine=self._checkers.application.observe(host.node_id, self.state_machine()),
             settings=self._replica_settings,
+            entries=recovered.entries,
         )
         if recovered.snapshot is not None:
             replica.restore(recovered.snapshot, store.open_snapshot(recovered.snapshot))
