@@ -12,7 +12,6 @@ from quorate.cluster.addresses import cluster_text
 from quorate.cluster.founding import EMPTY_DIRECTORY, LISTEN_SECONDS, ask_founders, found
 from quorate.cluster.joining import JoinSettings, ask_any_member, join_request, prepare_joiner
 from quorate.cluster.local_node import LocalNode
-from quorate.cluster.node_ids import settled_members
 from quorate.cluster.peer_checks import early_hello
 from quorate.cluster.seats import ANY_ID, NO_ID, Choice, Step, choose_step, shows_removal
 from quorate.cluster.steps import (
@@ -29,6 +28,7 @@ from quorate.cluster.steps import (
 from quorate.errors import WrongDirectory
 from quorate.events import SEAT_WAITS
 from quorate.protocol.peer import Hello
+from quorate.replication.removals import settled_members
 from quorate.storage.disk import Disk
 from quorate.storage.identity import NOT_FOUNDED, Identity, load_identity, prepare_founder
 

@@ -133,6 +133,8 @@ class JoinAdmission:
         configuration = self._node.configuration()
         if node in configuration.members:
             return response(200, f"node {node} is a member ({configuration.role(node)})")
+        if reason := self._why_not_its_id(new, directory, incarnation):  # removed meanwhile
+            return response(409, reason, is_id_used=True)
         seat = self._seat(new)  # again: its holder may have come back meanwhile
         if seat.refusal:
             return response(409, seat.refusal, retry=True)

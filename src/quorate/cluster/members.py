@@ -16,16 +16,17 @@ from quorate.cluster.local_node import LocalNode
 from quorate.cluster.member_changes import MemberChanges
 from quorate.cluster.member_search import ASKED, peer_addresses, search_members
 from quorate.cluster.membership_requests import MembershipRequests
-from quorate.cluster.node_ids import settled_members
 from quorate.cluster.reconfig import relay_reconfig
 from quorate.cluster.steps import Message, Task, log, sleep, wait
 from quorate.consensus.engine import ConfigurationInForce, MembershipAnswer
 from quorate.errors import QuorateError, WasRemoved
 from quorate.events import CHANGE_ANSWERED, MEMBERS_CHANGED, NEVER_ADDED
 from quorate.replication.controls import NoteIncarnation
+from quorate.replication.removals import settled_members
 from quorate.service.reconfigurations import ReconfigRequest
 
 _CHECK_SECONDS = 0.25
+_IDLE_SECONDS = 5.0  # nothing signals a removal that a node replays after its start
 
 
 class Members:
@@ -145,7 +146,7 @@ class Members:
                 informed = [peer.node_id for peer in local.engine().peers]
                 for node, incarnation in rows.writable(missing, informed).items():
                     local.control(NoteIncarnation(node, incarnation))
-            yield from wait(rows.changed, _CHECK_SECONDS if missing else None)
+            yield from wait(rows.changed, _CHECK_SECONDS if missing else _IDLE_SECONDS)
 
 
 def _ids(nodes: Iterable[int]) -> str:

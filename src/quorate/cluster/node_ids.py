@@ -26,8 +26,7 @@ from quorate.cluster.incarnations import (
 )
 from quorate.cluster.steps import Signal
 from quorate.consensus.configuration import Configuration
-from quorate.consensus.entry import EntryKind, Recovered
-from quorate.replication.stored_incarnations import known_incarnations
+from quorate.replication.removals import settled_members
 
 
 class Claim(Enum):
@@ -89,21 +88,26 @@ class MemberRows:
         era: the cluster's.
         node_id: this node; its own batches update its row.
         configuration: in force at the start.
-        left: the result of ``removed_in_log``.
+        removed: returns the members that applied entries have removed.
 
     Attributes:
         changed: is set when rows may have become missing.
     """
 
     def __init__(
-        self, era: int, node_id: int, configuration: Configuration, left: Collection[int] = ()
+        self,
+        era: int,
+        node_id: int,
+        configuration: Configuration,
+        removed: Callable[[], Collection[int]] = tuple,
     ) -> None:
         self.changed = Signal()
         self._era = era
         self._node_id = node_id
         self._members = settled_members(configuration)
         self._starts: dict[int, int] = {}
-        self._left = frozenset(left) - set(configuration.members)
+        self._removed = removed
+        self._left = frozenset[int]()  # since the start, also by entries that are not applied yet
 
     def configured(self, configuration: Configuration) -> None:
         """Track the current configuration, including a rollback after log truncation."""
@@ -118,7 +122,7 @@ class MemberRows:
 
     def has_left(self, node: int) -> bool:
         """Whether a member with this id was removed, and the log may not show it yet."""
-        return node in self._left
+        return node in self._left or (node in self._removed() and node not in self._members)
 
     def is_used(self, node: int, row: int) -> bool:
         """Whether a directory has had this id in this era, given its row in the log."""
@@ -136,7 +140,9 @@ class MemberRows:
         closing = closing_incarnation(self._era)
         self._left -= {node for node in self._left if row_of(node) == closing}
         before = {node: self._starts.get(node, 1) - 1 for node in self._members}
-        wanted = before | dict.fromkeys(self._left, closing)
+        wanted = before | dict.fromkeys(
+            filter(self.has_left, (*self._left, *self._removed())), closing
+        )
         return {
             node: incarnation
             for node, incarnation in sorted(wanted.items())
@@ -154,34 +160,5 @@ class MemberRows:
         return {
             node: incarnation
             for node, incarnation in missing.items()
-            if node not in self._left or node not in informed
+            if not self.has_left(node) or node not in informed
         }
-
-
-def removed_in_log(recovered: Recovered, era: int, applied: Callable[[int], int]) -> set[int]:
-    """The members that the entries after the snapshot remove; their ids may not be closed yet.
-
-    The ids that a recovery left behind are free. Its entry precedes every row of its era.
-
-    Args:
-        recovered: what the disk held at the start.
-        era: the cluster's.
-        applied: the row of a node id in the snapshot.
-    """
-    base, removed = recovered.snapshot, set[int]()
-    entries = [entry for entry in recovered.entries if base is None or entry.index > base.index]
-    members = settled_members(Configuration.decode(base.configuration)) if base else frozenset()
-    for position, entry in enumerate(entries):
-        if entry.kind == EntryKind.CONFIGURATION:
-            configuration = Configuration.decode(entry.payload)
-            if gone := members - set(configuration.members):
-                row_of = known_incarnations(applied, entries[:position])
-                if not era or not all(is_free(row_of(node), era) for node in sorted(members)):
-                    removed |= gone
-            members = settled_members(configuration)
-    return removed
-
-
-def settled_members(configuration: Configuration) -> frozenset[int]:
-    """Members now, without those that a planned change would add."""
-    return frozenset((*configuration.voters, *configuration.learners, *configuration.outgoing))

@@ -23,7 +23,7 @@ from quorate.cluster.backfill_protocol import LogGapServer
 from quorate.cluster.incarnations import era_of, start_of
 from quorate.cluster.local_node import LocalNode
 from quorate.cluster.members import Members
-from quorate.cluster.node_ids import MemberRows, removed_in_log
+from quorate.cluster.node_ids import MemberRows
 from quorate.cluster.peer_checks import OLD_COPY, PeerChecks
 from quorate.cluster.steps import Message, Task
 from quorate.compiling import build_info
@@ -167,8 +167,7 @@ class Node:
         self._runner = Runner(security.peers)
         self._gaps = LogGapServer(own.cluster_id, store.entries_between)
         era = era_of(own.incarnation)
-        left = removed_in_log(recovered, era, server.incarnation_of)
-        rows = MemberRows(era, own.node_id, server.configuration(), left)
+        rows = MemberRows(era, own.node_id, server.configuration(), server.replica.removed_members)
         self._peers = PeerNetwork(
             server=server,
             wake=driver.wake_if_due,

@@ -77,8 +77,9 @@ _BYTES: Final = Struct(">HqQB")
 _GAPS_TAG: Final = 1
 _GAP: Final = Struct(">qq")
 _WAIT_TAG: Final = 2
-_WAIT: Final = Struct(">BQ")
-_MARKS_TAG: Final = 9
+_REMOVED_TAG: Final = 3
+_REMOVED: Final = Struct(">IH")
+_MARKS_TAG: Final = 4
 _FIELD: Final = Struct(">BH")
 
 
@@ -104,9 +105,20 @@ class LogState:
         gaps: the newest ranges of zxids that a floor skipped, without their ends.
         wait_ms: the length of the wait after a restore (``restore_wait.py``); 0 once it is over.
         marks: the last note with marks; empty if there was none.
+        removed: members whose ids are not closed yet, and their eras (``removals.py``).
     """
 
-    __slots__ = ("gaps", "level", "marks", "offset_ms", "release", "still_ms", "time_ms", "wait_ms")
+    __slots__ = (
+        "gaps",
+        "level",
+        "marks",
+        "offset_ms",
+        "release",
+        "removed",
+        "still_ms",
+        "time_ms",
+        "wait_ms",
+    )
 
     def __init__(self, time_ms: int = 0) -> None:
         self.time_ms = time_ms
@@ -117,6 +129,7 @@ class LogState:
         self.gaps: list[tuple[int, int]] = []
         self.wait_ms = 0
         self.marks = b""
+        self.removed: dict[int, int] = {}
 
     def refuse_above(self, level_max: int) -> None:
         """Check that a release supporting up to ``level_max`` can continue.
@@ -194,15 +207,17 @@ class LogState:
     def encode_with_gaps(self) -> bytes:
         """Encode all but the time, for a snapshot. Later releases may only append fields.
 
-        The digest leaves the gaps out, because earlier releases drop them, and the marks, because
-        no entry depends on them.
+        The digest leaves the appended fields out, because earlier releases drop them.
         """
-        marks = _FIELD.pack(_MARKS_TAG, len(self.marks)) + self.marks if self.marks else b""
-        if not self.gaps:
-            return self.encode() + marks
         gaps = [_GAP.pack(before, after) for before, after in self.gaps]
-        wait = _WAIT.pack(_WAIT_TAG, self.wait_ms) if self.wait_ms else b""
-        return b"".join([self._encode(), bytes([_GAPS_TAG, len(gaps)]), *gaps, wait, marks])
+        more = [bytes([_GAPS_TAG, len(gaps)]), *gaps] if gaps else []
+        fields = {
+            _WAIT_TAG: self.wait_ms.to_bytes(8, "big") if self.wait_ms else b"",
+            _REMOVED_TAG: b"".join(_REMOVED.pack(node, era) for node, era in self.removed.items()),
+            _MARKS_TAG: self.marks,
+        }
+        more += [_FIELD.pack(tag, len(value)) + value for tag, value in fields.items() if value]
+        return b"".join([self._encode(), *more]) if more else self.encode()
 
     def _encode(self) -> bytes:
         release = self.release.encode()
@@ -225,12 +240,13 @@ class LogState:
                     before, after = _GAP.unpack_from(rest, 2 + number * _GAP.size)
                     self.skip(before, after)
                 rest = rest[2 + rest[1] * _GAP.size :]
-            if self.gaps and rest and rest[0] == _WAIT_TAG:
-                self.wait_ms = _WAIT.unpack_from(rest)[1]
-                rest = rest[_WAIT.size :]
-            if rest and rest[0] == _MARKS_TAG:
-                _, size = _FIELD.unpack_from(rest)
-                self.marks = rest[_FIELD.size : _FIELD.size + size]
+            fields: dict[int, bytes] = {}
+            while len(rest) >= _FIELD.size:
+                tag, size = _FIELD.unpack_from(rest)
+                fields[tag], rest = rest[_FIELD.size :][:size], rest[_FIELD.size + size :]
+            self.wait_ms = int.from_bytes(fields.get(_WAIT_TAG, b""), "big")
+            self.removed = dict(_REMOVED.iter_unpack(fields.get(_REMOVED_TAG, b"")))
+            self.marks = fields.get(_MARKS_TAG, b"")
         except (struct_error, UnicodeDecodeError) as error:
             raise RemoteProtocolError(f"malformed level and date: {error}") from None
 

@@ -30,6 +30,7 @@ from typing import Final
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     NO_LEADER,
+    ChangeMembership,
     Clock,
     Denial,
     DiskSpace,
@@ -275,6 +276,9 @@ class Replica(Replicated):
                 assert event.node != self.node_id
                 if self._proposer.is_open:
                     self._proposer.admit(encode_sub_batch(event.node, event.incarnation, 1, b""))
+            case ChangeMembership():
+                self._begin_era()
+                self.engine.step(event)
             case _:
                 self.engine.step(event)
 
@@ -377,6 +381,11 @@ class Replica(Replicated):
             return 0
         return wait.left_ms(self.log_state, self._now_ms, is_before_floor=self.is_before_floor())
 
+    def removed_members(self) -> list[int]:
+        """Members that applied entries have removed in this era; their ids may not be closed."""
+        era = self.incarnation >> ERA_SHIFT
+        return [node for node, its_era in self.log_state.removed.items() if its_era == era]
+
     def is_before_floor(self) -> bool:
         """Whether the cluster was restored, and this node has applied no batch since."""
         return is_floor_due(self.incarnation, self._applied.newest_incarnation())
@@ -452,6 +461,12 @@ class Replica(Replicated):
         for payload in self._proposer.entries(self.timekeeper.clock.time_ms):
             self.engine.step(Propose(payload))
         self._out.departed = self._outbox.number_last
+
+    def _begin_era(self) -> None:
+        """Propose an empty batch if the log has none of this era: a removal is dated by them."""
+        if self.is_before_floor() and self._takes_batches and self.engine.is_established():
+            self._proposer.admit(encode_sub_batch(self.node_id, self.incarnation - 1, 1, b""))
+            self._propose()
 
     def _queue_floor(self, wait: RestoreWait) -> None:
         clock, state = self.timekeeper.clock, self.log_state
@@ -639,6 +654,8 @@ class Replica(Replicated):
             elif entry.kind == EntryKind.WITHHELD:
                 self._is_witness = True
                 self._snapshots.bytes_since_last += WITHHELD_WEIGHT
+            elif entry.kind == EntryKind.CONFIGURATION:
+                self._take_members(entry.payload)
             self.applied_index = entry.index
             if self._digests.is_due(entry.index) and not self._is_witness:
                 self._report_digest(entry.index)
@@ -741,5 +758,5 @@ class Replica(Replicated):
             self._use_marks(self.log_state.marks)
             if self._restore_wait is not None:
                 self._restore_wait.follow(self.log_state)
-        self._context.epoch = meta.epoch
+        self._context.epoch, self._members = meta.epoch, meta.configuration
         self.applied_index = meta.index

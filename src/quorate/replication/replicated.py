@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from quorate.consensus.configuration import Configuration
 from quorate.fast_zlib import crc32
+from quorate.replication import removals
 from quorate.replication.log_state import LogState
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.snapshots import encode_header, split_header
@@ -29,6 +31,7 @@ class Replicated:
         self._applied = AppliedBatches()
         self._context = ApplyContext()
         self._level_max = level_max
+        self._members = Configuration(()).encode()  # as of the last applied entry
 
     def incarnation_of(self, node: int) -> int:
         """The newest incarnation of this node that the log knows; 0: none."""
@@ -42,6 +45,7 @@ class Replicated:
 
     def _encode_header(self) -> bytes:
         """The snapshot header, which precedes the state machine's chunks."""
+        self.log_state.removed = removals.still_open(self.log_state.removed, self._applied)
         return encode_header(self.log_state, self._applied)
 
     def _replace(self, chunks: Iterable[bytes]) -> None:
@@ -56,6 +60,12 @@ class Replicated:
         self.log_state, self._applied = state, applied
         self._adopt_level()
         self.state_machine.restore(rest)
+
+    def _take_members(self, payload: bytes) -> None:
+        """Apply a configuration entry."""
+        before, after = Configuration.decode(self._members), Configuration.decode(payload)
+        state, self._members = self.log_state, payload
+        state.removed = removals.after_change(state.removed, before, after, self._applied)
 
     def _take_note(self, note: bytes) -> None:
         """Apply a note of a leader."""

@@ -7,7 +7,8 @@ Raft §7 must travel with the snapshot, or a resent batch would be applied again
     header = magic "QSNP", version u16, time_ms u64, table length u32, table
              version 2, from feature level 1 on: then length u16, level and date,
              and after a restore tag 1, count u8 and the gaps in the zxids (``zxid_floor.py``),
-             and during its wait tag 2 and the length u64 of that (``restore_wait.py``)
+             then fields of tag u8, length u16 and value: 2, the wait u64 (``restore_wait.py``);
+             3, node u32 and era u16 of removed members (``removals.py``); 4, marks (``marks.py``)
 
 Invariant: at most one local snapshot is in progress; installing a received one aborts it.
 """

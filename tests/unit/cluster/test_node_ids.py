@@ -5,12 +5,10 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.incarnations import closing_incarnation, first_incarnation
-from quorate.cluster.node_ids import Claim, MemberRows, check_claim, removed_in_log
+from quorate.cluster.node_ids import Claim, MemberRows, check_claim
 from quorate.consensus import member_change
 from quorate.consensus.configuration import Configuration
-from quorate.consensus.entry import Entry, EntryKind, Recovered, SnapshotMeta
 from quorate.consensus.member_change import Change, NewMember
-from quorate.replication.batch import encode_entry, encode_sub_batch
 
 ERA = 2
 OWN = first_incarnation(ERA, b"\1" * 16)
@@ -83,33 +81,12 @@ def test_ids_of_removed_members_are_closed_once_they_know() -> None:
     assert writable() == {}
 
 
-@pytest.mark.parametrize("is_in_snapshot", [False, True])
-@pytest.mark.parametrize(("row", "left"), [(OWN, True), (OLD, False)])
-def test_a_restarted_node_finds_removals_in_its_log(is_in_snapshot, row, left) -> None:
-    """It closes the id of a removed member, but not of one that a recovery left behind."""
-    two = Configuration.of((1, 2))
-
-    def batch(index: int, incarnation: int) -> Entry:
-        payload = encode_entry(0, [encode_sub_batch(3, incarnation, 1, b"")])
-        return Entry(index, 1, EntryKind.BATCH, payload)
-
-    removal = Entry(3, 1, EntryKind.CONFIGURATION, two.encode())
-    claim = batch(4, OTHER)  # after a recovery, a new node 3 has begun to join
-    stored = Recovered(snapshot=SnapshotMeta(2, 1, THREE.encode()), entries=[removal, claim])
-    if not is_in_snapshot:
-        first = Entry(1, 1, EntryKind.CONFIGURATION, THREE.encode())
-        stored = Recovered(entries=[first, batch(2, row), removal, claim])
-    rows = MemberRows(ERA, 1, two, removed_in_log(stored, ERA, lambda _: row * is_in_snapshot))
-    assert rows.has_left(3) is left
-    assert rows.missing(lambda _: row) == ({3: closing_incarnation(ERA)} if left else {})
-
-
-@pytest.mark.parametrize(("era", "rows"), [(0, {}), (ERA, {1: OWN})])
-def test_a_founder_that_is_removed_before_it_has_a_row_stays_removed(era, rows) -> None:
-    """A restarted leader must not give its id to a new directory."""
-    removal = Entry(3, 1, EntryKind.CONFIGURATION, Configuration.of((1, 2)).encode())
-    stored = Recovered(snapshot=SnapshotMeta(2, 1, THREE.encode()), entries=[removal])
-    assert removed_in_log(stored, era, lambda node: rows.get(node, 0)) == {3}
+def test_a_restarted_node_closes_the_ids_that_its_replica_remembers() -> None:
+    """It has not seen the configuration change."""
+    rows = MemberRows(ERA, 1, Configuration.of((1, 2)), lambda: [3])
+    assert rows.has_left(3)
+    assert rows.missing(lambda _: OWN) == {3: closing_incarnation(ERA)}
+    assert rows.writable({3: closing_incarnation(ERA)}, [3]) == {}
 
 
 def test_members_that_were_only_planned_may_ask_again() -> None:

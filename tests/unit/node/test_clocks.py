@@ -78,7 +78,7 @@ def test_a_corrected_date_and_a_raised_level_are_logged() -> None:
     page = picture(offset_ms=7 - DAY_MS, level=2)
     date, level = told(watch, page)
     assert date.startswith("the cluster's date was set back by 1 d")
-    assert level.startswith("the cluster feature level is 3 now, raised by release 0.2")
+    assert level.startswith("the cluster feature level is 2 now, raised by release 0.2")
     assert told(follower, page | {"failures_tolerated": None}) == [level]
 
 

@@ -149,6 +149,7 @@ def test_snapshots_carry_level_and_date(size):
         "still_ms": 1_030_000,
         "gaps": [],
         "marks": b"",
+        "removed": {},
     }
     assert table.encode() == applied.encode()
     assert b"".join(rest) == b"tree"

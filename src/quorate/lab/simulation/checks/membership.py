@@ -10,13 +10,13 @@ disk.
 
 from __future__ import annotations
 
-from quorate.cluster.node_ids import settled_members
 from quorate.consensus import member_change
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import ChangeOutcome, Effects, Leadership
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered, SnapshotMeta
 from quorate.lab.simulation.checks.durability import DurabilityChecker
 from quorate.lab.simulation.properties import safety
+from quorate.replication.removals import settled_members
 
 Place = tuple[int, Configuration]
 """A configuration, and the index of its entry."""
@@ -40,7 +40,7 @@ class MembershipChecker:
         self.dropped: set[int] = set()
         self.signs: set[str] = set()
         self._committed = Configuration(())
-        self._removed: dict[int, int] = {}  # node -> index of its committed removal
+        self._removed: set[int] = set()
         self._durability = durability
         self._logs: dict[int, list[Place]] = {}  # node -> configurations of its log, base first
         self._known: set[tuple[int, int]] = set()  # (index, epoch) of configuration entries
@@ -80,11 +80,6 @@ class MembershipChecker:
             later = [] if chunk.discard_log else [p for p in places if p[0] > chunk.meta.index]
             self._logs[node_id] = [_base(chunk.meta), *later]
 
-    def on_id_open(self, leader: int, node_id: int) -> None:
-        """A leader adds an id that is not closed; a snapshot may have hidden its removal."""
-        if self._removed.get(node_id, 0) <= self._logs[leader][0][0]:
-            self._removed.pop(node_id, 0)
-
     def on_told(self, node_id: int, sender: int) -> None:
         """A node learns that ``sender`` lost data."""
         self._durability.on_told(node_id, sender)
@@ -123,12 +118,12 @@ class MembershipChecker:
                     since, acted_on = before, Configuration.decode(proposed[0].payload)
                 self.deliveries_have_a_quorum(node_id, entry, acted_on)
                 if entry.kind == EntryKind.CONFIGURATION:
-                    self._on_committed(entry.index, Configuration.decode(entry.payload))
+                    self._on_committed(Configuration.decode(entry.payload))
 
-    def _on_committed(self, index: int, configuration: Configuration) -> None:
+    def _on_committed(self, configuration: Configuration) -> None:
         self.changes += not configuration.is_changing
         gone = settled_members(self._committed) - set(configuration.members)
-        self._removed |= dict.fromkeys(gone, index)
+        self._removed |= gone
         self.dropped |= set(self._committed.members) - set(configuration.members) - gone
         self._committed = configuration
         if self.are_ids_unique:
@@ -220,8 +215,8 @@ class MembershipChecker:
 
     @safety("docs/membership.md")
     def removed_ids_never_return(self, configuration: Configuration) -> str | None:
-        """No leader adds an id that its log has closed, or whose removal is still in its log."""
-        if back := sorted(self._removed.keys() & configuration.members):
+        """No leader adds the id of a member that was removed."""
+        if back := sorted(self._removed.intersection(configuration.members)):
             return f"node {back[0]} was removed, and is a member of {configuration.describe()}"
         return None
 

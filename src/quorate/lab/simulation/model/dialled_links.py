@@ -27,7 +27,7 @@ from quorate.cluster.addresses import (
 )
 from quorate.cluster.incarnations import era_of
 from quorate.cluster.link_table import UNACKNOWLEDGED_MS_MAX, LinkTable
-from quorate.cluster.node_ids import MemberRows, removed_in_log
+from quorate.cluster.node_ids import MemberRows
 from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.cluster.steps import Message
 from quorate.consensus.configuration import Configuration
@@ -204,8 +204,7 @@ class Process:
         self.hello = self._hello(configuration)
         recovered, era = host.recovered or Recovered(), era_of(self.hello.incarnation)
         incarnation_of = known_incarnations(host.core.incarnation_of, recovered.entries)
-        left = removed_in_log(recovered, era, host.core.incarnation_of)
-        rows = MemberRows(era, host.node_id, configuration, left)
+        rows = MemberRows(era, host.node_id, configuration, host.replica.removed_members)
         self.checks = PeerChecks(self.hello, self._check_directory, incarnation_of, rows.started)
         listed = {node: parse_address(address) for node, address in host.listed.items()}
         self.table = LinkTable(partial(Link, self), self.checks, listed, self.incoming)

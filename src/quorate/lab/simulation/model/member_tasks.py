@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 
 from quorate.cluster.addresses import addresses_of, parse_address
 from quorate.cluster.auto_id import confirm_membership
-from quorate.cluster.incarnations import is_closing
 from quorate.cluster.link_table import LinkTable
 from quorate.cluster.local_node import LocalNode
 from quorate.cluster.members import Members
@@ -105,9 +104,6 @@ class MemberTasks:
             for node in event.change.remove:
                 if self._node.links.address_of(node) is None:
                     operator.accept_replacement(node)
-            for node in (new.node_id for new in event.change.add):
-                if not is_closing(host.core.incarnation_of(node)):
-                    self._supervision.checkers.membership.on_id_open(host.node_id, node)
         host.core.control(event)
         self._world.after(0, partial(host.call, lambda _: None))  # a turn, once the task waits
 
