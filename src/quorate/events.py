@@ -764,6 +764,26 @@ FOLLOWER_FORGOT = Event(
     "or was reverted, or its disk drops writes. See the log of that node",
     "on the leader: a member denies an acknowledgement",
 )
+FILES_VANISHED = Event(
+    "files_vanished",
+    ERROR,
+    "deleted or replaced in {data} while this node runs: {files}. The node still holds them open, "
+    "and writes them again. Find and stop the program that did it",
+    "a clean-up job, or a directory that was moved",
+)
+FILES_SAVED = Event(
+    "files_saved",
+    WARNING,
+    "the data directory is complete again",
+    "after files_vanished",
+)
+FILES_NOT_SAVED = Event(
+    "files_not_saved",
+    ERROR,
+    "{reason}. This node stores nothing and keeps trying. Remove the cause, and do not stop the "
+    "node: its copy of the data would be lost",
+    "after files_vanished: no space or no permission",
+)
 BACKFILL_STARTED = Event(
     "mending_log",
     WARNING,

@@ -54,6 +54,7 @@ from quorate.node.bootstrap import Bootstrap, located_by
 from quorate.node.checks.health import Watch
 from quorate.node.checks.object_watch import ObjectWatch
 from quorate.node.clock import clock_of
+from quorate.node.disk.file_watch import FileWatch
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.log_thread import DiskThread
 from quorate.node.disk.prepare_thread import PrepareThread
@@ -75,6 +76,7 @@ from quorate.node.settings.sources import service_links
 from quorate.node.supervisor import SupervisorThread
 from quorate.node.turn_logger import TurnLogger
 from quorate.prometheus import render
+from quorate.replication.controls import FilesLost
 from quorate.replication.stored_incarnations import known_incarnations
 from quorate.service.controls import Control, NodeAddresses, SetLimits
 from quorate.service.server import CoordinationServer
@@ -102,6 +104,7 @@ class Node:
     Args:
         settings: complete and checked.
         store: opened; the caller closes it.
+        files: watches the store's files.
         recovered: what the store held.
         bootstrap: which cluster, and where this node listens for its members.
         security: TLS, its files loaded.
@@ -112,13 +115,14 @@ class Node:
         self,
         settings: NodeSettings,
         store: Store,
+        files: FileWatch,
         recovered: Recovered,
         bootstrap: Bootstrap,
         security: Security,
         owner: Owner,
     ) -> None:
         self._settings = settings
-        self._store = store
+        self._store, self._files, self._are_files_lost = store, files, False
         self._recovered_entries = len(recovered.entries)
         self._security = security
         self._reloader = Reloader(settings, owner.load_again, security)
@@ -256,7 +260,7 @@ class Node:
             health=self._server.health,
             measures=self._measures,
             disk=self._disk_watch,
-            upkeep=self._disk.seal_if_idle,
+            upkeep=self._look_after_files,
             space=SpaceWatch(
                 self._store.free_bytes,
                 self._settings.disk_reserve_bytes,
@@ -604,6 +608,13 @@ class Node:
         self._server.control(HardStatePersisted(sequence))
         self._driver.wake_if_due()
 
+    def _look_after_files(self) -> None:
+        self._disk.seal_if_idle()
+        self._files.check(self._disk.do_chore)
+        if self._files.is_lost != self._are_files_lost:
+            self._are_files_lost = not self._are_files_lost
+            self._control(FilesLost(self._are_files_lost))
+
     def _space_changed(self, is_full: bool) -> None:
         self._control(DiskSpace(is_full))
 
@@ -703,6 +714,7 @@ class Node:
             self._code.stop(self._server)
         self._security.stop()
         self._scrubber.stop()
+        self._files.stop()
         self._preparer.stop()
         self._peers.close()
         self._close_listeners()

@@ -47,6 +47,7 @@ from quorate.node.service_manager import report_while_waiting
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.stop_signals import hold_stop
 from quorate.storage.disk import Disk
+from quorate.storage.held_disk import HeldDisk
 from quorate.storage.identity import Identity, load_identity, prepare_founder, refuse_foreign
 from quorate.storage.notes import REMOVED_NAME, check_not_retired, load_members
 from quorate.storage.real_disk import RealDisk
@@ -153,12 +154,13 @@ def run_once(settings: NodeSettings, owner: Owner) -> int:
     if settings.admin_token_file:
         read_tokens(settings.admin_token_file, is_secret=True)
     security = Security(settings.tls, settings.node_id, settings.dialled_address)
-    with contextlib.closing(RealDisk(settings.data, refuse_foreign)) as disk:
+    with contextlib.closing(HeldDisk(settings.data, refuse_foreign)) as disk:
         return _run(settings, owner, disk, security)
 
 
-def _run(settings: NodeSettings, owner: Owner, disk: RealDisk, security: Security) -> int:
+def _run(settings: NodeSettings, owner: Owner, disk: HeldDisk, security: Security) -> int:
     from quorate.node.assemble import open_store  # noqa: PLC0415 - after logging works
+    from quorate.node.disk.file_watch import FileWatch  # noqa: PLC0415
     from quorate.node.disk.floor_guard import lift_floor_guard  # noqa: PLC0415
 
     check_not_retired(disk)
@@ -188,12 +190,13 @@ def _run(settings: NodeSettings, owner: Owner, disk: RealDisk, security: Securit
     except _Stopped:
         return EXIT_CLEAN
     try:
+        files = FileWatch(disk, store)
 
         async def work() -> int:
             from quorate.cluster.founding import check_peer_cluster  # noqa: PLC0415
             from quorate.node.node import Node  # noqa: PLC0415 - needs the loop
 
-            node = Node(settings, store, recovered, bootstrap, security, owner)
+            node = Node(settings, store, files, recovered, bootstrap, security, owner)
             if others := node.unneeded_addresses():
                 address = str(bootstrap.peer_address or "")
                 task = check_peer_cluster(store.identity, address, map(str, others))
@@ -204,6 +207,7 @@ def _run(settings: NodeSettings, owner: Owner, disk: RealDisk, security: Securit
 
         with _profiling(settings.profile):
             code = run_loop(work)
+        files.check_finally()
         if code == EXIT_CLEAN:
             lift_floor_guard(store)  # the snapshot may have come from the leader
         return code

@@ -38,6 +38,12 @@ class LinkFailed(NamedTuple):
     reason: str
 
 
+class FilesLost(NamedTuple):
+    """Files of the data directory have vanished, or are all back."""
+
+    is_lost: bool
+
+
 class SnapshotFailed(NamedTuple):
     """The snapshot of ``Turn.save_snapshot`` does not fit on the disk; it is retried later."""
 
@@ -58,6 +64,7 @@ ReplicaControl: TypeAlias = (
     | LinkClosed
     | LinkFailed
     | DiskSpace
+    | FilesLost
     | HardStatePersisted
     | SnapshotSaved
     | SnapshotFailed

@@ -23,6 +23,7 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 REPAIRING: Final = "repairing"
+FILES_LOST: Final = "files_lost"
 DISK_FULL: Final = "disk_full"
 DISK_STALLED: Final = "disk_stalled"
 LEADERLESS: Final = "leaderless"
@@ -34,6 +35,7 @@ BLOCKED: Final = "blocked"
 
 CONDITIONS: Final = {
     REPAIRING: "cannot vote until its damaged disk is repaired",
+    FILES_LOST: "has lost files of its data directory, and has not written them again yet",
     DISK_FULL: "has a full disk",
     DISK_STALLED: "has a disk that does not finish its writes",
     LEADERLESS: "has no leader",
@@ -45,9 +47,9 @@ CONDITIONS: Final = {
 }
 """Why a member is not healthy. A cause stands before its effects."""
 
-READABLE: Final = (DISK_FULL, DISK_STALLED, BLOCKED)
+READABLE: Final = (FILES_LOST, DISK_FULL, DISK_STALLED, BLOCKED)
 """With these a member may still be current, and so answer reads."""
-FAILING: Final = (DISK_FULL, DISK_STALLED, STUCK)
+FAILING: Final = (FILES_LOST, DISK_FULL, DISK_STALLED, STUCK)
 """These are the member's own, and it is not getting over them: another machine would help."""
 
 _PATIENCE_INTERVALS: Final = {

@@ -52,6 +52,7 @@ from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.replication.barriers import ReadBarriers
 from quorate.replication.batch import decode_entry, encode_sub_batch
 from quorate.replication.controls import (
+    FilesLost,
     LinkClosed,
     LinkFailed,
     LinkOpened,
@@ -264,6 +265,9 @@ class Replica(Replicated):
                     self.reporter.changed()
                     self._snapshot_not_before_ms = 0
                     self.engine.step(event)
+            case FilesLost():
+                self.reporter.are_files_lost = event.is_lost
+                self.reporter.changed()
             case SnapshotSaved():
                 self._counters.snapshots_saved += 1
                 self._snapshots.end()

@@ -89,7 +89,7 @@ class Reporter:
     ) -> None:
         self.due_ms = 0 if settings.report_ms else _NEVER_MS
         """When to call ``check``."""
-        self.is_disk_full = False
+        self.is_disk_full = self.are_files_lost = False
         self.health = health.Health(settings.report_ms)
         self._node_id = node_id
         self._configuration = self._committed = configuration
@@ -319,6 +319,7 @@ class Reporter:
         """What this node knows to be wrong with its disk and its copy."""
         signs = (
             (health.REPAIRING, engine.role == "repairing"),
+            (health.FILES_LOST, self.are_files_lost),
             (health.DISK_FULL, self.is_disk_full),
             (health.DISK_STALLED, self._is_disk_stalled),
             (health.LAGGING, self._is_behind),

@@ -74,7 +74,7 @@ def _failure(operation: str, name: str, error: OSError) -> DiskFailed:
     return kind(f"cannot {operation} {name}: {reason} ({code})")
 
 
-def _with_descriptor(call: Callable[[], _T]) -> _T:
+def with_descriptor(call: Callable[[], _T]) -> _T:
     """Make a call that needs a file descriptor, waiting up to a second for one.
 
     The event loop accepts a burst of connections before it can refuse any, which may exhaust all
@@ -99,6 +99,11 @@ class RealFile(File):
         self._has_write_through: bool | None = (
             None if _HAS_WRITE_THROUGH else False
         )  # None: untried
+
+    @property
+    def descriptor(self) -> int:
+        """The operating system's handle."""
+        return self._descriptor
 
     def read(self, offset: int, size: int) -> bytes:
         """Read up to ``size`` bytes at ``offset``; fewer only at the end of the file."""
@@ -242,11 +247,18 @@ class RealDisk:
             os.ftruncate(self._lock, 0)
             os.pwrite(self._lock, f"{os.getpid()}\n".encode("ascii"), 0)
 
+    def _take_over(self, path: Path) -> None:
+        """Go on in the directory that is at ``path`` now, or in a new one; the lock is released."""
+        other = RealDisk(path)
+        os.dup2(other._directory, self._directory, inheritable=False)
+        self._lock, other._lock = other._lock, -1
+        other.close()
+
     def names(self) -> list[str]:
         """All file names but LOCK, sorted."""
         with failing("list", str(self.path)):
             # List by descriptor, in case the locked directory was moved.
-            names = _with_descriptor(lambda: os.listdir(self._directory))  # noqa: PTH208
+            names = with_descriptor(lambda: os.listdir(self._directory))  # noqa: PTH208
         return sorted(name for name in names if name != LOCK_NAME)
 
     def open(self, name: str, *, create: bool = False) -> RealFile:
@@ -256,7 +268,7 @@ class RealDisk:
         if create:
             flags |= os.O_CREAT | os.O_EXCL
         with failing("create" if create else "open", name):
-            descriptor = _with_descriptor(
+            descriptor = with_descriptor(
                 lambda: os.open(name, flags, 0o600, dir_fd=self._directory)
             )
             return RealFile(descriptor, name)

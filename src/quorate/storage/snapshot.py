@@ -350,6 +350,18 @@ class SnapshotStore:
         except DiskFailed as error:
             yield CorruptData(snapshot_name(found.meta), 0, str(error))
 
+    def forget_older(self, name: str) -> bool:
+        """Remove this file if it is a snapshot other than the newest; return whether it is."""
+        match = SNAPSHOT_NAME.fullmatch(name)
+        with self._names_lock:
+            if match is None or int(match[1]) >= self.newest_index():
+                return False
+            with self._lock:
+                self._files.pop((int(match[1]), int(match[2])), None)
+            if name in self._disk.names():
+                self._disk.remove(name)
+        return True
+
     def set_aside(self, name: str) -> None:
         """Rename a damaged file, so that it is never loaded again but can be examined."""
         self._disk.rename(name, f"damaged-{name}")

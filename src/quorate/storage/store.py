@@ -257,6 +257,14 @@ class Store:
             if not self._is_reverted and remove_marker(self._disk):
                 self.repaired()
 
+    def reopen_log(self) -> None:
+        """Write on in the file that now has the last segment's name. The thread of ``persist``."""
+        self._wal.reopen()
+
+    def forget_older_snapshot(self, name: str) -> bool:
+        """Do without this file if it is a snapshot other than the newest; return whether it is."""
+        return self._snapshot_store.forget_older(name)
+
     def _records_of(self, steps: Sequence[Persist]) -> list[Record]:
         records: list[Record] = []
         for step in steps:

@@ -214,6 +214,12 @@ class Wal:
         self._sync_directory()
         self._is_broken = False
 
+    def reopen(self) -> None:
+        """Open the active segment by its name again, after it was copied there."""
+        if (old := self._file) is not None and not self._is_broken:
+            self._file = self._disk.open(segment_name(self._segments[-1].number))
+            old.close()
+
     def close(self) -> None:
         """Close the file; the log must not be used afterwards."""
         if self._file is not None:

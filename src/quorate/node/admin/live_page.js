@@ -17,6 +17,7 @@ const STAGES = {
 const FAULTS = { // by kind of weakness or ill health
   disk_full: "disk full",
   disk_stalled: "disk stalled",
+  files_lost: "files lost",
   repairing: "repairing",
   lagging: "behind",
   stuck: "stuck",
