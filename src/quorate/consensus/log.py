@@ -26,7 +26,7 @@ def _epoch_of(entry: Entry) -> int:
 class Log:
     """A contiguous run of entries; positions are indexes of the replicated log."""
 
-    __slots__ = ("base_epoch", "base_index", "entries", "last_index", "size_bytes")
+    __slots__ = ("base_epoch", "base_index", "entries", "last_index", "removed_bytes", "size_bytes")
 
     def __init__(self, base_index: int = 0, base_epoch: int = 0) -> None:
         self.base_index = base_index
@@ -34,6 +34,12 @@ class Log:
         self.entries: list[Entry] = []
         self.last_index = base_index  # kept as a field: the hot path asks for it all the time
         self.size_bytes = 0  # of all payloads held
+        self.removed_bytes = 0  # of those that were held before
+
+    @property
+    def end_bytes(self) -> int:
+        """The size of all payloads ever appended; only its differences mean anything."""
+        return self.removed_bytes + self.size_bytes
 
     @property
     def first_index(self) -> int:
@@ -86,7 +92,9 @@ class Log:
         return True
 
     def _remove(self, begin: int, end: int) -> None:
-        self.size_bytes -= sum(len(entry.payload) for entry in self.entries[begin:end])
+        size = sum(len(entry.payload) for entry in self.entries[begin:end])
+        self.size_bytes -= size
+        self.removed_bytes += size
         del self.entries[begin:end]
 
     def oldest_beyond(self, bytes_max: int, to_max: int) -> int:

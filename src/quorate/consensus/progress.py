@@ -63,6 +63,7 @@ class Progress:
         "node_id",
         "sent_commit",
         "snapshot",
+        "snapshot_end",
         "snapshot_offset",
         "snapshot_sent_ms",
         "state",
@@ -85,6 +86,7 @@ class Progress:
         self.asked_round = 0  # the latest round that it answered with such a query
         self.sent_commit = 0  # the highest commit index we told it
         self.snapshot: SnapshotMeta | None = None
+        self.snapshot_end = (0, 0)  # index and epoch of the last snapshot that was sent
         self.snapshot_offset = 0
         self.snapshot_sent_ms = 0  # SNAPSHOT and DISK: when the last chunk was requested or sent
         self.awaited = (0, 0)  # DISK: index and epoch of the last entry that was sent
@@ -138,6 +140,7 @@ class Progress:
         """Send a snapshot from its beginning."""
         self.state = SNAPSHOT
         self.snapshot = meta
+        self.snapshot_end = (meta.index, meta.epoch)
         self.snapshot_offset = 0
         self._forget_inflight()
 

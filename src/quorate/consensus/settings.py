@@ -36,8 +36,8 @@ class EngineSettings:
         inflight_messages_max: the same in messages.
         snapshot_chunk_bytes: chunk size for snapshot transfers.
         snapshot_send_bytes_per_second: rate limit on a leader's snapshot transfers, across all
-            members, so that a catch-up does not starve the others of disk or network. Too low: a
-            member never catches up with a log that grows faster. 0: unlimited.
+            members, so that a catch-up does not starve the others of disk or network. The growth
+            of the log raises it (``raft/catch_up.py``). 0: unlimited.
         log_memory_bytes: maximum payload bytes of the in-memory log, exceeded only by entries not
             yet applied or locally durable. Older entries are read back from the disk for a member
             that needs them, one ``append_bytes_max`` for each answer. Too small: that happens
@@ -51,7 +51,7 @@ class EngineSettings:
             clock, in percent of the slowest; lease reads are correct only within it
             (docs/reads.md).
         catch_up_patience_ms: a membership change is aborted if a new member makes no progress for
-            this long.
+            this long; nor is the log kept any longer for a member that was catching up.
     """
 
     election_timeout_ms: int = 500

@@ -7,7 +7,8 @@ Invariants:
       durable before ``finish`` returns, and before any older snapshot is removed
     * a big snapshot is synced every few MiB while it is written, so that its last sync does not
       stall the log's (Chubby, Paxos Made Live: log stalls behind snapshot writes)
-    * a file that a peer is being sent is kept until it has all of it, or another is sent
+    * a file that a peer is being sent is kept until it has all of it, or until another is sent and
+      this one was not read between two newer snapshots
 """
 
 from __future__ import annotations
@@ -233,7 +234,7 @@ class SnapshotStore:
         self._names_lock = Lock()  # taken first; held during slow disk operations
         self._lock = Lock()  # held briefly, because the log thread takes it too
         self._files: dict[tuple[int, int], SnapshotFile] = {}
-        self._sending: tuple[int, int] | None = None
+        self._sending: list[tuple[int, int]] = []  # read in part; the latest is the last
 
     def newest_index(self) -> int:
         """Index of the newest complete snapshot; 0 when there is none."""
@@ -303,7 +304,8 @@ class SnapshotStore:
                 return _GONE
             end = min(offset + size_bytes, found.size_bytes)
             is_last = end == found.size_bytes
-            self._sending = None if is_last else key
+            others = [each for each in self._sending if each != key]
+            self._sending = others if is_last else [*others, key]
             file = self._disk.open(snapshot_name(meta))
         identity = found.identity.encode()
         try:
@@ -410,7 +412,8 @@ class SnapshotStore:
             with self._lock:
                 self._files[key] = found
                 older = self.candidates()[self.settings.snapshots_kept :]
-                doomed = [name for index, epoch, name in older if (index, epoch) != self._sending]
+                sending, self._sending = self._sending, self._sending[-1:]
+                doomed = [name for index, epoch, name in older if (index, epoch) not in sending]
                 for index, epoch, name in older:
                     if name in doomed:
                         self._files.pop((index, epoch), None)

@@ -80,6 +80,7 @@ In neither
     reverted disks                               ``forgetting.has_forgotten``
     full disks                                   ``space.on_disk_space``
     a log that is larger than memory             ``log_paging.evict``
+    catching up while writes go on               ``catch_up.compact``
     witnesses                                    ``sending.withheld``
     failover when a connection closes            ``election.on_leader_closed``
 """

@@ -59,7 +59,7 @@ def on_tick(state: RaftState, leading: LeaderState) -> None:
     sending.schedule_heartbeat(state, leading)
     membership.on_tick(state, leading)
     transfer.on_tick(state, leading)
-    snapshots.refill_budget(state)
+    snapshots.refill_budget(state, leading)
     sending.serve_waiting(state, leading)
     if not state.is_stalled:
         sending.check_quorum(state, leading)

@@ -34,6 +34,25 @@ class Round:
 
 
 @dataclass(slots=True)
+class Straggler:
+    """A member that is catching up from far behind (``catch_up.py``).
+
+    Attributes:
+        credited_bytes: the end of the log when its growth was last added to the rate limit.
+        answered_bytes: the end of the log when the member last stored a chunk.
+        extra_bytes: by how much its chunks are larger than usual.
+        match_index: at the last tick.
+        advanced_ms: when it last stored something.
+    """
+
+    credited_bytes: int
+    answered_bytes: int
+    extra_bytes: int = 0
+    match_index: int = 0
+    advanced_ms: int = 0
+
+
+@dataclass(slots=True)
 class ChangeState:
     """A change of membership as its leader sees it.
 
@@ -108,6 +127,7 @@ class LeaderState:
         self.actives: dict[int, int] = {}  # node -> when it last answered
         self.shared_append: tuple[Append, int] | None = None  # of this turn, with its size
         self.snapshots_waiting: dict[int, None] = {}  # members whose next chunk is throttled
+        self.stragglers: dict[int, Straggler] = {}
 
         self.heartbeat_deadline_ms = heartbeat_deadline_ms
         self.is_heartbeat_due = True

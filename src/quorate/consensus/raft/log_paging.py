@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from quorate.consensus.engine import LogRead, ReadLog
 from quorate.consensus.entry import Entry
 from quorate.consensus.progress import DISK, Progress
-from quorate.consensus.raft import snapshots
+from quorate.consensus.raft import catch_up, snapshots
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append
 from quorate.consensus.raft.state import RaftState
@@ -60,17 +60,18 @@ def begin_sending(state: RaftState, leading: LeaderState, peer: Progress) -> Non
 
 def read_next(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Request the next chunk, now or when the rate limit allows."""
-    if not snapshots.may_send(state, leading, peer, state.settings.append_bytes_max):
+    size_bytes = catch_up.chunk_size(leading, peer, state.settings.append_bytes_max)
+    if not snapshots.may_send(state, leading, peer, size_bytes):
         return
     previous = peer.next_index - 1
     first = previous if _epoch_of(state, peer, previous) is None else previous + 1
-    request = ReadLog(peer.node_id, first, state.log.base_index, state.settings.append_bytes_max)
+    request = ReadLog(peer.node_id, first, state.log.base_index, size_bytes)
     state.out.read_log += (request,)
 
 
 def _epoch_of(state: RaftState, peer: Progress, index: int) -> int | None:
     """The epoch of an evicted entry; None if unknown."""
-    for known, epoch in (peer.awaited, (0, 0)):  # before the first entry there is epoch 0
+    for known, epoch in (peer.awaited, peer.snapshot_end, (0, 0)):  # epoch 0 precedes the log
         if index == known:
             return epoch
     meta = state.snapshot
@@ -99,6 +100,10 @@ def on_read(state: RaftState, leading: LeaderState, event: LogRead) -> Append | 
         state.ignore("entries from the disk that are not those of our log")
         _fall_back_to_snapshot(state, leading, peer)
         return None
+    if state.settings.snapshot_send_bytes_per_second:  # whole entries seldom fill what was charged
+        charged = catch_up.chunk_size(leading, peer, state.settings.append_bytes_max)
+        unused = charged - sum(len(entry.payload) for entry in entries)
+        state.snapshot_budget_millibytes += 1000 * max(0, unused)
     peer.is_reading = False
     peer.snapshot_sent_ms = state.now_ms
     peer.awaited = (entries[-1].index, entries[-1].epoch)
@@ -126,6 +131,8 @@ def _fall_back_to_snapshot(state: RaftState, leading: LeaderState, peer: Progres
 
 def on_acknowledged(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Continue after an acknowledgement, from disk or from memory."""
+    if peer.match_index >= peer.awaited[0]:
+        catch_up.on_progress(state, leading, peer, state.settings.append_bytes_max)
     if peer.match_index >= state.log.base_index:
         peer.become_replicate()
     elif peer.match_index >= peer.awaited[0]:

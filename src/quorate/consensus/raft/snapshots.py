@@ -4,7 +4,8 @@ The leader sends one chunk at a time and reads the next once the receiver has st
 use does not depend on the snapshot's size. Each chunk resets the receiver's election timer and
 carries its offset and the snapshot's identity. The receiver answers an unexpected chunk with its
 own offset, so after a restart or a leader change it resumes a byte-identical snapshot and starts
-over otherwise. One rate limit covers all of a leader's transfers.
+over otherwise. One rate limit covers all of a leader's transfers; ``catch_up.py`` makes sure that
+they outrun the writes.
 
 While the last chunk is being persisted, the receiver ignores Appends and does not campaign. Then
 the snapshot replaces state and log together; later entries are kept only if the log agrees with the
@@ -22,7 +23,7 @@ from __future__ import annotations
 from quorate.consensus.engine import ReadSnapshot, SnapshotRead, SnapshotSaved
 from quorate.consensus.entry import WITHHELD_BODY, SnapshotChunk, SnapshotMeta
 from quorate.consensus.progress import SNAPSHOT, Progress
-from quorate.consensus.raft import follower
+from quorate.consensus.raft import catch_up, follower
 from quorate.consensus.raft.configurations import forget_before
 from quorate.consensus.raft.follower_state import IncomingSnapshot, Installing
 from quorate.consensus.raft.leader_state import LeaderState
@@ -58,9 +59,10 @@ def on_saved(state: RaftState, event: SnapshotSaved) -> None:
         to = state.log.compactable_to(
             to, keep_entries=settings.log_keep_entries, keep_bytes=settings.log_keep_bytes
         )
-        to = max(to, min(event.keep_from - 1, meta.index))
-    if to > state.compacted_index:
-        state.compact(to)
+    hidden = min(event.keep_from - 1, meta.index)
+    if hidden > state.compacted_index:  # no member may be sent these entries
+        state.compact(hidden)
+    catch_up.compact(state, to, event.size_bytes)
 
 
 # ---- sending (leader) --------------------------------------------------------------------------
@@ -83,12 +85,10 @@ def read_next(state: RaftState, leading: LeaderState, peer: Progress) -> None:
         chunk = InstallChunk(state.term, peer.snapshot, 0, WITHHELD_BODY, is_last=True)
         state.out.messages.append((peer.node_id, chunk))
         return
-    if not may_send(state, leading, peer, state.settings.snapshot_chunk_bytes):
-        return
-    request = ReadSnapshot(
-        peer.node_id, peer.snapshot, peer.snapshot_offset, state.settings.snapshot_chunk_bytes
-    )
-    state.out.read_snapshot.append(request)
+    size_bytes = catch_up.chunk_size(leading, peer, state.settings.snapshot_chunk_bytes)
+    if may_send(state, leading, peer, size_bytes):
+        request = ReadSnapshot(peer.node_id, peer.snapshot, peer.snapshot_offset, size_bytes)
+        state.out.read_snapshot.append(request)
 
 
 def may_send(state: RaftState, leading: LeaderState, peer: Progress, size_bytes: int) -> bool:
@@ -103,15 +103,18 @@ def may_send(state: RaftState, leading: LeaderState, peer: Progress, size_bytes:
     return True
 
 
-def refill_budget(state: RaftState) -> None:
-    """Refill the rate limiter's budget for the elapsed time."""
+def refill_budget(state: RaftState, leading: LeaderState) -> None:
+    """Refill the rate limiter's budget for the elapsed time, and for the growth of the log."""
     rate = state.settings.snapshot_send_bytes_per_second
     elapsed_ms = state.now_ms - state.snapshot_budget_ms
     state.snapshot_budget_ms = state.now_ms
     # Capped, so that an idle or paused leader does not send a burst.
     earned = rate * min(elapsed_ms, BUDGET_MS_MAX)
-    budget = min(state.snapshot_budget_millibytes + earned, rate * BUDGET_MS_MAX)
-    state.snapshot_budget_millibytes = budget
+    budget_max = rate * BUDGET_MS_MAX
+    if leading.stragglers:
+        earned += 1000 * catch_up.on_tick(state, leading)
+        budget_max += 1000 * state.settings.inflight_bytes_max  # writes come in bursts
+    state.snapshot_budget_millibytes = min(state.snapshot_budget_millibytes + earned, budget_max)
 
 
 def on_read(state: RaftState, event: SnapshotRead) -> None:
@@ -150,6 +153,8 @@ def stored_up_to(
     if peer.state is not SNAPSHOT or peer.snapshot is None or index != peer.snapshot.index:
         state.ignore("answer about a snapshot that is not being sent")
         return
+    if next_offset > peer.snapshot_offset:
+        catch_up.on_progress(state, leading, peer, state.settings.snapshot_chunk_bytes)
     if next_offset != peer.snapshot_offset:
         peer.snapshot_offset = next_offset
         read_next(state, leading, peer)
@@ -161,7 +166,9 @@ def resend_if_silent(state: RaftState, leading: LeaderState, peer: Progress) -> 
         return
     if peer.node_id in leading.snapshots_waiting:
         return  # held back by our own rate limit
-    if state.snapshot is not None and state.snapshot != peer.snapshot:
+    # A pause of the member does not cost what it has, as long as the log can follow that.
+    is_resumable = peer.snapshot_offset > 0 and peer.snapshot_end[0] >= state.compacted_index
+    if state.snapshot is not None and state.snapshot != peer.snapshot and not is_resumable:
         begin_sending(state, leading, peer)
     else:
         read_next(state, leading, peer)

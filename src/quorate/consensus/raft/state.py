@@ -117,6 +117,7 @@ class RaftState:
         self.commit_index = 0
         self.delivered_index = 0
         self.compacted_index = 0  # compaction point on disk; memory may have evicted more
+        self.postponed: list[tuple[int, int]] = []  # compactions: index, latest ``log.end_bytes``
         self.snapshot: SnapshotMeta | None = None  # the newest durable snapshot here
         self.incoming: IncomingSnapshot | None = None
         self.installing: Installing | None = None

@@ -7,7 +7,7 @@ random backoff that doubles. Only leases depend on time for safety.
 from __future__ import annotations
 
 from quorate.consensus.engine import NO_LEADER
-from quorate.consensus.raft import log_paging
+from quorate.consensus.raft import catch_up, log_paging
 from quorate.consensus.raft.state import NEWER_EPOCH, RaftState, Role
 
 HINT_STAGGER_MS = 25
@@ -25,6 +25,8 @@ def advance(state: RaftState, now_ms: int) -> bool:
     gap_ms = now_ms - state.now_ms
     state.now_ms = now_ms
     log_paging.evict(state)
+    if state.postponed:
+        catch_up.compact_postponed(state)
     state.promise.tick(now_ms)
     # After this process paused (stopped or busy), peers' messages are still unread, so this tick
     # must not time them out. The next tick does, however late it comes.

@@ -232,7 +232,7 @@ class StudyEngine(ABC):
         state = self.state
         sending.schedule_heartbeat(state, leading)
         transfer.on_tick(state, leading)
-        snapshots.refill_budget(state)
+        snapshots.refill_budget(state, leading)
         sending.serve_waiting(state, leading)
         if not state.is_stalled:
             sending.check_quorum(state, leading)

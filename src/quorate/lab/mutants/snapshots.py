@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from quorate.consensus.entry import SnapshotMeta
-from quorate.consensus.raft import engine, snapshots
+from quorate.consensus.raft import catch_up, engine, snapshots
 from quorate.consensus.raft.follower_state import IncomingSnapshot
 from quorate.consensus.raft.messages import InstallChunk
 from quorate.consensus.raft.state import RaftState
@@ -81,3 +81,9 @@ def lets_later_writes_into_a_snapshot(self: Cells) -> Iterator[bytes]:
 @GROUP.mutant(Outbox, "settle", "every request ends (liveness)")
 def waits_for_batches_that_a_snapshot_covers(_self: Outbox, _number: int) -> None:
     """A node stops waiting for batches that an installed snapshot covers."""
+
+
+@GROUP.mutant(catch_up, "_is_needed", "docs/operations.md; known bug of hashicorp/raft")
+def drops_the_log_behind_a_snapshot_being_sent(*_: Any) -> bool:
+    """A leader keeps the entries that a member needs after the snapshot that it is receiving."""
+    return False

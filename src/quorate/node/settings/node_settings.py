@@ -211,7 +211,8 @@ SETTINGS: tuple[Setting, ...] = (
         parse_size_bytes,
         "32MiB",
         "SIZE",
-        "Maximum snapshot bytes that a leader sends per second (0B: no limit).",
+        "Bytes per second that a leader sends to members that are far behind, plus twice the rate "
+        "of writes for each (0B: no limit).",
         "snapshot_bytes_per_second",
     ),
     Setting.size(
