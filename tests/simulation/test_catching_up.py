@@ -104,6 +104,7 @@ def keeps_to_the_rate_limit(patches):
     patches.put(catch_up, "on_tick", earns_nothing)
 
 
+@pytest.mark.long
 @catches(keeps_to_the_rate_limit)
 @pytest.mark.parametrize("per_second", [5, 50])
 @in_virtual_time(nodes=3, replica=SMALL)
@@ -116,6 +117,7 @@ def keeps_the_size_of_chunks(patches):
     patches.put(catch_up, "chunk_size", lambda _leading, _peer, usual: usual)
 
 
+@pytest.mark.long
 @catches(keeps_the_size_of_chunks)
 @in_virtual_time(nodes=3, replica=SMALL)
 async def test_distance_does_not_prevent_it(cluster):
@@ -123,6 +125,7 @@ async def test_distance_does_not_prevent_it(cluster):
     await catches_up(cluster, 25, latency_us=40_000)
 
 
+@pytest.mark.long
 @in_virtual_time(nodes=5, replica=SMALL)
 async def test_two_followers_catch_up_from_different_snapshots(cluster):
     """The file of each is kept, although newer ones replace it."""
@@ -153,6 +156,7 @@ def keeps_any_amount(patches):
     patches.put(catch_up, "KEPT_SNAPSHOTS", 1_000)
 
 
+@pytest.mark.long
 @catches(keeps_any_amount)
 @in_virtual_time(nodes=3, replica=SMALL)
 async def test_a_follower_that_is_too_slow_does_not_fill_its_leader(cluster):

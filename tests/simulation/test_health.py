@@ -88,20 +88,21 @@ def apply_nothing(_cluster, node):
     return lambda: delattr(node.replica, "_apply_committed")
 
 
-def slow_snapshots(cluster):
+def slow_snapshots(cluster, node):
+    """A byte for each round trip of 100 ms."""
     state = cluster.leader().replica.engine.state
     usual = state.settings
     state.settings = replace(
-        usual, snapshot_chunk_bytes=10, snapshot_send_bytes_per_second=10, log_keep_entries=0
+        usual, snapshot_chunk_bytes=1, inflight_bytes_max=1, log_keep_entries=0
     )
-    state.snapshot_budget_millibytes = 0
+    cluster.groups[1].slow_node(node.number, LinkQuality((50_000, 50_000), ordered=True))
     return lambda: setattr(state, "settings", usual)
 
 
 async def need_snapshot(cluster, node, harm=lambda: None):
     with cluster.stop(node):
         harm()
-        mend = slow_snapshots(cluster)
+        mend = slow_snapshots(cluster, node)
         await write(cluster, 1)
         cluster.leader().call(lambda server: server.ask_for_snapshot())
         await asyncio.sleep(1)
@@ -115,6 +116,7 @@ async def damage(cluster, node):
     return await need_snapshot(cluster, node, lambda: cluster.groups[1].rot(node.number, "wal"))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("fault", "condition"),
     [
