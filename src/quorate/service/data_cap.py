@@ -2,7 +2,8 @@
 
 Replicas hold the same data, so without a cap they run out of memory together, and again at every
 restart. The client's node decides before the log, so replicas need not agree on the cap or on the
-size. It counts its own writes that are on their way, but cannot see those of other nodes.
+size. It counts its own writes that are on their way. It cannot see those of other nodes, so each
+node may have only its share of the free room on its way, or a single write; the next ones wait.
 
 What those writes will add, and what objects have grown by since their audits, are only guessed: an
 overwrite adds nothing. A write that only guesses keep out waits, and is checked again at each tick.
@@ -41,8 +42,11 @@ from quorate.tree.state import State
 
 NO_CAP: Final = 1 << 60
 
-MARGIN_FACTOR: Final = 64
-"""A byte of a request adds at most about 16; unchecked ones may fill a quarter of what is left."""
+GROWTH_FACTOR: Final = 16
+"""What a byte of a request adds, at most about."""
+
+UNCHECKED_PARTS: Final = 4
+"""Unchecked writes may fill a quarter of what is left, and less than this node's share."""
 
 RESERVE_DIVISOR: Final = 16
 
@@ -56,6 +60,7 @@ class DataCap:
     Attributes:
         bytes_max: the cap in force; ``NO_CAP`` if there is none.
         checks_all: every write must go through ``take_in``. Whoever parks a write sets it.
+        margin_factor: writes are checked if this many times those on their way would not fit.
         refused: how many writes were refused.
         waiting: the clients that hold ``UNDECIDED`` writes, by connection.
     """
@@ -63,15 +68,23 @@ class DataCap:
     def __init__(self, state: State, room: ParkingRoom | None = None) -> None:
         self.bytes_max = NO_CAP
         self.checks_all = False
+        self.margin_factor = GROWTH_FACTOR * UNCHECKED_PARTS
         self.refused = 0
         self.waiting: dict[int, Client] = {}
         self._state = state
         self._room = room
+        self._members = 1
+        self._unchecked_bytes = 0  # of the requests on their way
         self._is_draining = False  # a write waits for those on their way, and no other may pass it
         self._is_locked_out = False  # why the last ``split`` left a rest
         self._retry_ms: dict[int, int] = {}  # of the waiting clients that are locked out
         self._admitted: deque[tuple[int, int]] = deque()  # size and growth, oldest first
         self._request_bytes = self._growth_bytes = 0  # their sums
+
+    def share_among(self, members: int) -> None:
+        """Note how many nodes take writes."""
+        self._members = max(1, members)
+        self.margin_factor = GROWTH_FACTOR * max(UNCHECKED_PARTS, members + 1)
 
     def take_in(
         self, client: Client, run: bytes, in_log_bytes: int, handler: RequestHandler
@@ -79,7 +92,7 @@ class DataCap:
         """Hand a run of writes to its client's queue, split by whether they fit."""
         self._set_checks_all()
         left_bytes = self.bytes_max - self._state.size_bytes
-        is_large = (client.outstanding_bytes + len(run)) * MARGIN_FACTOR > left_bytes
+        is_large = (client.outstanding_bytes + len(run)) * self.margin_factor > left_bytes
         is_early = is_large and _is_behind_read(client)  # small ones are not worth a tick's delay
         if self._is_draining or client.number in self.waiting or is_early:
             self.waiting[client.number] = client
@@ -133,6 +146,7 @@ class DataCap:
             request_bytes, growth_bytes = admitted.popleft()
             self._request_bytes -= request_bytes
             self._growth_bytes -= growth_bytes
+        self._unchecked_bytes = max(0, unapplied_bytes - self._request_bytes)
 
     def split(self, run: bytes, session: Session | None) -> FrameList:
         """Split writes into ``WRITES`` for the log, ``NO_SPACE``, and an ``UNDECIDED`` rest."""
@@ -154,6 +168,8 @@ class DataCap:
             excess_bytes = self._excess_bytes(growth, parked_bytes)
             passing_bytes = self._growth_bytes + self._state.guessed_bytes
             if excess_bytes <= 0:
+                if growth.added_bytes and self.is_over_share(growth.added_bytes, -excess_bytes):
+                    break
                 self._growth_bytes += growth.added_bytes
                 logged.append(frame)
             elif excess_bytes <= passing_bytes:
@@ -181,6 +197,16 @@ class DataCap:
         if not self._state.withholds or (session is not None and is_own_session(session.password)):
             return False
         return takes_hold(frame)
+
+    def is_over_share(self, added_bytes: int, left_bytes: int) -> bool:
+        """Whether a write must wait, although ``left_bytes`` would be free after it."""
+        if not self._growth_bytes or self._members == 1:
+            return False
+        own_bytes = self._growth_bytes + added_bytes
+        share_bytes = (own_bytes + left_bytes) // self._members
+        # Half, since others refill their shares for a few rounds before they see these writes.
+        guessed_bytes = max(own_bytes, self._unchecked_bytes * GROWTH_FACTOR)
+        return own_bytes + guessed_bytes > share_bytes
 
     def _excess_bytes(self, growth: Growth, parked_bytes: int) -> int:
         """By how much a write would pass its limit, after those on their way or parked."""

@@ -162,6 +162,7 @@ class CoordinationServer:
         self._observed_ms: int | None = None
         self._is_disk_full = False
         self._prepared_bytes = 0
+        self._capped_configuration: Configuration | None = None
         self._established_epoch = -1  # the last one in which this node was the established leader
         self._are_members_due = False  # /zookeeper/config may need an update
         self.service = ClientService(
@@ -412,7 +413,11 @@ class CoordinationServer:
         self.replica.persisted(sequence)
 
     def _update_cap(self) -> None:
-        cap_bytes, _member = self.replica.timekeeper.caps.smallest(self.configuration())
+        now = self.configuration()
+        if now is not self._capped_configuration:
+            self._capped_configuration = now
+            self.service.data_cap.share_among(len(now.members) - len(now.witnesses))
+        cap_bytes, _member = self.replica.timekeeper.caps.smallest(now)
         group = self._state.group
         self._prepared_bytes = 0 if group is None else group.ledger.prepared_bytes
         # A finish is never refused, so what is prepared counts already.

@@ -27,7 +27,7 @@ from quorate.service.batch import AddIdentities, Frames, Open, encode_frames_hea
 from quorate.service.client import Client, RequestHandler
 from quorate.service.config_znode import ConfigZnodeWriter
 from quorate.service.connections import Connections
-from quorate.service.data_cap import MARGIN_FACTOR, DataCap
+from quorate.service.data_cap import DataCap
 from quorate.service.four_letter_words import FourLetterWords
 from quorate.service.group_client import LockWaits
 from quorate.service.group_member import GroupMember
@@ -152,7 +152,7 @@ class ClientService(RequestHandler):
             elif kind is _WRITES and (
                 self.data_cap.checks_all
                 or (self.submissions.in_log_bytes + client.outstanding_bytes + len(frames))
-                * MARGIN_FACTOR
+                * self.data_cap.margin_factor
                 > self.data_cap.bytes_max - self._state.size_bytes
             ):
                 self.data_cap.take_in(client, frames, self.submissions.in_log_bytes, self)

@@ -22,6 +22,7 @@ from quorate.service.growth import growth_of
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 from support.capped_trio import CAP, FULL, Capped
+from support.mutants import catches
 from support.object_replicas import OWNER, Replicas
 from support.server_trio import WALL_MS
 
@@ -36,6 +37,34 @@ def test_writes_on_their_way_count(is_one_chunk):
     errors = trio.send(*creates, is_one_chunk=is_one_chunk)
     assert 0.99 * CAP < trio.size <= 1.03 * CAP
     assert trio.health("writes_over_data_max") == [0, errors.count(FULL), 0]
+
+
+def _takes_all_free_room(patches):
+    patches.put(DataCap, "is_over_share", lambda *_: False)
+
+
+@pytest.mark.parametrize("size", [0, 10_000])
+@catches(_takes_all_free_room)
+def test_writes_on_their_way_from_all_nodes_count(size):
+    """Each node is asked for more than the cap at the same moment; together they just fill it."""
+    trio = Capped()
+    for node, (server, connection) in trio.clients.items():
+        for xid in range(1, 2 + CAP // (size + 600)):
+            create = wire.create(b"/%d-%d" % (node, xid), bytes(size))
+            server.client_received(connection, create.frame(xid))
+    trio.pass_ms(1_000)
+    assert 0.98 * CAP < trio.size <= CAP + 2 * (size + 700)
+    assert all(trio.health("writes_over_data_max"))
+
+
+def test_a_single_write_may_take_more_than_its_nodes_share():
+    """It fits, so it neither waits nor is refused."""
+    trio = Capped()
+    server, connection = trio.clients[2]
+    server.client_received(connection, wire.create(b"/a", bytes(CAP * 9 // 10)).frame(1))
+    assert not server.service.data_cap.waiting
+    trio.pass_ms(40)
+    assert trio.size > CAP * 9 // 10
 
 
 def test_at_the_cap_only_growth_is_refused():
