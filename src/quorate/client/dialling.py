@@ -1,7 +1,8 @@
-"""Helpers for the connections of both clients: addresses, error texts, and sockets after a fork."""
+"""Helpers for the connections of both clients: addresses, errors, resets and forks."""
 
 from __future__ import annotations
 
+import errno
 import ipaddress
 import os
 import random
@@ -11,6 +12,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from quorate.client.core.host_selector import Endpoint
+from quorate.platforms import IS_POSIX
 
 NO_ADDRESS: Final = "its name has no address"
 CLOSED_BY_NODE: Final = "it closed the connection"
@@ -18,6 +20,11 @@ CLOSED_IN_HANDSHAKE: Final = f"{CLOSED_BY_NODE} during the TLS handshake"
 
 READ_BYTES: Final = 1 << 16
 """The size of one socket read. From 128 KiB on, malloc would map and unmap memory for each."""
+
+_BROKEN: Final = (
+    *(errno.ENOTCONN, errno.EINVAL, errno.ECONNRESET, errno.ECONNABORTED, errno.ENETRESET),
+    *(errno.EPIPE, errno.ESHUTDOWN, errno.ENOBUFS, errno.EBADF, errno.ENOTSOCK),
+)
 
 
 class SrvName(Endpoint):
@@ -52,6 +59,24 @@ def error_text(error: Exception) -> str:
     if isinstance(error, ConnectionResetError) and not error.args:  # how asyncio says this
         return CLOSED_IN_HANDSHAKE
     return (error.strerror if isinstance(error, OSError) else "") or str(error)
+
+
+def is_sound(sock: socket.socket) -> bool:
+    """Whether a connected socket is open and has not been reset. Any thread may ask.
+
+    Unlike a read, this sees past unread bytes, and leaves the error for the event loop. Unlike
+    ``poll``, it exists everywhere, and on macOS it does not take the node's close for a reset.
+    """
+    try:
+        sock.getpeername()
+        if not IS_POSIX:  # Windows remembers the peer, but reports a reset to every sender
+            with suppress(BlockingIOError):
+                sock.send(b"")
+    except OSError as error:
+        if error.errno not in _BROKEN:
+            raise  # from a signal handler
+        return False
+    return sock.fileno() >= 0  # else another thread closed it, and another socket may have answered
 
 
 def replace_descriptor(descriptor: int) -> None:

@@ -30,10 +30,11 @@ from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import Effects, SessionSettings
 from quorate.client.core.host_selector import Endpoint
+from quorate.client.core.lease import LOOKS_MIN
 from quorate.client.core.participant import Participant, Stage
 from quorate.client.core.parties import PartyCore
 from quorate.client.core.requests import Kind, Request
-from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore, session_of
+from quorate.client.core.session import CLOSE_TIMEOUT_MS, HANGUP_TIMEOUT_MS, SessionCore, session_of
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.dialling import error_text
 from quorate.client.environment import Environment
@@ -63,6 +64,8 @@ STATES_MAX: Final = 1_000
 
 CLOCK_CHECK_MS: Final = 100
 """How often leases are checked while a lock is held, since timers stop during a system suspend."""
+
+_CHECK_MS_MIN: Final = 10
 
 FORKED: Final = (
     "this client, hold or iterator was opened before a fork and belongs to the parent process; "
@@ -111,6 +114,17 @@ class Link(Protocol):
         """The local and the remote address."""
         ...
 
+    def is_sound(self) -> bool:
+        """Ask the socket whether it is still free of a reset; False if the link cannot tell.
+
+        A close by the node is no reset. After a first call from the loop, any thread may ask.
+        """
+        ...
+
+    def fileno(self) -> int:
+        """A descriptor of the socket; -1 without one."""
+        ...
+
     def disown(self) -> None:
         """In a forked child, drop the inherited socket without affecting the parent."""
 
@@ -143,6 +157,7 @@ class Driver(Environment, ABC):
         open_socket: makes connections in place of the network, if set.
         is_forked: this is a forked child, and the session is its parent's.
         closer: the holder whose block has closed the client; that block's exit calls ``stop``.
+        on_connection: is called for each new connection, before anything is sent on it.
         actors: this client's ``DriverHost`` once it has used actors; the driver only stores it.
     """
 
@@ -156,6 +171,7 @@ class Driver(Environment, ABC):
         self.front: SessionCore | Router = self.core
         self.is_forked = False
         self.closer: ContenderCore | None = None
+        self.on_connection: Callable[[], object] | None = None
         self.actors: Any = None
         self._pid = 0
         self._replicas: Replicas | None = None
@@ -170,6 +186,8 @@ class Driver(Environment, ABC):
         self._pending_effects: deque[tuple[SessionCore, Effects]] = deque()
         self._timer: Timer | None = None
         self._timer_ms = 0
+        look_ms = (settings.hangup_timeout_ms or HANGUP_TIMEOUT_MS) // LOOKS_MIN
+        self._check_ms = min(max(look_ms, _CHECK_MS_MIN), CLOCK_CHECK_MS)
         self._is_turn_due = False
         # The last turn with replies had only one, so the next read need not wait for a batch.
         self._has_single_caller = False
@@ -554,6 +572,10 @@ class Driver(Environment, ABC):
         for link in self._open_links():
             link.disown()
 
+    def descriptors(self) -> list[int]:
+        """Those of the sockets on which a session may depend."""
+        return [each for link in self._open_links() if (each := link.fileno()) >= 0]
+
     def _open_links(self) -> list[Link]:
         return [*self._links.values(), *self._lingering.values()]
 
@@ -702,7 +724,7 @@ class Driver(Environment, ABC):
                 self._perform(relay, effects)
             due_ms = self._replicas.deadline_ms(due_ms)
         if has_holders and due_ms is not None:
-            due_ms = min(due_ms, self.now_ms() + CLOCK_CHECK_MS)
+            due_ms = min(due_ms, self.now_ms() + self._check_ms)
         if self._timer is not None:
             if due_ms is not None and due_ms >= self._timer_ms:
                 return  # the earlier timer will reschedule
@@ -722,7 +744,9 @@ class Driver(Environment, ABC):
         if link not in self._core_by_link:
             link.abort()
             return
-        self._core_by_link[link].opened(self.now_ms(), link.ends())
+        if self.on_connection is not None:
+            self.on_connection()
+        self._core_by_link[link].opened(self.now_ms(), link.ends(), link.is_sound)
         self._turn()
 
     def on_data(self, link: Link, data: bytes) -> None:
@@ -740,9 +764,8 @@ class Driver(Environment, ABC):
             self._turn()
         for core in [core for core, each in self._lingering.items() if each is link]:
             del self._lingering[core]
-            if not by_node:
-                core.lease.hung_up(self.now_ms())
-                self._turn_for(core)
+            core.lease.closed(by_node=by_node)
+            self._turn_for(core)
 
     def on_failed(self, link: Link, error: OSError | UnicodeError | QuorateError) -> None:
         """Handle a failed name lookup or ``open_socket``; a ``QuorateError`` closes the client."""

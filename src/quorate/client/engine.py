@@ -8,9 +8,11 @@ one future, and only a connection attempt needs a task.
 from __future__ import annotations
 
 import asyncio
+import errno
 import socket
 import ssl
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar, cast
 
@@ -24,6 +26,7 @@ from quorate.client.dialling import (
     READ_BYTES,
     SrvName,
     error_text,
+    is_sound,
     literal_address,
     replace_descriptor,
     shuffled_addresses,
@@ -117,11 +120,17 @@ class Engine(Driver):
 
 
 class _Link(asyncio.Protocol):
-    """One asyncio connection to a node. It resolves the node's name and tries each address."""
+    """One asyncio connection to a node. It resolves the node's name and tries each address.
+
+    For ``is_sound`` it keeps a duplicate of the socket. The event loop closes its own before it
+    reports why, and uvloop reports a reset behind unread bytes as the end of the stream.
+    """
 
     def __init__(self, engine: Owner, loop: Loop, endpoint: Endpoint) -> None:
         self._engine = engine
         self._transport: asyncio.Transport | None = None
+        self._duplicate: socket.socket | None = None
+        self._is_over = False
         self._loop = cast("asyncio.AbstractEventLoop", loop)
         self._dialling: asyncio.Task[None] | None = self._loop.create_task(self._dial(endpoint))
 
@@ -156,6 +165,7 @@ class _Link(asyncio.Protocol):
         self._transport.write(data)
 
     def abort(self) -> None:
+        self._close_duplicate()
         if self._transport is not None:
             self._transport.abort()
         elif self._dialling is not None:
@@ -166,10 +176,35 @@ class _Link(asyncio.Protocol):
         info = self._transport.get_extra_info
         return (info("sockname") or ("", 0))[:2], (info("peername") or ("", 0))[:2]
 
+    def is_sound(self) -> bool:
+        if self._duplicate is None and not self._is_over and (sock := self._socket()) is not None:
+            with suppress(OSError):  # it is closed, or the process has no free descriptor
+                self._duplicate = sock.dup()
+        return self._duplicate is not None and is_sound(self._duplicate)
+
+    def fileno(self) -> int:
+        sock = self._duplicate or self._socket()
+        return -1 if sock is None else sock.fileno()
+
     def disown(self) -> None:
-        sock = self._transport.get_extra_info("socket") if self._transport is not None else None
-        if sock is not None:
+        self._close_duplicate()
+        if (sock := self._socket()) is not None:
             replace_descriptor(sock.fileno())
+
+    def _socket(self) -> socket.socket | None:
+        return None if self._transport is None else self._transport.get_extra_info("socket")
+
+    def _close_duplicate(self) -> None:
+        self._is_over = True
+        if self._duplicate is not None:
+            self._duplicate.close()
+
+    def _was_reset(self) -> bool:
+        """Whether a reset came before any close by the node; one after it leaves ``EPIPE``."""
+        sock = self._duplicate
+        if sock is None or self._is_over or is_sound(sock):
+            return False
+        return sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) != errno.EPIPE
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)  # uvloop's is not a subclass
@@ -182,7 +217,12 @@ class _Link(asyncio.Protocol):
         self._engine.on_data(self, data)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._engine.on_closed(self, str(exc) if exc else CLOSED_BY_NODE, by_node=exc is None)
+        if exc is None and self._was_reset():
+            exc = ConnectionResetError("the connection was reset")
+        try:
+            self._engine.on_closed(self, str(exc) if exc else CLOSED_BY_NODE, by_node=exc is None)
+        finally:
+            self._close_duplicate()
 
     def pause_writing(self) -> None:
         self._engine.on_congested(self, congested=True)

@@ -323,7 +323,8 @@ def test_a_reset_that_a_caller_reads_shortens_the_lease(server, is_reset):
         with own:
             hold = own.lock(f"/reset-{is_reset}").acquire()
             assert own.hangup_timeout_ms == 0
-            own._engine.core.lease.hangup_timeout_ms = 500  # as it would be without a relay
+            # As it would be without a relay, except that only a read finds the reset.
+            own._engine.core.lease.ask_hangup_timeout(500, lambda: True, own._engine.now_ms())
             lent(own)
             is_cut.set()
             with pytest.raises(quorate.TimedOutBefore):

@@ -348,7 +348,7 @@ def test_a_lost_holder_has_time_to_stop_before_its_znode_goes():
 def waits_for_the_grant_of_a_hangup_timeout(patches):
     def negotiate(original, self):
         original(self)
-        self.lease.hangup_timeout_ms = 0
+        self.lease.grant_hangup_timeout(0)
 
     wrap(patches, SessionCore, "_negotiate", negotiate)
 

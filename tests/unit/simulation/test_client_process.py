@@ -77,11 +77,12 @@ def test_a_call_returns_only_after_the_fault(ensemble, process, fault):
     assert (write.done(), exists(ensemble, "/a")) == (True, True)
 
 
-def test_a_paused_process_is_not_reset(ensemble, process):
-    """Its lease assumes that it notices a reset no later than its node does."""
+def test_a_paused_process_can_be_reset(ensemble, process):
+    """Its socket knows at once, and its event loop when the process resumes."""
+    (link,) = process.links.values()
     process.strike("pause", ensemble.world.now_us + SECOND)
-    assert not process.strike("reset", 0)
-    assert process.open_sockets()
+    assert process.strike("reset", 0)
+    assert (link.is_sound(), process.core.state) == (False, quorate.State.CONNECTED)
 
 
 def test_an_exception_of_a_program_ends_the_run(ensemble, process):

@@ -15,16 +15,20 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorate.cli.locking import messages, processes, watchdog
 from quorate.cli.locking.inheritance import SETTABLE, Inheritance
 from quorate.client import Hold
+from quorate.client.core.lease import MARGIN_PARTS
+from quorate.client.core.session import HANGUP_TIMEOUT_MS
 from quorate.errors import QuorateError
 
 MARGIN_MS: Final = 50
 """SIGKILL is sent this long before the hold's deadline."""
+_AFTER_RESET_MS: Final = HANGUP_TIMEOUT_MS - HANGUP_TIMEOUT_MS // MARGIN_PARTS - MARGIN_MS
 _RENEW_SECONDS: Final = 0.05
 _OWN_SIGNALS: Final = {
     *(signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU, signal.SIGCONT, signal.SIGCHLD),
@@ -108,6 +112,7 @@ class Job:
         source, sink = os.pipe()
         with ours:
             with theirs, os.fdopen(source, "rb"):
+                _send_deadline(hold, ours)  # this process may freeze once the command runs
                 words = watchdog.command_line(
                     theirs.fileno(), _deadline_ms(hold), grace_ms, leaves=self._leaves
                 )
@@ -139,15 +144,15 @@ class Job:
         loop.add_reader(channel, is_readable.set)
         hold.on_lost(lambda: channel.shutdown(socket.SHUT_WR) if channel is self._channel else None)
         self._channel = channel
+        hold.engine.on_connection = partial(_send_deadline, hold, channel)
         try:
             while not is_readable.is_set():
-                if hold.is_sure:  # if this is not sent, the last deadline stays in force
-                    messages.send(channel.fileno(), messages.DEADLINE, _deadline_ms(hold))
+                _send_deadline(hold, channel)
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_RENEW_SECONDS):
                         await is_readable.wait()
         finally:
-            self._channel = None
+            self._channel = hold.engine.on_connection = None
             loop.remove_reader(channel)
         return messages.receive(channel.fileno())
 
@@ -160,6 +165,13 @@ def _given_descriptors() -> list[int]:
             if os.get_inheritable(number):
                 given.append(number)
     return given
+
+
+def _send_deadline(hold: Hold, channel: socket.socket) -> None:
+    if hold.is_sure:  # if this is not sent, the last deadline stays in force
+        now_ms = processes.now_ms()
+        numbers = _deadline_ms(hold), now_ms, _AFTER_RESET_MS
+        messages.send_deadline(channel, numbers, hold.engine.descriptors())
 
 
 def _deadline_ms(hold: Hold) -> int:

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import os
+import socket
 import struct
+from collections.abc import Sequence
 from contextlib import suppress
 
 DEADLINE = b"d"
-"""To the watchdog: when to send SIGKILL. End of file means: stop the command now."""
+"""To the watchdog: when to send SIGKILL, when the wrapper computed that, and how soon it is due
+after a reset of one of the attached sockets. End of file means: stop the command now."""
 SIGNAL = b"s"
 """Through the watchdog to the bystander: the wrapper got a signal; its number, sender and time."""
 SHARED, ALONE = b"w", b"u"
@@ -17,6 +20,7 @@ EXITED, STOPPED = b"e", b"x"
 the number of processes that it left behind and that were stopped."""
 
 _MESSAGE = struct.Struct("cqqq")
+_SOCKETS_MAX = 253  # Linux passes no more in one message
 
 
 def send(channel: int, kind: bytes, first: int, second: int = 0, third: int = 0) -> bool:
@@ -24,6 +28,23 @@ def send(channel: int, kind: bytes, first: int, second: int = 0, third: int = 0)
     with suppress(BlockingIOError, ConnectionError):
         return bool(os.write(channel, _MESSAGE.pack(kind, first, second, third)))
     return False
+
+
+def send_deadline(channel: socket.socket, numbers: Sequence[int], sockets: list[int]) -> None:
+    """Send ``DEADLINE`` with copies of these descriptors, unless that is impossible now."""
+    with suppress(OSError):  # the last deadline stays in force
+        socket.send_fds(channel, [_MESSAGE.pack(DEADLINE, *numbers)], sockets[:_SOCKETS_MAX])
+
+
+def receive_with_sockets(
+    channel: socket.socket,
+) -> tuple[tuple[bytes, int, int, int] | None, list[int]]:
+    """Like ``receive``; the caller must close the descriptors."""
+    try:
+        data, sockets, _, _ = socket.recv_fds(channel, _MESSAGE.size, _SOCKETS_MAX)
+    except ConnectionResetError:
+        return None, []
+    return _MESSAGE.unpack(data) if data else None, sockets
 
 
 def receive(channel: int) -> tuple[bytes, int, int, int] | None:

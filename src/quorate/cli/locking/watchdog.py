@@ -4,9 +4,10 @@
                                              ->  bystander
 
 The wrapper keeps sending the time until which the lock is certain. The watchdog enforces the last
-one it received, so the command also stops if the wrapper is frozen or killed. The command stays in
-the wrapper's process group and keeps the terminal. The watchdog moves to a session of its own,
-where Ctrl-Z and signals to that group do not reach it.
+one it received, so the command also stops if the wrapper is frozen or killed. Each deadline comes
+with the session's sockets, because a frozen wrapper would miss a reset, which ends the lock sooner.
+The command stays in the wrapper's process group and keeps the terminal. The watchdog moves to a
+session of its own, where Ctrl-Z and signals to that group do not reach it.
 
 It imports only the standard library and its neighbours, to start quickly.
 
@@ -64,6 +65,9 @@ class _Watchdog:
 
     def __init__(self, channel: int, deadline_ms: int, grace_ms: int, *, leaves: bool) -> None:
         self._channel = channel
+        self._wrapper = socket.socket(fileno=os.dup(channel))
+        self._sockets: list[int] = []  # of the last deadline
+        self._after_reset_ms = 0
         self._deadline_ms = deadline_ms
         self._grace_ms = grace_ms
         self._leaves = leaves
@@ -90,11 +94,13 @@ class _Watchdog:
         for each in (woken, self._channel, self._bystander):
             self._poll.register(each, select.POLLIN)
         while self._reap():
-            for ready, _ in self._poll.poll(min(self._enforce(), _SLEEP_MS_MAX)):
-                if ready == woken:
-                    os.read(woken, 4096)
-                else:
-                    self._receive(ready)
+            events = dict(self._poll.poll(min(self._enforce(), _SLEEP_MS_MAX)))
+            self._heed_resets(events, now_ms())
+            if woken in events:
+                os.read(woken, 4096)
+            for channel in (self._channel, self._bystander.fileno()):
+                if channel in events:
+                    self._receive(channel)
         return self._outcome, self._code, self._left_behind
 
     def _start(self, command: list[bytes], inheritance: Inheritance) -> None:
@@ -109,7 +115,7 @@ class _Watchdog:
             return code
 
         def observe() -> int:
-            for each in (opener, self._channel, self._bystander.detach()):
+            for each in (opener, self._channel, self._wrapper.detach(), self._bystander.detach()):
                 os.close(each)
             return bystander.serve(self._bystander_end.fileno(), command)
 
@@ -169,19 +175,39 @@ class _Watchdog:
         send_signal(pids, signal.SIGTERM)
 
     def _receive(self, channel: int) -> None:
-        message = messages.receive(channel)
+        if channel == self._channel:
+            message, sockets = messages.receive_with_sockets(self._wrapper)
+        else:
+            message, sockets = messages.receive(channel), []
         if message is None:
             self._poll.unregister(channel)
             if channel == self._channel:
+                self._watch([])  # so that the node sees the wrapper hang up
                 self._stop(min(self._grace_ms, URGENT_GRACE_MS))
             return
         kind, value, sender, _ = message
         if kind == messages.DEADLINE:
             self._deadline_ms = min(self._deadline_ms, value) if self._is_stopping else value
+            _, _, computed_ms, self._after_reset_ms = message
+            self._watch(sockets)
+            self._heed_resets(dict(self._poll.poll(0)), computed_ms)
         elif kind == messages.SIGNAL and messages.send(self._bystander.fileno(), *message):
             self._wake_bystander()
         elif self._pid:
             self._pass_on(value, sender, was_shared=kind == messages.SHARED)
+
+    def _watch(self, sockets: list[int]) -> None:
+        for each in self._sockets:
+            self._poll.unregister(each)
+            os.close(each)
+        self._sockets = sockets
+        for each in sockets:
+            self._poll.register(each, 0)  # only errors: not data, nor a close by the node
+
+    def _heed_resets(self, events: dict[int, int], sound_ms: int) -> None:
+        if any(each in events for each in self._sockets):
+            self._deadline_ms = min(self._deadline_ms, sound_ms + self._after_reset_ms)
+            self._watch([])
 
     def _wake_bystander(self) -> None:
         """SIGSTOP for the group stops it too."""

@@ -42,7 +42,7 @@ class LeaseKeeper:
 
     def check_lease(self) -> None:
         """End all holds if the lease has run out."""
-        if self.holders and self._core.now_ms >= self._core.lease.until_ms:
+        if self.holders and self._core.lease.left_ms(self._core.now_ms) <= 0:
             self.end_holds("the service did not confirm the session in time")
             if self._core.sibling is not None:
                 self._core.sibling.report_loss()

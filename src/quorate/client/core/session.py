@@ -15,6 +15,7 @@ Invariants:
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from itertools import count
 from typing import Any, Final
@@ -57,6 +58,10 @@ _NO_ENDS: Final = (("", 0), ("", 0))
 _EVENT_XID: Final = b"\xff\xff\xff\xff"
 # Looking up a member of an enum costs as much as a call.
 _READY: Final = Phase.READY
+
+
+def _never_reset() -> bool:
+    return True
 
 
 class SessionCore(SessionState):
@@ -102,6 +107,7 @@ class SessionCore(SessionState):
         self._is_new_session = False  # the latest handshake created the session
         self._hangup_timeout_ms = settings.hangup_timeout_ms
         self._ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS
+        self._is_sound: Callable[[], bool] = _never_reset
         self._hosts = HostSelector(settings.endpoints, rng)
         self._phase = Phase.BACKOFF
         self._phase_due_ms = now_ms  # end of the backoff or of the connection attempt
@@ -126,6 +132,8 @@ class SessionCore(SessionState):
             self.traffic.finish(request, None, error)
         else:
             if self.lease_keeper.holders:
+                # If the node has closed the connection, this request will cause a reset.
+                self.lease.look(now_ms)
                 request.is_bound = True
                 if request.origin is Origin.CALLER:
                     self.participants.before_request(request)
@@ -218,11 +226,16 @@ class SessionCore(SessionState):
         """Replace the connection; the node forgets the requests that it has not answered."""
         self._drop(reason, retry_same_node=True)
 
-    def opened(self, now_ms: int, ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS) -> None:
-        """Start the handshake on a new connection; ``ends`` is its local and remote address."""
+    def opened(
+        self,
+        now_ms: int,
+        ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS,
+        is_sound: Callable[[], bool] = _never_reset,
+    ) -> None:
+        """Start the handshake on a new connection. The driver's ``Link`` explains the arguments."""
         assert self._phase is Phase.DIALLING and self.traffic.oldest_sent is None
         self.now_ms = self._handshake_ms = now_ms
-        self._phase, self._ends = Phase.HANDSHAKING, ends
+        self._phase, self._ends, self._is_sound = Phase.HANDSHAKING, ends, is_sound
         if self.sibling is not None:
             self.sibling.touch()
         # Resume with the granted timeout, so that a handshake whose reply is lost keeps it.
@@ -244,8 +257,8 @@ class SessionCore(SessionState):
         self.now_ms = now_ms
         if self.sibling is not None:
             self.sibling.touch()
-        if self._phase is _READY and not by_node:
-            self.lease.hung_up(now_ms)
+        if self._phase is _READY:
+            self.lease.closed(by_node=by_node)
         if self._phase not in (Phase.BACKOFF, Phase.OVER):
             self._on_disconnect(reason)
 
@@ -596,7 +609,9 @@ class SessionCore(SessionState):
     def _negotiate(self) -> None:
         """Ask for the hang-up timeout, which may be in force even if the reply never comes."""
         asked_ms = self._hangup_timeout_ms or 0
-        self.lease.set_hangup_timeout(asked_ms)
+        if asked_ms and not self._is_sound():  # also if the link cannot tell
+            asked_ms = 0
+        self.lease.ask_hangup_timeout(asked_ms, self._is_sound, self.now_ms)
         request = requests.negotiate(asked_ms, self._ends)
         self._pending_replies += 1
         self.traffic.send(internal(request, partial(self._on_negotiated, asked_ms)))
@@ -606,7 +621,7 @@ class SessionCore(SessionState):
             granted = Granted(0, self.settings.request_bytes_max, 0)
         self._on_layout(granted.layout)
         if asked_ms:
-            self.lease.set_hangup_timeout(granted.hangup_timeout_ms)
+            self.lease.grant_hangup_timeout(granted.hangup_timeout_ms)
         self.traffic.request_bytes_max = granted.request_bytes_max
         # The reply to a transaction can be three and a half times as long as the request.
         self._frames.size_bytes_max = max(

@@ -24,6 +24,7 @@ from quorate.client.dialling import (
     READ_BYTES,
     SrvName,
     error_text,
+    is_sound,
     literal_address,
     replace_descriptor,
     shuffled_addresses,
@@ -54,7 +55,7 @@ class SocketLink:
         self._tls: ssl.SSLObject | None = None
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._unsent = bytearray()
-        self._is_congested = False
+        self._is_congested = self._is_closed_by_node = False
         self._dialling = Task(loop, self._dial(endpoint))
         loop.call_soon(self._dialling.step)
 
@@ -91,6 +92,15 @@ class SocketLink:
         """The local and the remote address."""
         assert self._socket is not None
         return _address(self._socket.getsockname), _address(self._socket.getpeername)
+
+    def is_sound(self) -> bool:
+        """Ask the socket whether it is still free of a reset. Thread-safe."""
+        sock = self._socket
+        return (sock is not None and is_sound(sock)) or self._is_closed_by_node
+
+    def fileno(self) -> int:
+        """The socket's descriptor; -1 without one."""
+        return self.descriptor
 
     def disown(self) -> None:
         """In a forked child, drop the inherited socket without affecting the parent."""
@@ -239,6 +249,7 @@ class SocketLink:
 
     def lose(self, error: OSError | None) -> None:
         """Close the socket and tell the driver why: ``error``, or None if the node closed it."""
+        self._is_closed_by_node = error is None and self._socket is not None
         self._close()
         reason = CLOSED_BY_NODE if error is None else str(error)
         self._driver.on_closed(self, reason, by_node=error is None)

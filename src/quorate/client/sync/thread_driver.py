@@ -52,7 +52,6 @@ class ThreadDriver(Driver):
         self.lane: Lane | None = None
         self._recalled: Exchange | None = None  # its calling thread may still be in poll()
         self._recalled_ms = self._no_lane_until_ms = 0
-        self._unpolled_since_ms: int | None = None  # set only during ``_recall``
 
     def begin_on(self, thread: LoopThread) -> None:
         """Start connecting, with ``thread`` as the event loop. Later calls do nothing."""
@@ -106,16 +105,6 @@ class ThreadDriver(Driver):
     def _cancel_later(self) -> None:
         pass  # the calling thread has already raised its exception
 
-    def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:
-        """Handle a closed connection. A reset may be noticed late if callers had the socket.
-
-        The node's hang-up timer starts at the reset, so the lease counts from the last moment at
-        which the connection was known to work.
-        """
-        if link in self._core_by_link and not by_node and self._unpolled_since_ms is not None:
-            self.core.lease.hung_up(self._unpolled_since_ms)
-        super().on_closed(link, reason, by_node=by_node)
-
     # ---- the lane ------------------------------------------------------------------------------
 
     def _idle(self) -> list[Call]:
@@ -165,18 +154,13 @@ class ThreadDriver(Driver):
         """Take the socket back, and update the core with what the callers have done on it."""
         at, exchange = lane.recall()
         lane.shortcut.catch_up(at)
-        if at is not lane.shortcut.start:
-            self._unpolled_since_ms = at.heard_ms
-        elif exchange is not None:
-            self._unpolled_since_ms = exchange.sent_ms
-        else:
+        if at is lane.shortcut.start and exchange is None:
             return
         if exchange is not None:
             self._take_over(exchange, link)
         elif at.holds:
             self._turn()
         link.read()
-        self._unpolled_since_ms = None
 
     def _take_over(self, exchange: Exchange, link: SocketLink) -> None:
         """Replay a caller's unfinished round trip into the core, without sending any byte twice."""

@@ -301,9 +301,25 @@ def leaves_no_margin_for_drift(timeout_ms: int) -> int:
 # ---- hang-up timeouts ----------------------------------------------------------------------------
 
 
-@GROUP.mutant(Lease, "hung_up", _SESSIONS)
-def keeps_its_lease_after_a_reset(_self: Lease, _now_ms: int) -> None:
+@GROUP.mutant(Lease, "closed", _SESSIONS)
+def keeps_its_lease_after_a_reset(original: Any, self: Lease, **_: bool) -> None:
     """After a reset, the lease lasts no longer than the hang-up timeout."""
+    original(self, by_node=True)
+
+
+@GROUP.mutant(Lease, "look", _SESSIONS)
+def waits_to_be_told_of_a_reset(self: Lease, now_ms: int) -> None:
+    """A holder asks its socket whenever it acts, because its event loop may be held up."""
+    self.was_sound(now_ms)
+
+
+@GROUP.mutant(Lease, "look", _SESSIONS)
+def counts_a_reset_from_its_discovery(original: Any, self: Lease, now_ms: int) -> None:
+    """A reset counts from when the connection was last seen sound."""
+    if self._connection is not None and not self._connection.is_sound():
+        self.was_sound(now_ms)
+        self.closed(by_node=False)
+    original(self, now_ms)
 
 
 @GROUP.mutant(SessionCore, "take", _SESSIONS)

@@ -59,7 +59,9 @@ class HoldLeases(LeaseKeeper):
     def check_lease(self) -> None:
         """End the holds whose lease has run out."""
         core = self._core
-        if not self.holders or core.now_ms < min(self._first_end_ms(), core.lease.until_ms):
+        if not self.holders or (
+            core.lease.left_ms(core.now_ms) > 0 and core.now_ms < self._first_end_ms()
+        ):
             return
         for holder in [each for each in self.holders if core.now_ms >= each.until_ms]:
             holder.lose("the service did not confirm the session in time")

@@ -126,7 +126,7 @@ class JobChecker:
     def _is_troubled(self, fence: int) -> bool:
         for contender, (process, job) in self.contenders.items():
             if contender.fence == fence:
-                is_lapsed = process.core.lease.until_ms <= self._world.now_ms
+                is_lapsed = process.core.lease.left_ms(self._world.now_ms) <= 0
                 is_hit = is_lapsed or process.died_us is not None or contender.path in self.deposed
                 return bool(contender.lost or job.refusal or is_hit)
         return True

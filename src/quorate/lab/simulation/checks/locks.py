@@ -203,7 +203,7 @@ class LockChecker:
             process, core = other.process, other.process.core
             if other.stopping_since_us is None or process.died_us is not None:
                 return other.is_sure(now_ms)
-            is_leased = core.session.id == other.session_id and now_ms < core.lease.until_ms
+            is_leased = core.session.id == other.session_id and core.lease.left_ms(now_ms) > 0
             is_due = now_ms >= other.stopping_since_us // 1_000 + core.lease.span_ms
             return not is_due and (is_leased or not is_disturbed(process))
 
@@ -227,7 +227,7 @@ class LockChecker:
         for process in self.processes:
             core = process.core
             if core.session.id and core.session.id not in self._sessions and not core.is_closing:
-                left_ms = core.lease.until_ms - self._world.now_ms
+                left_ms = core.lease.left_ms(self._world.now_ms)
                 if left_ms > 0:
                     return f"the session of {process.name} is over with {left_ms} ms of lease left"
         return None

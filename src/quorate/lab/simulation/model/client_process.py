@@ -128,8 +128,7 @@ class ClientProcess:
 
     def strike(self, fault: str, until_us: int, lag_us: int = 0) -> bool:
         """Let one of ``FAULTS`` hit the process until this time; return False if it cannot."""
-        # A paused client would notice a reset later than its node: docs/sessions.md excludes that.
-        if self.died_us is not None or (fault == "reset" and self.is_paused):
+        if self.died_us is not None:
             return False
         if fault in ("kill", "crash"):
             self.die(hangs_up=fault == "kill")
@@ -191,6 +190,7 @@ class ClientProcess:
     def on_closed(self, socket: Socket, *, is_reset: bool) -> None:
         """Report a closed connection or a failed attempt to the driver."""
         if link := self.links.pop(socket, None):
+            link.is_broken = is_reset  # the kernel knows at once, even if the process is paused
             reason = "connection reset" if is_reset else CLOSED_BY_NODE
             self.loop.on_input(partial(link.owner.on_closed, link, reason, by_node=not is_reset))
 
@@ -200,17 +200,25 @@ class _Link:
 
     def __init__(self, process: ClientProcess, socket: Socket, owner: Owner) -> None:
         self._process, self.socket, self.owner = process, socket, owner
+        self.is_broken = False
 
     def write(self, data: bytes) -> None:
         if self.socket in self._process.links:
             self._process.write(self.socket, data)
 
     def abort(self) -> None:
+        self.is_broken = True
         if self._process.links.pop(self.socket, None):
             self.socket.close()
 
     def ends(self) -> tuple[SocketAddress, SocketAddress]:
         return self.socket.ends
+
+    def is_sound(self) -> bool:
+        return not self.is_broken
+
+    def fileno(self) -> int:
+        return -1
 
     def disown(self) -> None:
         pass  # the socket has no descriptor that a forked child could keep open

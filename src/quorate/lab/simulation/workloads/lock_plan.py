@@ -45,7 +45,10 @@ class LockPlan(StepPlan):
         for at_us in self._times(rng.pick((300 * MS, 600 * MS, 2 * SECOND))):
             text = self._lead() if rng.chance(0.3) else self._lock(rng.pick(self._locks))
             self._add(at_us, self._client(), text)
-        kinds = (self._fault, self._fault, self._late_reply, self._lost_reply, self._intrusion)
+        kinds = (
+            *(self._fault, self._fault, self._late_reply, self._lost_reply),
+            *(self._unseen_reset, self._intrusion),
+        )
         chosen = rng.some(kinds, rng.between(1, len(kinds)))
         for at_us in self._times(rng.pick((700 * MS, 1_500 * MS, 3 * SECOND))):
             rng.pick(chosen)(at_us, self._client())
@@ -142,6 +145,12 @@ class LockPlan(StepPlan):
         self._add(at_us, client, f"lag {path} for=1500ms by={self._span(500)}")
         verb = rng.pick(("pause", "cut"))
         self._add(at_us + rng.draw(1_500 * MS), client, f"{verb} {path} for={self._span(5_000)}")
+
+    def _unseen_reset(self, at_us: int, client: int) -> None:
+        """Reset the connection of a paused holder, which may resume before or after its session."""
+        rng, path = self._rng, self._path()
+        self._add(at_us, client, f"pause {path} for={self._span(500, 1_000)}")
+        self._add(at_us + rng.draw(200 * MS), client, f"reset {path} for={self._span(1, 1_000)}")
 
     def _lost_reply(self, at_us: int, client: int) -> None:
         """Lose a create or a delete, or the reply to it."""

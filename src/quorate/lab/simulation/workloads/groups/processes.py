@@ -140,8 +140,8 @@ class ClientMachine:
             group = step.options.get("group", group or self._rng.between(1, self._space.groups))
             self._strike_group(verb, group_among(group, self._space.groups), process, until_us)
         elif verb == "reset":
-            # Between two turns of the process, and after any pause. It may dial again at once.
-            process.loop.call_soon(self._world.after, 0, partial(process.strike, verb, now_us))
+            # Between two turns of the process. It may dial again at once.
+            self._world.after(0, partial(process.strike, verb, now_us))
         else:
             process.strike(verb, until_us)
             if verb == "pause" and "when" in step.options:
