@@ -23,6 +23,7 @@ from quorate.client.core.requests import encode_acl
 from quorate.client.dialling import READ_BYTES, error_text
 from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed
+from quorate.client.statements import entering, watched_exit
 from quorate.client.values import AclEntry
 from quorate.errors import QuorateError, UsageError
 from quorate.prometheus import render
@@ -178,8 +179,12 @@ class Worker:
             await self._changed.wait()
 
     async def __aenter__(self) -> Self:
-        return await self.open()
+        statement = entering(self)
+        await self.open()
+        statement.on_end(self._engine.posting(lambda _: self.abort()))
+        return self
 
+    @watched_exit
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 

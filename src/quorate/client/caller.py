@@ -13,6 +13,7 @@ from typing import TypeVar
 from quorate.client.executor_calls import ExecutorCalls
 from quorate.client.log import work_logger
 from quorate.client.recipes.hold import Hold
+from quorate.client.statements import Action
 from quorate.errors import UsageError
 
 T = TypeVar("T")
@@ -55,6 +56,7 @@ class Interruption:
         self._cancelling = self._task.cancelling() if self._task is not None else 0
         self._has_cancelled = self._has_failed = self.was_sure_at_exit = False
         self._hold, self._calls = hold, ExecutorCalls()
+        self._running: asyncio.Future[None] | None = None
         # Always from the event loop: Python 3.11 cannot take back a task's cancellation of itself.
         hold.on_lost(self._cancel)
 
@@ -70,17 +72,22 @@ class Interruption:
         return task.uncancel() <= self._cancelling and isinstance(error, asyncio.CancelledError)
 
     def give_up(self) -> None:
-        """After a cancelled exit: release in the background, once the block's threads end."""
+        """After an interrupted exit: release in the background, once the block's threads end."""
+        hold, self._task = self._hold, None
         if self._calls.is_open:
-            hold = self._hold
-            if (running := self._calls.end(has_failed=True)) is None:
-                hold.engine.abandon(hold.contender)
-            else:
-                running.add_done_callback(lambda _: hold.engine.abandon(hold.contender))
+            self._running = self._calls.end(has_failed=True)
+        if self._running is None:
+            hold.engine.abandon(hold.contender)
+        else:
+            self._running.add_done_callback(lambda _: hold.engine.abandon(hold.contender))
+
+    def giving_up(self) -> Action:
+        """``give_up`` as the action of a ``Statement``."""
+        return self._hold.engine.posting(lambda _: self.give_up())
 
     async def wait_for_threads(self) -> None:
         """Delay the release, by at most a lease, while abandoned executor calls still run."""
-        running = self._calls.end(has_failed=self._has_failed)
+        running = self._running = self._calls.end(has_failed=self._has_failed)
         hold = self._hold
         if running is None or hold.engine.is_forked:
             return

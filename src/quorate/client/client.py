@@ -44,6 +44,7 @@ from quorate.client.recipes.update import Updater
 from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
 from quorate.client.snapshot import Snapshot
+from quorate.client.statements import entering, watched_exit
 from quorate.client.transaction import Transaction, call_multi, discover_service, transact
 from quorate.client.values import (
     OPEN_ACL,
@@ -123,10 +124,13 @@ class Client:
         return self.open().__await__()
 
     async def __aenter__(self) -> Self:
-        if self._was_opened and self.state is not State.CLOSED:
-            return self
-        return await self.open()
+        statement = entering(self)
+        if not self._was_opened or self.state is State.CLOSED:
+            await self.open()
+        statement.on_end(self._engine.posting(lambda driver: driver.begin_closing()))
+        return self
 
+    @watched_exit
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 

@@ -45,6 +45,7 @@ from quorate.client.errors import (
     Unreachable,
 )
 from quorate.client.log import SessionLog
+from quorate.client.statements import NOTHING, Action
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 from quorate.objects.wire import RESULT
@@ -192,6 +193,7 @@ class Driver(Environment, ABC):
         # The last turn with replies had only one, so the next read need not wait for a batch.
         self._has_single_caller = False
         self._listeners: list[Inbox[State]] = []
+        self._posted: deque[Callable[[], object]] = deque()
 
     @abstractmethod
     def connect(self, endpoint: Endpoint, owner: Owner) -> Link:
@@ -285,8 +287,8 @@ class Driver(Environment, ABC):
         if self._loop is None or self.front.state is State.CLOSED or self.is_forked:
             return True
         self._callers_loop()
-        self.front.close(self.now_ms())
-        self._turn()
+        self._run_posted()
+        self.begin_closing()
         for each in self.front.participants:
             if not isinstance(each, ContenderCore) or not each.is_at_work:
                 continue
@@ -297,6 +299,21 @@ class Driver(Environment, ABC):
         while await self.next(states) is not None:
             pass
         return True
+
+    def begin_closing(self) -> None:
+        """Refuse new calls, and end the session once the code under its locks has ended."""
+        self.front.close(self.now_ms())
+        self._turn()
+
+    def posting(self, work: Callable[[Driver], object]) -> Action:
+        """An action for a ``Statement`` that has the loop call ``work``, by its next tick."""
+        if self._loop is None or self.front.state is State.CLOSED:
+            return NOTHING
+        return partial(self._posted.append, partial(work, self))
+
+    def _run_posted(self) -> None:
+        while self._posted and not self.is_forked:
+            self._posted.popleft()()
 
     async def call(self, request: Request[T]) -> T:
         """Send a request and wait for its result."""
@@ -400,6 +417,7 @@ class Driver(Environment, ABC):
             TimedOutUnreachable: no grant came before ``due_ms``, and the client is not connected.
         """
         self._callers_loop()
+        self._run_posted()  # or the caller would find its own lock taken
         self.front.enter(participant, self.now_ms())
         self._turn_soon()
         return await self.wait_for_grant(participant, due_ms)
@@ -525,6 +543,7 @@ class Driver(Environment, ABC):
             if is_reached():
                 _resolve(future, is_woken=True)
 
+        self._run_posted()
         while not is_reached():
             future = self._callers_loop().create_future()
             participant.observers.append(observe)
@@ -635,6 +654,7 @@ class Driver(Environment, ABC):
 
     def _tick(self) -> None:
         self._timer = None
+        self._run_posted()
         self.front.tick(self.now_ms())
         if self._replicas is not None:
             self._replicas.tick(self.front, self.now_ms())
@@ -771,8 +791,7 @@ class Driver(Environment, ABC):
         """Handle a failed name lookup or ``open_socket``; a ``QuorateError`` closes the client."""
         if isinstance(error, QuorateError):
             self.core.failure = error
-            self.front.close(self.now_ms())
-            self._turn()
+            self.begin_closing()
         what = "" if self.open_socket else "its name cannot be resolved: "
         self.on_closed(link, what + error_text(error))
 
@@ -782,6 +801,11 @@ class Driver(Environment, ABC):
             core = self._core_by_link[link]
             core.traffic.is_congested = congested
             self._turn_for(core)
+
+
+def abandoning(participant: Participant) -> Callable[[Driver], object]:
+    """The work for ``Driver.posting`` that releases a participant."""
+    return lambda driver: driver.abandon(participant)
 
 
 _DRIVERS: Final[weakref.WeakSet[Driver]] = weakref.WeakSet()

@@ -11,6 +11,8 @@ For example, FastAPI runs the two halves of ``with semaphore: yield`` in any thr
        refused as nesting. Hold B is recorded under B's frame.
     3. Thread 2 resumes B, which exits. B's frame is on the stack, so hold B is released.
 
+``statements.py`` reports a statement that has ended without its exit; its block is then forgotten.
+
 This relies on details of CPython:
     * A generator keeps one frame object, whichever thread resumes it.
     * Frames of ``contextlib`` and of thread pools can be recognised by their module's name.
@@ -34,12 +36,14 @@ import os
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import AsyncExitStack, ExitStack, suppress
 from contextvars import ContextVar
+from functools import partial
 from types import FrameType
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from quorate.client.core.contender import ContenderCore
+from quorate.client.statements import Statement
 
 T = TypeVar("T")
 
@@ -47,7 +51,7 @@ JOB_CONTENDER: Final[ContextVar[ContenderCore | None]] = ContextVar("quorate_run
 """While a job's function runs: the contender that holds the job's lock. Otherwise None."""
 
 _GENERATOR: Final = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
-_OWN_MODULES: Final = (__name__, "recipes.blocks")
+_OWN_MODULES: Final = (__name__, "recipes.blocks", "client.statements")
 _POOLS: Final = ("concurrent.futures.thread", "multiprocessing.pool")
 _ENTERED: Final[ContextVar[tuple[_Block[Any], ...]]] = ContextVar("quorate_blocks", default=())
 _MUTEX: Final = [threading.RLock()]  # reentrant for signal handlers, and replaced in a forked child
@@ -109,15 +113,18 @@ class Pairing(Generic[T]):
         self._open: dict[_Block[T], None] = {}
         self._by_key: dict[object, _Block[T]] = {}
         self._unmatched = 0
+        self._over: list[_Block[T]] = []  # their statements have ended without an exit
 
     def is_inside(self, caller: object) -> bool:
         """Whether the caller is inside an open block that it has entered in this process."""
         block = self._find(caller)
         return block is not None and block.caller == caller and block.pid == os.getpid()
 
-    def enter(self, value: T, caller: object) -> None:
+    def enter(self, value: T, caller: object, statement: Statement | None = None) -> None:
         """Record that the caller enters a block. The block's ``exit`` will return ``value``."""
         block = _Block(value, caller)
+        if statement is not None:
+            statement.also_on_end(partial(self._over.append, block))
         try:
             with _MUTEX[0]:
                 self._open[block] = None
@@ -161,6 +168,8 @@ class Pairing(Generic[T]):
 
     def _find(self, caller: object) -> _Block[T] | None:
         """The open block that the caller is in, matched by stack frame, task or thread."""
+        if self._over:
+            self._forget_those_over()
         if not self._open:
             return None
         own = [each for each in _ENTERED.get() if each in self._open and each.caller == caller]
@@ -170,6 +179,13 @@ class Pairing(Generic[T]):
                 return block
         bound = (each for each in reversed(own) if each.stays_in_thread)
         return self._by_key.get(caller) or next(bound, None)
+
+    def _forget_those_over(self) -> None:
+        with _MUTEX[0]:
+            for block in self._over.copy():
+                self._forget(block)
+                with suppress(ValueError):  # a signal handler has done it
+                    self._over.remove(block)
 
     def _forget(self, block: _Block[T]) -> None:
         self._open.pop(block, None)

@@ -4,7 +4,9 @@ import os
 import signal
 import socket
 import subprocess
+import sys
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
@@ -86,6 +88,32 @@ def test_all_processes_are_dead_before_the_next_holder(start, server, client, fa
     assert "Traceback" not in err
     if code == 124:
         assert (out, "is in doubt" in err) == ("term\n", True)
+
+
+def test_a_reset_stops_the_command_of_a_frozen_wrapper(start, client):
+    """The watchdog sees it on its copy of the socket, long before the last deadline."""
+    resetter = """if True:
+        import os, runpy, signal, sys
+        from quorate.cli.locking import job
+        sys.path.append(sys.argv[1])
+        from support.resets import reset
+        async def renew(self, hold, channel, renew=job.Job._renew):
+            sys.stdin.readline()
+            reset(*hold.engine.descriptors())
+            os.kill(os.getpid(), signal.SIGSTOP)
+            return await renew(self, hold, channel)
+        job.Job._renew = renew
+        del sys.argv[: sys.argv.index("lock") - 1]
+        runpy.run_module("quorate", run_name="__main__")
+    """
+    before = sys.executable, "-c", resetter, str(Path(__file__).parents[2])
+    process = start("lock --session-timeout 40s /a", "echo $$; exec sleep 60", before)
+    pid = int(line(process))
+    process.stdin.write(b"\n")
+    wait_until(lambda: not is_alive(pid), 20, "the watchdog stops the command")
+    assert processes.state(process.pid) == b"T"
+    process.send_signal(signal.SIGCONT)
+    assert finish(process)[0] == 124
 
 
 def test_processes_left_behind_end_before_the_release(start, client):

@@ -103,3 +103,39 @@ async def test_unknown_credentials_are_refused_at_once(client):
     with pytest.raises(AuthFailed):
         await client.authenticate("nonsense", "x")
     await client.exists("/")
+
+
+@in_virtual_time(nodes=3)
+async def test_a_cache_serves_no_copy_after_a_reset_that_its_loop_has_missed(cluster, ann, bob):
+    """The node has ended its session, and a writer no longer waits for it."""
+    await bob.create("/c", b"old")
+    cache = ann.cache("/c")
+    await cache.get()
+    copy = cache._caching.core.copy
+    assert copy.is_valid(ann._engine.now_ms())
+    cluster.disconnect(ann)
+    cluster.block(0.46)
+    assert not copy.is_valid(ann._engine.now_ms())
+
+
+@in_virtual_time(nodes=3)
+async def test_a_reset_costs_no_hold_if_the_client_reconnects_at_once(cluster, ann):
+    """An idle holder looks at its socket often enough."""
+    hold = await ann.lock("/l").acquire()
+    for _ in range(5):
+        await asyncio.sleep(1.33)
+        cluster.disconnect(ann)
+    await asyncio.sleep(1)
+    assert hold.sure_for_ms > 500
+
+
+@in_virtual_time(nodes=3)
+async def test_a_node_that_dies_while_the_loop_is_blocked_costs_no_hold(cluster, ann):
+    """Its close is no reset, and starts no timer."""
+    hold = await ann.lock("/l").acquire()
+    await asyncio.sleep(0.1)
+    cluster.stop(cluster.sockets.hosts[cluster.sockets.key_of(ann._entry.endpoint)])
+    cluster.block(3)
+    assert hold.is_sure
+    await ann.create("/after")
+    assert hold.sure_for_ms > 500

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Self, TypeVar
 from quorate.client.address import encode_path
 from quorate.client.caching import ADVICE, Caching
 from quorate.client.core.cache import Writer
+from quorate.client.core.participant import Participant
 from quorate.client.core.requests import encode_acl
-from quorate.client.driver import CLOCK_CHECK_MS
+from quorate.client.driver import CLOCK_CHECK_MS, abandoning
 from quorate.client.engine import Engine
 from quorate.client.errors import (
     HoldLostBefore,
@@ -25,6 +26,7 @@ from quorate.client.errors import (
 )
 from quorate.client.recipes.hold import Hold
 from quorate.client.recipes.inheriting import resolved
+from quorate.client.statements import entering, watched_exit
 from quorate.client.transaction import Result, Transaction
 from quorate.client.values import AclEntry, Stat, Znode, inherits
 
@@ -32,6 +34,20 @@ if TYPE_CHECKING:
     from quorate.client.client import Client
 
 T = TypeVar("T")
+
+
+class _Leaving:
+    """Releases a participant after a block. A signal handler could skip a ``finally`` clause."""
+
+    def __init__(self, engine: Engine, participant: Participant) -> None:
+        self._engine, self._participant = engine, participant
+
+    def __enter__(self) -> None:
+        entering(self).on_end(self._engine.posting(abandoning(self._participant)))
+
+    @watched_exit
+    def __exit__(self, *_: object) -> None:
+        self._engine.abandon(self._participant)
 
 
 class Cache:
@@ -125,16 +141,12 @@ class Cache:
         while True:
             self._caching.require_open()
             writer = Writer(self._wire_path, self._engine.own_note(), self._engine.detach)
-            try:
+            with _Leaving(self._engine, writer), suppress(HoldLostBefore):
                 if await self._acquire(writer, due_ms):
                     hold, left_ms = Hold(self._engine, writer), self._engine.left(due_ms)
                     async with self._client.transaction(under=hold, timeout_ms=left_ms) as it:
                         result = add(it)
                     return result.value
-            except HoldLostBefore:
-                pass
-            finally:
-                self._engine.abandon(writer)
 
     async def _acquire(self, writer: Writer, due_ms: int | None) -> bool:
         """Wait for the exclusive lock; return False if the caller should try again.

@@ -10,12 +10,15 @@ from weakref import WeakValueDictionary
 from quorate.client.core.agenda import Missed
 from quorate.client.core.job import JobCore
 from quorate.client.core.participant import Stage
+from quorate.client.driver import abandoning
 from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed, QuotaExceeded, shown_path
 from quorate.client.job_work import Work, check_work
 from quorate.client.job_worker import JobWorker, run_shielded
 from quorate.client.placement import core_of
+from quorate.client.recipes.blocks import is_leaving
 from quorate.client.schedule import Schedule
+from quorate.client.statements import Statement, entering, watched_exit
 from quorate.client.values import AclEntry, State
 from quorate.errors import UsageError
 
@@ -60,16 +63,20 @@ class Job:
         Raises:
             NoAuth: the client lacks a right on the job's path.
         """
+        return await self._open(Statement())
+
+    async def _open(self, statement: Statement) -> Self:
         if self._engine.front.is_closing:
             raise ClientClosed("this client is closed")
         former = _WORKERS.get((self._engine, self.path))
-        if former is not None and not former.is_inherited and not former.job.wants_out:
+        if former and not former.is_inherited and not await is_leaving(self._engine, former.job):
             raise UsageError(
                 f"the job {shown_path(self.path)} is open already; give each job its own path"
             )
         job = self._new_core(note=self._engine.own_note(self._note))
         # A wait that ends at once, and raises unless the caller may use the client.
         await self._engine.until(job, lambda: False, self._engine.due(0))
+        statement.on_end(self._engine.posting(abandoning(job)))
         self._worker = JobWorker(self._engine, job, self._work)
         _WORKERS[self._engine, self.path] = self._worker
         try:
@@ -104,8 +111,9 @@ class Job:
         return self._engine.due(ANSWER_MS if State.CONNECTED in states else 0)
 
     async def __aenter__(self) -> Self:
-        return await self.open()
+        return await self._open(entering(self))
 
+    @watched_exit
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 

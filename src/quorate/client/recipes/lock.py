@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 from quorate.client.address import join
 from quorate.client.caller import check_decorated, checked_work
 from quorate.client.core.contender import ContenderCore
+from quorate.client.driver import abandoning
 from quorate.client.engine import Engine
 from quorate.client.errors import (
     WITHHELD_TEXT,
@@ -25,6 +26,7 @@ from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.recipes.blocks import Blocks
 from quorate.client.recipes.follow import read_queue
 from quorate.client.recipes.hold import Hold
+from quorate.client.statements import Statement, entering
 from quorate.client.values import Contender
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol import recipe_layout as layout
@@ -70,11 +72,11 @@ class Lock(Blocks):
             LockBusy: its turn did not come within ``timeout_ms``; with 0, it is not free now.
             TimedOutUnreachable: the service did not answer within ``timeout_ms``.
         """
-        return await self._acquire(timeout_ms, None)
+        return await self._acquire(None, None, timeout_ms)
 
     async def try_acquire(self, *, timeout_ms: float | None = None) -> Hold | None:
         """Take the lock if it is free now; otherwise return None. The caller must release it."""
-        return await self._try_acquire(timeout_ms, None)
+        return await self._try_acquire(None, None, timeout_ms)
 
     async def contenders(self, *, timeout_ms: float | None = None) -> list[Contender]:
         """The holders, then the waiters in the order of their turns."""
@@ -83,7 +85,7 @@ class Lock(Blocks):
 
     def if_free(self) -> IfFree:
         """Skip the work if the lock is held: ``async with lock.if_free() as hold: if hold:``."""
-        return IfFree(self.path, lambda worker: self._try_acquire(None, worker))
+        return IfFree(self.path, self._try_acquire)
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         """Decorate a function, so that each call acquires this lock and releases it at the end."""
@@ -97,21 +99,28 @@ class Lock(Blocks):
         return locked
 
     async def __aenter__(self) -> Hold:
-        return await self._begin(lambda worker: self._acquire(None, worker))
+        return await self._begin(self._acquire, entering(self))
 
-    async def _acquire(self, timeout_ms: float | None, worker: object) -> Hold:
+    async def _acquire(
+        self, worker: object, statement: Statement | None, timeout_ms: float | None = None
+    ) -> Hold:
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
-        hold, contender = await self._contend(timeout_ms or None, worker, wait=timeout_ms != 0)
+        hold, contender = await self._contend(
+            timeout_ms or None, worker, statement, wait=timeout_ms != 0
+        )
         if hold is None:
             raise await self._timeout_error(contender)
         return hold
 
-    async def _try_acquire(self, timeout_ms: float | None, worker: object) -> Hold | None:
-        hold, _ = await self._contend(timeout_ms or self._timeout_ms or None, worker, wait=False)
+    async def _try_acquire(
+        self, worker: object, statement: Statement | None, timeout_ms: float | None = None
+    ) -> Hold | None:
+        timeout_ms = timeout_ms or self._timeout_ms or None
+        hold, _ = await self._contend(timeout_ms, worker, statement, wait=False)
         return hold
 
     async def _contend(
-        self, timeout_ms: float | None, worker: object, *, wait: bool
+        self, timeout_ms: float | None, worker: object, statement: Statement | None, *, wait: bool
     ) -> tuple[Hold | None, ContenderCore]:
         """Try to acquire; return the hold (None if busy) and the last attempt's state machine."""
         job_contender = JOB_CONTENDER.get()
@@ -130,6 +139,8 @@ class Lock(Blocks):
         while True:
             contender = self._contender(wait=wait)
             contender.worker = worker
+            if statement is not None:
+                statement.on_end(self._engine.posting(abandoning(contender)))
             try:
                 if not await self._engine.enter(contender, due_ms):
                     return None, contender
@@ -198,7 +209,9 @@ class IfFree(Blocks):
     An outage raises, so that skipped work always means that another client is doing it.
     """
 
-    def __init__(self, path: str, attempt: Callable[[object], Awaitable[MaybeHold]]) -> None:
+    def __init__(
+        self, path: str, attempt: Callable[[object, Statement], Awaitable[MaybeHold]]
+    ) -> None:
         super().__init__(path)
         self._attempt = attempt
 
@@ -216,4 +229,4 @@ class IfFree(Blocks):
         return locked
 
     async def __aenter__(self) -> Hold | None:
-        return await self._begin(self._attempt)
+        return await self._begin(self._attempt, entering(self))

@@ -7,9 +7,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Self
 
 from quorate.client.core.parties import MemberCore
+from quorate.client.driver import abandoning
 from quorate.client.engine import Engine
 from quorate.client.errors import as_unknown
+from quorate.client.recipes.blocks import is_leaving
 from quorate.client.recipes.follow import Changes, read_queue
+from quorate.client.statements import Statement, entering, watched_exit
 from quorate.client.values import AclEntry
 from quorate.errors import DidNotHappen, UsageError
 from quorate.protocol.recipe_layout import MEMBER
@@ -58,10 +61,14 @@ class Membership:
 
     async def open(self) -> Self:
         """Join. ``async with`` does this, and leaves at the end."""
-        if self._member is not None and not self._member.wants_out:
+        return await self._open(Statement())
+
+    async def _open(self, statement: Statement) -> Self:
+        if self._member is not None and not await is_leaving(self._engine, self._member):
             raise UsageError("this member has joined already; call join() for another one")
         due_ms = self._engine.due(self._timeout_ms)
         member = self._member = self._new_member()
+        statement.on_end(self._engine.posting(abandoning(member)))
         try:
             await self._engine.enter(member, due_ms)
         except DidNotHappen as error:
@@ -77,7 +84,8 @@ class Membership:
             await self._engine.leave(member)
 
     async def __aenter__(self) -> Self:
-        return await self.open()
+        return await self._open(entering(self))
 
+    @watched_exit
     async def __aexit__(self, *_: object) -> None:
         await self.close()

@@ -14,6 +14,7 @@ from quorate.client import replica_host
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.merging.replica_data import BATCH_ROWS
 from quorate.client.core.participant import Stage
+from quorate.client.driver import abandoning
 from quorate.client.engine import Engine
 from quorate.client.errors import (
     ClientClosed,
@@ -24,7 +25,9 @@ from quorate.client.errors import (
     as_unknown,
     error_of,
 )
+from quorate.client.recipes.blocks import is_leaving
 from quorate.client.recipes.follow import get_or_none
+from quorate.client.statements import Statement, entering, watched_exit
 from quorate.client.values import AclEntry
 from quorate.client.values import State as Connection
 from quorate.errors import RemoteProtocolError, UsageError
@@ -144,9 +147,13 @@ class Replica(Generic[T]):
             NoAuth: the client lacks a right on the path.
             UsageError: the znode has other data.
         """
-        if self._opened is not None and not self._opened.wants_out:
+        return await self._open(Statement())
+
+    async def _open(self, statement: Statement) -> Self:
+        if self._opened is not None and not await is_leaving(self._engine, self._opened):
             raise UsageError("this replica is open already; call merging() for another one")
         core = self._new_core()
+        statement.on_end(self._engine.posting(abandoning(core)))
         try:
             await self._begin(core)
         except BaseException:
@@ -169,8 +176,9 @@ class Replica(Generic[T]):
                 )
 
     async def __aenter__(self) -> Self:
-        return await self.open()
+        return await self._open(entering(self))
 
+    @watched_exit
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 

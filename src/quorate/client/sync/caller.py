@@ -6,6 +6,8 @@ import inspect
 import threading
 from typing import TypeVar
 
+from quorate.client.driver import abandoning
+from quorate.client.statements import Action
 from quorate.client.sync.recipes.hold import Hold
 from quorate.errors import UsageError
 
@@ -54,6 +56,10 @@ class Interruption:
     def give_up(self) -> None:
         """Release without waiting, because a signal handler has raised during the release."""
         self._hold.engine.abandon(self._hold.contender)
+
+    def giving_up(self) -> Action:
+        """``give_up`` as the action of a ``Statement``."""
+        return self._hold.engine.posting(abandoning(self._hold.contender))
 
     def wait_for_threads(self) -> None:
         """Do nothing: only a cancelled asyncio task leaves executor calls running."""

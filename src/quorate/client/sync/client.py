@@ -30,6 +30,7 @@ from quorate.client.naming import keyed
 from quorate.client.placement import Groups, groups_of, require_no_shard, within_shard
 from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
+from quorate.client.statements import entering, watched_exit
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.barrier import Barrier
 from quorate.client.sync.recipes.cache import Cache
@@ -121,10 +122,13 @@ class Client:
         self._engine.stop()
 
     def __enter__(self) -> Self:
-        if self._was_opened and self.state is not State.CLOSED:
-            return self
-        return self.open()
+        statement = entering(self)
+        if not self._was_opened or self.state is State.CLOSED:
+            self.open()
+        statement.on_end(self._engine.posting(lambda driver: driver.begin_closing()))
+        return self
 
+    @watched_exit
     def __exit__(self, *_: object) -> None:
         self.close()
 

@@ -37,6 +37,7 @@ from quorate.client.driver import FORKED, Driver, Loop
 from quorate.client.environment import Environment
 from quorate.client.errors import ClientClosed
 from quorate.client.pairing import JOB_CONTENDER
+from quorate.client.statements import NOTHING, Action
 from quorate.client.sync.lane import Lane
 from quorate.client.sync.loop_thread import LoopThread, Outcome, Task
 from quorate.client.sync.thread_driver import ThreadDriver
@@ -214,6 +215,12 @@ class Engine(Environment):
 
     def abandon(self, participant: Participant) -> None:
         self._post(self._driver.abandon, participant)
+
+    def posting(self, work: Callable[[Driver], object]) -> Action:
+        """The action wakes nobody: the client's thread finds the work before it does any other."""
+        if self._thread is None or self._is_over or self.is_forked:
+            return NOTHING
+        return partial(self._thread.posts.append, partial(work, self._driver))
 
     def wake(self, participant: Participant) -> None:
         self._post(self._driver.wake, participant)

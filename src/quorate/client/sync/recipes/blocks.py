@@ -6,9 +6,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple, TypeVar
 
+from quorate.client.core.participant import Participant
 from quorate.client.errors import HoldLost, HoldLostMeanwhile, shown_path
 from quorate.client.pairing import Exit, Pairing
+from quorate.client.statements import Statement, watched_exit
 from quorate.client.sync.caller import Interruption, current
+from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.hold import Hold
 from quorate.errors import UsageError
 
@@ -35,27 +38,30 @@ class Blocks:
         self._path = path
         self._pairing: Pairing[_Block | None] = Pairing()
 
-    def _begin(self, attempt: Callable[[object], H]) -> H:
+    def _begin(self, attempt: Callable[[object, Statement], H], statement: Statement) -> H:
         """Acquire with ``attempt`` and record the block; return the hold, or None if not free.
 
         ``attempt`` must not be a C callable such as ``functools.partial``. Python runs signal
-        handlers when one returns, and an exception at that point would leak the hold.
+        handlers when one returns, and without a statement an exception there would leak the hold.
         """
         caller = current()
         if self._pairing.is_inside(caller):  # it would wait for itself
             raise UsageError(
                 f"the caller already holds {shown_path(self._path)}; locks are not reentrant"
             )
-        hold = attempt(caller)
+        hold = attempt(caller, statement)
         try:  # no call may come before this: a signal handler can raise in any
             block = _Block(hold, Interruption(hold)) if isinstance(hold, Hold) else None
-            self._pairing.enter(block, caller)
+            if block:
+                statement.on_end(block.interruption.giving_up())
+            self._pairing.enter(block, caller, statement)
         except BaseException:
             if isinstance(hold, Hold):
                 hold.engine.abandon(hold.contender)
             raise
         return hold
 
+    @watched_exit
     def __exit__(self, _kind: object, error: BaseException | None, _: object) -> None:
         """Release the caller's hold; raise if it was lost."""
         decided: list[Exit[_Block | None]] = []
@@ -78,6 +84,13 @@ class Blocks:
                 raise HoldLostMeanwhile(reason) from error
             if not isinstance(error, HoldLost):
                 error.add_note(reason)
+
+
+def is_leaving(engine: Engine, participant: Participant) -> bool:
+    """Whether a participant was told to leave, if only by the end of its statement."""
+    return participant.wants_out or engine.until(
+        participant, lambda: participant.wants_out, engine.due(0)
+    )
 
 
 def _release(block: _Block) -> None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 
 from quorate.client.address import join
 from quorate.client.core.contender import ContenderCore
+from quorate.client.driver import abandoning
 from quorate.client.errors import (
     WITHHELD_TEXT,
     LockBusy,
@@ -21,6 +22,7 @@ from quorate.client.errors import (
     shown_path,
 )
 from quorate.client.pairing import JOB_CONTENDER
+from quorate.client.statements import Statement, entering
 from quorate.client.sync.caller import check_decorated, checked_work
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.blocks import Blocks
@@ -71,11 +73,11 @@ class Lock(Blocks):
             LockBusy: its turn did not come within ``timeout_ms``; with 0, it is not free now.
             TimedOutUnreachable: the service did not answer within ``timeout_ms``.
         """
-        return self._acquire(timeout_ms, None)
+        return self._acquire(None, None, timeout_ms)
 
     def try_acquire(self, *, timeout_ms: float | None = None) -> Hold | None:
         """Take the lock if it is free now; otherwise return None. The caller must release it."""
-        return self._try_acquire(timeout_ms, None)
+        return self._try_acquire(None, None, timeout_ms)
 
     def contenders(self, *, timeout_ms: float | None = None) -> list[Contender]:
         """The holders, then the waiters in the order of their turns."""
@@ -84,7 +86,7 @@ class Lock(Blocks):
 
     def if_free(self) -> IfFree:
         """Skip the work if the lock is held: ``with lock.if_free() as hold: if hold:``."""
-        return IfFree(self.path, lambda worker: self._try_acquire(None, worker))
+        return IfFree(self.path, self._try_acquire)
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
         """Decorate a function, so that each call acquires this lock and releases it at the end."""
@@ -98,21 +100,26 @@ class Lock(Blocks):
         return locked
 
     def __enter__(self) -> Hold:
-        return self._begin(lambda worker: self._acquire(None, worker))
+        return self._begin(self._acquire, entering(self))
 
-    def _acquire(self, timeout_ms: float | None, worker: object) -> Hold:
+    def _acquire(
+        self, worker: object, statement: Statement | None, timeout_ms: float | None = None
+    ) -> Hold:
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
-        hold, contender = self._contend(timeout_ms or None, worker, wait=timeout_ms != 0)
+        hold, contender = self._contend(timeout_ms or None, worker, statement, wait=timeout_ms != 0)
         if hold is None:
             raise self._timeout_error(contender)
         return hold
 
-    def _try_acquire(self, timeout_ms: float | None, worker: object) -> Hold | None:
-        hold, _ = self._contend(timeout_ms or self._timeout_ms or None, worker, wait=False)
+    def _try_acquire(
+        self, worker: object, statement: Statement | None, timeout_ms: float | None = None
+    ) -> Hold | None:
+        timeout_ms = timeout_ms or self._timeout_ms or None
+        hold, _ = self._contend(timeout_ms, worker, statement, wait=False)
         return hold
 
     def _contend(
-        self, timeout_ms: float | None, worker: object, *, wait: bool
+        self, timeout_ms: float | None, worker: object, statement: Statement | None, *, wait: bool
     ) -> tuple[Hold | None, ContenderCore]:
         """Try to acquire; return the hold (None if busy) and the last attempt's state machine."""
         job_contender = JOB_CONTENDER.get()
@@ -131,6 +138,8 @@ class Lock(Blocks):
         while True:
             contender = self._contender(wait=wait)
             contender.worker = worker
+            if statement is not None:
+                statement.on_end(self._engine.posting(abandoning(contender)))
             try:
                 if not self._engine.enter(contender, due_ms):
                     return None, contender
@@ -199,7 +208,7 @@ class IfFree(Blocks):
     An outage raises, so that skipped work always means that another client is doing it.
     """
 
-    def __init__(self, path: str, attempt: Callable[[object], MaybeHold]) -> None:
+    def __init__(self, path: str, attempt: Callable[[object, Statement], MaybeHold]) -> None:
         super().__init__(path)
         self._attempt = attempt
 
@@ -215,4 +224,4 @@ class IfFree(Blocks):
         return locked
 
     def __enter__(self) -> Hold | None:
-        return self._begin(self._attempt)
+        return self._begin(self._attempt, entering(self))

@@ -8,8 +8,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Self
 
 from quorate.client.core.parties import MemberCore
+from quorate.client.driver import abandoning
 from quorate.client.errors import as_unknown
+from quorate.client.statements import Statement, entering, watched_exit
 from quorate.client.sync.engine import Engine
+from quorate.client.sync.recipes.blocks import is_leaving
 from quorate.client.sync.recipes.follow import Changes, read_queue
 from quorate.client.values import AclEntry
 from quorate.errors import DidNotHappen, UsageError
@@ -59,10 +62,14 @@ class Membership:
 
     def open(self) -> Self:
         """Join. ``with`` does this, and leaves at the end."""
-        if self._member is not None and not self._member.wants_out:
+        return self._open(Statement())
+
+    def _open(self, statement: Statement) -> Self:
+        if self._member is not None and not is_leaving(self._engine, self._member):
             raise UsageError("this member has joined already; call join() for another one")
         due_ms = self._engine.due(self._timeout_ms)
         member = self._member = self._new_member()
+        statement.on_end(self._engine.posting(abandoning(member)))
         try:
             self._engine.enter(member, due_ms)
         except DidNotHappen as error:
@@ -78,7 +85,8 @@ class Membership:
             self._engine.leave(member)
 
     def __enter__(self) -> Self:
-        return self.open()
+        return self._open(entering(self))
 
+    @watched_exit
     def __exit__(self, *_: object) -> None:
         self.close()

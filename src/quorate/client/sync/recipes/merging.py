@@ -15,6 +15,7 @@ from quorate.client import replica_host
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.merging.replica_data import BATCH_ROWS
 from quorate.client.core.participant import Stage
+from quorate.client.driver import abandoning
 from quorate.client.errors import (
     ClientClosed,
     NoNode,
@@ -24,7 +25,9 @@ from quorate.client.errors import (
     as_unknown,
     error_of,
 )
+from quorate.client.statements import Statement, entering, watched_exit
 from quorate.client.sync.engine import Engine
+from quorate.client.sync.recipes.blocks import is_leaving
 from quorate.client.sync.recipes.follow import get_or_none
 from quorate.client.values import AclEntry
 from quorate.client.values import State as Connection
@@ -145,9 +148,13 @@ class Replica(Generic[T]):
             NoAuth: the client lacks a right on the path.
             UsageError: the znode has other data.
         """
-        if self._opened is not None and not self._opened.wants_out:
+        return self._open(Statement())
+
+    def _open(self, statement: Statement) -> Self:
+        if self._opened is not None and not is_leaving(self._engine, self._opened):
             raise UsageError("this replica is open already; call merging() for another one")
         core = self._new_core()
+        statement.on_end(self._engine.posting(abandoning(core)))
         try:
             self._begin(core)
         except BaseException:
@@ -170,8 +177,9 @@ class Replica(Generic[T]):
                 )
 
     def __enter__(self) -> Self:
-        return self.open()
+        return self._open(entering(self))
 
+    @watched_exit
     def __exit__(self, *_: object) -> None:
         self.close()
 
