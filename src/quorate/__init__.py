@@ -12,9 +12,11 @@ from quorate.stop_signals import guard_start
 
 guard_start()
 
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from quorate.compiling.sources import choose
+from quorate.late_imports import late_import
 
 choose()
 
@@ -163,8 +165,11 @@ _OF_ACTORS = {
 
 def __getattr__(name: str) -> Any:
     """Import the client on first use."""
-    from importlib import import_module  # noqa: PLC0415 - most nodes never get here
+    with late_import():
+        return _load(name)
 
+
+def _load(name: str) -> Any:
     if name in ("client", "merging"):
         return import_module(f"quorate.{name}")
     if name in _BLOCKING:

@@ -59,6 +59,7 @@ from quorate.client.values import (
 )
 from quorate.client.watch import States, Watch
 from quorate.errors import DidNotHappen, QuorateError
+from quorate.late_imports import late_import
 from quorate.objects import Shared
 from quorate.protocol.groups import SPREAD
 from quorate.protocol.shards import ROOT_GROUP
@@ -611,7 +612,8 @@ class Client:
         Raises:
             Refused: the message says why it cannot move.
         """
-        from quorate.client.core.routing.reshard import ranges_in  # noqa: PLC0415 - for groups
+        with late_import():  # for groups
+            from quorate.client.core.routing.reshard import ranges_in  # noqa: PLC0415
 
         chosen = b"" if ranges is None else ranges_in(ranges)
         await self._reshard(
@@ -640,7 +642,8 @@ class Client:
         force: bool = False,
         **options: Any,
     ) -> None:
-        from quorate.client.core.routing import messages, reshard  # noqa: PLC0415 - for groups
+        with late_import():  # for groups
+            from quorate.client.core.routing import messages, reshard  # noqa: PLC0415
 
         request = messages.reshard(encode_path(path, self._root), path, group, ranges, force=force)
         request.name = name
@@ -884,7 +887,8 @@ class Client:
             every_ms: how often the replica sends its updates and learns those of others.
             acl: of the znodes that the replica creates.
         """
-        from quorate.client.recipes.merging import Replica  # noqa: PLC0415 - loads msgspec
+        with late_import():  # loads msgspec
+            from quorate.client.recipes.merging import Replica  # noqa: PLC0415
 
         encode_path(path, self._root)
         every_ms = milliseconds("every_ms", every_ms, 1)
@@ -909,7 +913,8 @@ class Client:
             cls: a dataclass whose commands and queries are coroutine functions.
             timeout_ms: for each call, including the wait for a worker.
         """
-        from quorate.client import actor_handles as handles  # noqa: PLC0415 - loads msgspec
+        with late_import():  # loads msgspec
+            from quorate.client import actor_handles as handles  # noqa: PLC0415
 
         handle: A = handles.handle_of(handles.Scope(self._engine, self._root), key, cls, timeout_ms)
         return handle
@@ -922,7 +927,8 @@ class Client:
         It returns once the message is saved; no worker need run. The command runs later, after
         the messages that were saved before it, and completes exactly once.
         """
-        from quorate.client import actor_handles as handles  # noqa: PLC0415 - loads msgspec
+        with late_import():  # loads msgspec
+            from quorate.client import actor_handles as handles  # noqa: PLC0415
 
         scope = handles.Scope(self._engine, self._root)
         await self._engine.with_driver(handles.posting(method, scope, args, kwargs))

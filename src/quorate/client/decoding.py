@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import inspect
 import json
 from collections.abc import Callable
@@ -11,8 +12,15 @@ from quorate.client.errors import shown_path
 from quorate.client.log import work_logger
 from quorate.client.values import Znode
 from quorate.errors import UsageError
+from quorate.late_imports import late_import
 
 T = TypeVar("T")
+
+_ENCODINGS: Final = (
+    "utf-8-sig",
+    *(f"utf-{n}{end}" for n in (16, 32) for end in ("", "-le", "-be")),
+)
+"""What ``json.detect_encoding`` may return besides UTF-8."""
 
 REASON_MAX: Final = 500
 """How much of a decoder's error is logged, as it may quote the whole value; in characters."""
@@ -61,11 +69,16 @@ class Decoding(Generic[T]):
 
 
 def _json_as(kind: Any) -> Callable[[bytes], Any]:
-    import msgspec  # noqa: PLC0415 - most programs decode nothing
+    with late_import():  # most programs decode nothing
+        import msgspec  # noqa: PLC0415
+
+        for name in _ENCODINGS:
+            codecs.lookup(name)
 
     try:
-        decoder = msgspec.json.Decoder(kind)
-        msgspec.json.schema(kind)  # unlike the decoder, refuses a class that no JSON can match
+        with late_import():  # msgspec imports its helpers at their first use
+            decoder = msgspec.json.Decoder(kind)
+            msgspec.json.schema(kind)  # unlike the decoder, refuses a class that no JSON can match
     except (TypeError, NameError) as error:
         reason = str(error).rpartition("\n")[2]
         raise UsageError(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import concurrent.futures.thread  # noqa: F401 - see below
+import encodings.idna  # noqa: F401 - a lookup would import both, unknown to a fork (late_imports.py)
 import errno
 import ipaddress
 import os

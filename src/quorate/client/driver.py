@@ -48,6 +48,7 @@ from quorate.client.log import SessionLog
 from quorate.client.statements import NOTHING, Action
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
+from quorate.late_imports import late_import
 from quorate.objects.wire import RESULT
 from quorate.protocol.extensions import SocketAddress
 
@@ -460,7 +461,8 @@ class Driver(Environment, ABC):
 
     def share(self, replica: ReplicaCore) -> None:
         """Start exchanging the updates of a merging value's local replica. Idempotent."""
-        from quorate.client.core.merging.replicas import Replicas  # noqa: PLC0415 - loads msgspec
+        with late_import():  # loads msgspec
+            from quorate.client.core.merging.replicas import Replicas  # noqa: PLC0415
 
         self._callers_loop()
         self._replicas = self._replicas or Replicas()
@@ -685,7 +687,8 @@ class Driver(Environment, ABC):
 
     def _turn_routed(self) -> None:
         if self.router is None:
-            from quorate.client.core.routing.router import Router  # noqa: PLC0415 - only for groups
+            with late_import():  # only for groups
+                from quorate.client.core.routing.router import Router  # noqa: PLC0415
 
             self.front = self.router = Router(self.core, self.now_ms())
         self._pending_effects.extend(self.router.take())

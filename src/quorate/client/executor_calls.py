@@ -41,6 +41,7 @@ from importlib.util import find_spec
 from typing import Any, Final
 
 from quorate.client.log import work_logger
+from quorate.late_imports import late_import
 
 _CANCELLATION_ROUNDS: Final = 16
 """Iterations of the event loop for a cancellation to reach a call; each nested task takes one."""
@@ -98,8 +99,9 @@ def _open_calls() -> list[ExecutorCalls]:
 @cache
 def _wrap_anyio() -> None:
     try:
-        if find_spec("anyio") is not None:
-            module = import_module("anyio._backends._asyncio")
+        with late_import():
+            module = import_module("anyio._backends._asyncio") if find_spec("anyio") else None
+        if module is not None:
             backend: Any = getattr(module, "backend_class", module)  # anyio 3 has no class
             wrapper = partial(_run_in_anyio, backend.run_sync_in_worker_thread)
             backend.run_sync_in_worker_thread = staticmethod(wrapper)

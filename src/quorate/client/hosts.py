@@ -18,6 +18,7 @@ from quorate.client.dialling import SrvName, literal_address
 from quorate.client.tls import tls_context
 from quorate.client.values import Sasl
 from quorate.errors import UsageError
+from quorate.late_imports import late_import
 
 _SCHEMES: Final = ("quorate", "zk", "zookeeper")
 _DURATIONS: Final = ("session_timeout_ms", "request_timeout_ms")
@@ -121,7 +122,8 @@ def _read_url(text: str) -> Hosts:
 
 def _read_srv_name(scheme: str, name: str, servers: str | None) -> SrvName:
     try:
-        from quorate.client.srv import SrvLookup  # noqa: PLC0415 - an extra
+        with late_import():  # an extra
+            from quorate.client.srv import SrvLookup  # noqa: PLC0415
     except ImportError:
         raise UsageError("quorate+srv:// needs an extra: pip install 'quorate-raft[dns]'") from None
     if ":" in name or "," in name or literal_address(name, 0):

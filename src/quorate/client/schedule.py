@@ -16,6 +16,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from quorate.client.address import milliseconds
 from quorate.errors import UsageError
+from quorate.late_imports import late_import
 from quorate.protocol import job_record
 
 COUNT_MAX: Final = 1_000
@@ -82,7 +83,8 @@ class Cron(Schedule):
 
     def __init__(self, expression: object, zone: tzinfo) -> None:
         try:
-            from cronsim import CronSim, CronSimError  # noqa: PLC0415 - an extra
+            with late_import():  # an extra
+                from cronsim import CronSim, CronSimError  # noqa: PLC0415
         except ImportError:
             raise UsageError("cron= needs an extra: pip install 'quorate-raft[cron]'") from None
         if not isinstance(expression, str) or len(expression) > job_record.TEXT_MAX - 100:
@@ -153,7 +155,8 @@ def _zone(zone: str | ZoneInfo) -> tzinfo:
     if zone in ("UTC", UTC):  # needs no database of zones
         return UTC
     try:
-        return ZoneInfo(zone)
+        with late_import():  # of tzdata
+            return ZoneInfo(zone)
     except (ZoneInfoNotFoundError, ValueError, TypeError, OSError):
         raise UsageError(
             f'unknown time zone {zone!r}; give a name such as "Europe/Berlin", '

@@ -10,7 +10,9 @@ from queue import Empty, SimpleQueue
 from typing import Any, Final
 
 from dns.exception import DNSException
-from dns.rdatatype import AAAA, A
+from dns.rdata import get_rdata_class
+from dns.rdataclass import IN
+from dns.rdatatype import AAAA, CNAME, NS, OPT, SOA, SRV, A
 from dns.resolver import Resolver
 
 from quorate.client.core.host_selector import Endpoint
@@ -18,6 +20,9 @@ from quorate.client.core.host_selector import Endpoint
 _LOOKUP_SECONDS: Final = 3.0
 _REFRESH_SECONDS: Final = 0.1
 """How long a lookup waits if it has an older answer: a reconnect must beat the hang-up timeout."""
+
+for _kind in (SRV, A, AAAA, CNAME, NS, SOA, OPT):
+    get_rdata_class(IN, _kind)  # or a lookup would import it, unknown to a fork (late_imports.py)
 
 
 class SrvLookup:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.errors import ClassMissing
+from quorate.late_imports import late_import
 from quorate.objects.wire import NO_CALL, RECORD_MARK
 
 
@@ -63,7 +64,8 @@ def load_instance(record: bytes, path: bytes, classes: dict[bytes, ActiveClass])
 
 
 def _instance_type(*, is_audited: bool) -> Any:
-    from quorate.objects.instance import Instance  # noqa: PLC0415 - loads msgspec
-    from quorate.objects.level1.instance import Level1Instance  # noqa: PLC0415
+    with late_import():  # loads msgspec
+        from quorate.objects.instance import Instance  # noqa: PLC0415
+        from quorate.objects.level1.instance import Level1Instance  # noqa: PLC0415
 
     return Instance if is_audited else Level1Instance

@@ -13,6 +13,7 @@ from collections.abc import MutableSequence, Sequence
 from hashlib import shake_128
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from quorate.late_imports import late_import
 from quorate.objects.wire import CALL_HEAD
 
 if TYPE_CHECKING:
@@ -74,7 +75,8 @@ class Random:
 
     def uuid(self) -> UUID:
         """In place of ``uuid.uuid4()``."""
-        from uuid import UUID  # noqa: PLC0415 - slow to import, and few classes need it
+        with late_import():  # slow to import, and few classes need it
+            from uuid import UUID  # noqa: PLC0415
 
         return UUID(bytes=self.randbytes(16), version=4)
 

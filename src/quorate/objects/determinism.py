@@ -21,6 +21,7 @@ from importlib import import_module
 from types import ModuleType
 from typing import Any, Final, TypeAlias
 
+from quorate.late_imports import late_import
 from quorate.objects.set_order import SetOrderCheck
 from quorate.objects.source import UNKNOWN, Source, Unit
 
@@ -126,7 +127,7 @@ def _with_imports(unit: Unit) -> Unit:
         for name, module, attribute in _imports(node):
             wider.namespace[name] = UNKNOWN
             if module.partition(".")[0] in sys.stdlib_module_names:
-                with suppress(ImportError, AttributeError):
+                with suppress(ImportError, AttributeError), late_import():
                     found = import_module(module)
                     wider.namespace[name] = getattr(found, attribute) if attribute else found
     return wider

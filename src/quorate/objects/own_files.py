@@ -24,6 +24,7 @@ from typing import Any, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from quorate.errors import InvalidClass
+from quorate.late_imports import late_import
 
 SHIPPED: Final = "quorate.objects.shipped"
 MAIN_NAMES: Final = ("__main__", "__mp_main__")
@@ -162,7 +163,8 @@ def _shipped_homes(name: str) -> list[str]:
     package, _, attribute = name.rpartition(".")
     if package != SHIPPED:
         return []
-    things = vars(importlib.import_module(SHIPPED)).items()
+    with late_import():
+        things = vars(importlib.import_module(SHIPPED)).items()
     return [it.__module__ for key, it in things if attribute in (key, "*") and isinstance(it, type)]
 
 

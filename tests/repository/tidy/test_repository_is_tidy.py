@@ -23,6 +23,7 @@ RULES: list[Callable[[Source], list[Finding]]] = [
     determinism.module_state,
     determinism.set_iteration,
     style.unfinished,
+    style.late_imports,
     style.glossary,
     style.test_sleeps,
     style.test_claims,

@@ -15,6 +15,7 @@ from support.tidy.source import Finding, Source
 PURE = "src/quorate/replication/planted.py"
 CORE = "src/quorate/consensus/planted.py"
 NODE = "src/quorate/node/planted.py"
+CLIENT = "src/quorate/client/planted.py"
 TEST = "tests/unit/test_planted.py"
 UNDONE = "TO" + "DO"
 SLEEP = "sle" + "ep"
@@ -22,6 +23,8 @@ SLEEP = "sle" + "ep"
 Rule = Callable[[Source], list[Finding]]
 
 VIOLATIONS: list[tuple[Rule, str, str]] = [
+    (style.late_imports, CLIENT, "def f():\n    import msgspec"),
+    (style.late_imports, CLIENT, "def f(a):\n    with a:\n        importlib.import_module(a)"),
     (determinism.banned_imports, PURE, "import time"),
     (determinism.banned_imports, PURE, "from os.path import join"),
     (determinism.banned_imports, PURE, "def f():\n    import random"),

@@ -36,6 +36,11 @@ ENGINE_NEUTRAL = re.compile(
     r"|lab/(simulation|campaigns|user_classes)/)"
 )
 
+LOADED_BY_CLIENTS = ("client", "actors", "merging", "objects", "protocol", "embedded")
+ONLY_IN_NODES = ("src/quorate/objects/kept/", "src/quorate/objects/loading.py")
+"""These import users' modules, which may take any time or fork themselves."""
+IMPORTING = re.compile(r"\b(import_module|__import__)$")
+
 SLEEP_ALLOWED = (
     "tests/released/7f81bcd/programs/",  # users' programs, which poll real nodes
     "tests/process/",
@@ -57,6 +62,25 @@ def unfinished(source: Source) -> list[Finding]:
         for number, line in enumerate(source.text.splitlines(), 1)
         if source.is_src and (match := UNFINISHED.search(line))
     ]
+
+
+def late_imports(source: Source) -> list[Finding]:
+    """In what a client program loads, a function imports only inside ``with late_import()``."""
+    if source.package not in LOADED_BY_CLIENTS or source.path.startswith(ONLY_IN_NODES):
+        return []
+    found = []
+
+    def visit(node: ast.AST, *, is_late: bool) -> None:
+        if isinstance(node, ast.With) and "late_import()" in map(ast.unparse, node.items):
+            return
+        is_call = isinstance(node, ast.Call) and IMPORTING.search(ast.unparse(node.func))
+        if is_late and (is_call or isinstance(node, (ast.Import, ast.ImportFrom))):
+            found.append(source.find(node, "a fork may interrupt this import; use late_import()"))
+        for child in ast.iter_child_nodes(node):
+            visit(child, is_late=is_late or isinstance(node, (*FUNCTIONS, ast.Lambda)))
+
+    visit(source.tree, is_late=False)
+    return found
 
 
 def glossary(source: Source) -> list[Finding]:

@@ -13,6 +13,7 @@ from quorate.client.engine import Engine
 from quorate.client.errors import NoNode, TimedOutBefore, Unsupported, shown_path
 from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.errors import DidNotHappen, OutcomeUnknown, Overloaded, QuorateError, UsageError
+from quorate.late_imports import late_import
 from quorate.objects.wire import (
     FAILED,
     INACTIVE,
@@ -168,7 +169,8 @@ class Handle(Generic[T]):
     """A proxy with the commands and queries of a replicated object. Made by ``Client.object``."""
 
     def __init__(self, link: ObjectLink, cls: type[T]) -> None:
-        from quorate.objects.interface import interface_of  # noqa: PLC0415 - loads msgspec
+        with late_import():  # loads msgspec
+            from quorate.objects.interface import interface_of  # noqa: PLC0415
 
         self.__link, self.__interface = link, interface_of(cls)
         link.introduce(self.__interface.name.encode(), is_shipped=self.__interface.is_shipped)

@@ -15,13 +15,11 @@ from __future__ import annotations
 
 import os
 import ssl
-import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
-from importlib import import_module
 from itertools import count
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -43,6 +41,7 @@ from quorate.client.sync.loop_thread import LoopThread, Outcome, Task
 from quorate.client.sync.thread_driver import ThreadDriver
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
+from quorate.late_imports import late_import
 
 if TYPE_CHECKING:
     from quorate.client.core.merging.replica import ReplicaCore
@@ -184,7 +183,8 @@ class Engine(Environment):
         self._post(self._driver.detach, participant)
 
     def share(self, replica: ReplicaCore) -> None:
-        from quorate.client.sync.exits import flush_at_exit  # noqa: PLC0415 - loads msgspec
+        with late_import():  # loads msgspec
+            from quorate.client.sync.exits import flush_at_exit  # noqa: PLC0415
 
         self._has_replicas = True
         self._run(partial(_as_coroutine, partial(self._driver.share, replica)))
@@ -345,17 +345,3 @@ class Engine(Environment):
 
 async def _as_coroutine(call: Callable[[], T]) -> T:
     return call()
-
-
-def _before_fork() -> None:
-    """Import the modules of merging values, so that no thread is importing them during the fork.
-
-    The child would inherit that import unfinished, and never complete it.
-    """
-    if "quorate.merging" in sys.modules:
-        for name in ("sync.recipes.merging", "sync.exits", "core.merging.replicas"):
-            import_module(f"quorate.client.{name}")
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_before_fork)
