@@ -39,6 +39,7 @@ from quorate.client.recipes.job import Job
 from quorate.client.recipes.lock import Lock
 from quorate.client.recipes.members import Members
 from quorate.client.recipes.objects import Handle, ObjectLink
+from quorate.client.recipes.races import Races
 from quorate.client.recipes.setting import Setting
 from quorate.client.recipes.update import Updater
 from quorate.client.run import Run
@@ -486,13 +487,14 @@ class Client:
         Raises:
             NoNode: there is no such znode.
             BadVersion: it has another version, or has changed.
-            NotEmpty: it has children.
+            NotEmpty: it has children; with ``recursive``, others went on creating them for
+                ``request_timeout_ms``.
             Unsupported: the service does not know ``if_unchanged``.
         """
         due_ms = self._due(timeout_ms)
         wire_path = encode_path(path, self._root)
         condition = None if if_unchanged is None else condition_of(wire_path, path, if_unchanged)
-        has_started = False
+        has_started, races = False, None
         try:
             while True:
                 request = requests.delete(wire_path, path, version)
@@ -501,8 +503,9 @@ class Client:
                         return await self._call(request, self._left(due_ms))
                     return await self._call_if(condition, request, self._left(due_ms))
                 except NotEmpty:
-                    if not recursive:
+                    if not recursive or (races is not None and races.is_over()):
                         raise
+                    races = races or Races(self._engine, due_ms)  # the first pass is no race
                 if (router := self._engine.router) is not None and not has_started:
                     require_no_shard(router, wire_path, path)
                 answers = await self._delete_below(path, condition, due_ms)
@@ -822,6 +825,9 @@ class Client:
 
         A missing znode is created, with its parents, from ``change(None)``. ``change`` is called
         again whenever another client wrote first.
+
+        Raises:
+            Conflict: without ``timeout_ms``, that went on for ``request_timeout_ms``.
         """
         return await self._updater.update(self, path, change, acl, self._due(timeout_ms))
 

@@ -128,7 +128,7 @@ class EphemeralParent(Refused):
 
 
 class QuotaExceeded(Refused):
-    """The write would exceed a quota on the znode or on an ancestor, or ``data_max``."""
+    """The write would exceed a quota, ``data_max``, or the limit on a session's ephemerals."""
 
 
 class Unsupported(Refused):
@@ -231,7 +231,7 @@ _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {
     ErrorCode.NO_CHILDREN_FOR_EPHEMERALS: (EphemeralParent, "its parent is ephemeral"),
     ErrorCode.QUOTA_EXCEEDED: (
         QuotaExceeded,
-        "a quota would be exceeded, or the cluster's data_max",
+        "a quota would be exceeded, or the cluster's data_max, or 100,000 ephemerals of a session",
     ),
     ErrorCode.UNIMPLEMENTED: (Unsupported, "the service does not support this request"),
 }

@@ -1,4 +1,4 @@
-"""How much memory this process may use, and the cap on data that follows from it."""
+"""How much memory this process may use, and the limits that follow from it."""
 
 from __future__ import annotations
 
@@ -7,12 +7,15 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
+from quorate.tree.watches import WATCHES_MAX
+
 WORKING_BYTES = 256 << 20
 """The interpreter, the log in memory, and the buffers of clients and peers."""
 
 DATA_DIVISOR = 3
 """A snapshot keeps the old version of what is written meanwhile, and freed memory has holes."""
 
+_WATCH_BYTES = 256
 _SMALL_DIVISOR = 16
 _MIB = 1 << 20
 
@@ -21,6 +24,11 @@ def default_data_bytes_max(memory_bytes: int) -> int:
     """The cap on data for this much memory, in whole MiB; 0 (none) if the memory is unknown."""
     cap_bytes = max((memory_bytes - WORKING_BYTES) // DATA_DIVISOR, memory_bytes // _SMALL_DIVISOR)
     return cap_bytes // _MIB * _MIB
+
+
+def default_watches_max(memory_bytes: int) -> int:
+    """As many watches as fit into a third of this much memory, and at most ``WATCHES_MAX``."""
+    return min(memory_bytes // DATA_DIVISOR // _WATCH_BYTES or WATCHES_MAX, WATCHES_MAX)
 
 
 def memory_limit_bytes(root: Path = Path("/")) -> int:

@@ -66,6 +66,9 @@ LEVEL_WITH_ORDER: Final = 3
 LEVEL_WITH_MARKS: Final = 3
 """From this level on, the log records what each member has acknowledged (``marks.py``)."""
 
+LEVEL_WITH_EPHEMERALS_MAX: Final = 3
+"""From this level on, a session has at most ``EPHEMERALS_MAX`` ephemeral znodes."""
+
 GAPS_MAX: Final = 16
 FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20

@@ -342,4 +342,4 @@ def _link_owner(state: State, path: bytes, owner: int) -> None:
     session = state.sessions.get(owner)
     if session is None:
         raise Damaged(f"the owner 0x{owner:x} of {path!r} is not a known session")
-    session.ephemerals.add(path)
+    session.own(path)

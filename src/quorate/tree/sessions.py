@@ -20,6 +20,11 @@ ROUTING: Final = 1  # its client follows its ephemerals to other groups
 STAGED: Final = 2  # it stands in for a session of another group, and cannot expire yet
 ADOPTED: Final = 3  # the same after the hand-over
 
+EPHEMERALS_MAX: Final = 100_000
+"""Per session, without parked calls: they all go in one transaction, which blocks every node."""
+
+_CALL: Final = b"/call-"
+
 
 class Owner(NamedTuple):
     """One attachment of a session: a connection of one start of one node."""
@@ -39,6 +44,7 @@ class Session:
         owner: the connection that it is attached to.
         identities: what the present connection has proved; replaced by every attachment.
         ephemerals: paths of the znodes deleted when it ends. Iterate over them sorted.
+        parked_calls: how many of those are named like a parked call. Nodes may differ in them.
         results: stored replies of exactly-once commands; None before the first.
         standing: ``PLAIN``, or one of the constants after it.
         folded: the session's share of the tree's digest when that was last brought up to date.
@@ -49,6 +55,7 @@ class Session:
         "folded",
         "identities",
         "owner",
+        "parked_calls",
         "password",
         "results",
         "session_id",
@@ -73,6 +80,7 @@ class Session:
         self.owner = owner
         self.identities = identities
         self.ephemerals: set[bytes] = set()
+        self.parked_calls = 0
         self.results: Results | None = None
         self.standing = PLAIN
         self.folded = 0
@@ -82,6 +90,18 @@ class Session:
             f"Session(0x{self.session_id:x}, timeout_ms={self.timeout_ms}, owner={self.owner}, "
             f"ephemerals={len(self.ephemerals)})"
         )
+
+    def own(self, path: bytes) -> None:
+        """Add an ephemeral znode."""
+        self.ephemerals.add(path)
+        if _CALL in path:
+            self.parked_calls += 1
+
+    def disown(self, path: bytes) -> None:
+        """Remove an ephemeral znode."""
+        if _CALL in path and path in self.ephemerals:
+            self.parked_calls -= 1
+        self.ephemerals.discard(path)
 
     def knows(self, password: bytes) -> bool:
         """Whether ``password`` is this session's, compared in constant time."""

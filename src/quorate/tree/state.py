@@ -245,7 +245,7 @@ class State:
         if isinstance(znode, Znode):
             owner = znode.ephemeral_owner
             if owner > 0:
-                self.sessions[owner].ephemerals.add(path)
+                self.sessions[owner].own(path)
             elif owner < 0:
                 if isinstance(znode, ObjectZnode):
                     self.objects[path], self.replaced[path] = znode, None
@@ -266,7 +266,7 @@ class State:
         if isinstance(znode, Znode):
             owner = znode.ephemeral_owner
             if owner > 0:
-                self.sessions[owner].ephemerals.discard(path)
+                self.sessions[owner].disown(path)
             elif owner < 0:
                 if isinstance(znode, ObjectZnode):
                     del self.objects[path]

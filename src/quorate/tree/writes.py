@@ -19,14 +19,18 @@ from typing import Final
 from quorate.protocol.extensions import COUNTER_MAX, RECIPE_MODE, is_own_session
 from quorate.protocol.groups import ABSENT_ZXID, ANY_ZXID
 from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_MS_MAX, TTL_OWNER, ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_COUNTERS, LEVEL_WITH_RECIPE_PATHS
+from quorate.replication.log_state import (
+    LEVEL_WITH_COUNTERS,
+    LEVEL_WITH_EPHEMERALS_MAX,
+    LEVEL_WITH_RECIPE_PATHS,
+)
 from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
 from quorate.tree.group.group import across_shards
 from quorate.tree.pages import HASH_BYTES
 from quorate.tree.paths import is_valid_name, is_valid_path, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.refused import Blocked, Refused
-from quorate.tree.sessions import ADOPTED, Session
+from quorate.tree.sessions import ADOPTED, EPHEMERALS_MAX, Session
 from quorate.tree.state import ROOT, UNDELETABLE, State, Transaction, count_child_change
 from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created, fire_deleted
 from quorate.tree.znode import (
@@ -205,6 +209,8 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
     if state.withholds and owner > 0:
         _refuse_hold(state, session, path)
+    if owner > 0 and len(session.ephemerals) >= EPHEMERALS_MAX:
+        _admit_ephemeral(state, session)
     if state.quotas is not None:
         _admit_quota(state, state.quotas, session, path, data)
     zxid = txn.zxid
@@ -232,6 +238,12 @@ def _refuse_hold(state: State, session: Session, path: bytes) -> None:
 def is_withheld(path: bytes) -> bool:
     """Whether an ephemeral znode waits after a restore; those of the new machines do not."""
     return not path.startswith(b"/zookeeper/machines/")
+
+
+def _admit_ephemeral(state: State, session: Session) -> None:
+    is_full = len(session.ephemerals) - session.parked_calls >= EPHEMERALS_MAX
+    if is_full and state.level >= LEVEL_WITH_EPHEMERALS_MAX and not state.is_finishing:
+        raise Refused(ErrorCode.QUOTA_EXCEEDED)
 
 
 def _admit_quota(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -26,6 +27,7 @@ from quorate.client import (
     Znode,
 )
 from quorate.client.client import Client
+from quorate.errors import OutcomeUnknown
 
 
 class Tree:
@@ -202,3 +204,14 @@ def test_a_counter_that_stays_at_its_limit_goes_past_all_names():
 def test_a_high_name_that_the_stat_does_not_confirm_decides_nothing(name):
     """It is an id, or a very old child."""
     assert whole_counter(7, [name]) is None
+
+
+def test_a_single_copy_of_a_source_that_keeps_changing_ends(monkeypatch) -> None:
+    """The error says that the copy is not complete."""
+
+    async def differs(*_: object) -> SimpleNamespace:
+        return SimpleNamespace(differences=1)
+
+    monkeypatch.setattr(group, "_compare_with_progress", differs)
+    with pytest.raises(OutcomeUnknown, match="each of 100 comparisons"):
+        asyncio.run(group._compare_until_equal(None, group._ONCE_PASSES_MAX))

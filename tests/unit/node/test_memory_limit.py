@@ -2,7 +2,11 @@
 
 import pytest
 
-from quorate.node.memory_limit import default_data_bytes_max, memory_limit_bytes
+from quorate.node.memory_limit import (
+    default_data_bytes_max,
+    default_watches_max,
+    memory_limit_bytes,
+)
 
 MIB = 1 << 20
 LIMIT = str(300 * MIB)
@@ -31,6 +35,12 @@ def test_the_smallest_limit_of_the_groups_counts(tmp_path, groups, files):
 def test_without_groups_the_machine_counts(tmp_path):
     """As on macOS."""
     assert 300 * MIB < memory_limit_bytes(tmp_path) < 1 << 46
+
+
+def test_watches_may_take_a_third_of_the_memory():
+    """Up to four million, which is also the limit if the memory is unknown."""
+    limits = [default_watches_max(size * MIB) for size in (0, 256, 1024, 4096)]
+    assert limits == [4_000_000, 349_525, 1_398_101, 4_000_000]
 
 
 def test_the_default_leaves_room_to_work():

@@ -24,10 +24,11 @@ from quorate.client import EventKind, NoAuth, Unsupported, Watch, connect
 from quorate.client.errors import shown_path
 from quorate.client.hosts import read_hosts
 from quorate.client.settings import DEFAULT_SERVERS
-from quorate.errors import QuorateError, UsageError
+from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 
 POLL_SECONDS = 10.0
 _SHOW_SECONDS = 1.0
+_ONCE_PASSES_MAX = 100
 _FROM_TLS = "--from-tls"
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _OTHER_HASHES = {24: "MD5", 40: "SHA-224", 44: "SHA-256", 64: "SHA-384", 88: "SHA-512"}
@@ -167,10 +168,20 @@ async def _import(copier: Copier, *, once: bool, merge: bool) -> Tally:
             if copier.postponed:
                 _print(f"{_still_open(copier)}; their ACLs are set when the import ends")
             await _follow(copier, watch)
-        while (await _compare_with_progress(copier, "comparing")).differences:
-            pass  # the source may have changed again during this comparison
+        await _compare_until_equal(copier, _ONCE_PASSES_MAX if once else None)
         await copier.finish()
         return copier.tally
+
+
+async def _compare_until_equal(copier: Copier, passes_max: int | None) -> None:
+    """The source may change again during each comparison."""
+    passes = 0
+    while (await _compare_with_progress(copier, "comparing")).differences:
+        if (passes := passes + 1) == passes_max:
+            raise OutcomeUnknown(
+                f"the source has changed during each of {passes} comparisons, so the copy is not "
+                "complete; stop its writers, and run this again with --merge"
+            )
 
 
 def _warn_of_hashes(copier: Copier) -> None:

@@ -39,6 +39,7 @@ TRANSIENT: Final = (Unreachable, Overloaded, OutcomeUnknown, SessionExpired)
 """Errors after which the same request may succeed."""
 
 RETRY_MS: Final = 100
+PARENT_ROUNDS_MAX: Final = 100
 WITHHELD_RETRY_MS: Final = 500
 REFUSED_RETRY_MS: Final = 2_000
 UNIQUE_MAX: Final = (1 << 128) - 1
@@ -275,6 +276,7 @@ class Participant(ABC):
         return requests.create(part, wire_path, self._child_prefix + "*")
 
     def _create(self) -> Steps[None]:
+        rounds = 0
         while not self._name and self.stage is not Stage.LEAVING:
             self._prefix = self._new_prefix()
             self._creation = [self._creation_of(self._prefix)]
@@ -293,6 +295,9 @@ class Participant(ABC):
                 self._refuse_spread_path()
                 if not isinstance(answer, NoNode):
                     raise answer
+                if (rounds := rounds + 1) > PARENT_ROUNDS_MAX:
+                    reason = f"it was deleted again each of {PARENT_ROUNDS_MAX} times it was made"
+                    raise NoNode(f"{self.parent}: {reason}", self.parent)
                 yield from self._create_parents()
             else:
                 created, stat = answer

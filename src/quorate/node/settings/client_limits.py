@@ -12,7 +12,11 @@ from dataclasses import dataclass, fields
 from typing import Any
 
 from quorate.errors import SettingsError
-from quorate.node.memory_limit import default_data_bytes_max, memory_limit_bytes
+from quorate.node.memory_limit import (
+    default_data_bytes_max,
+    default_watches_max,
+    memory_limit_bytes,
+)
 from quorate.node.settings.setting import Setting
 from quorate.protocol.four_letter import ALLOWED_WORDS, WORDS
 from quorate.service.settings import OWN_TIMEOUT_MIN_MS
@@ -77,8 +81,9 @@ LIMIT_SETTINGS: tuple[Setting, ...] = (
     Setting.size("client_buffer_max", "64MiB", "Disconnect a client with this much unread output."),
     Setting.count("watches_per_connection_max", "0",
             "Maximum watches per connection (0: no separate limit)."),
-    Setting.count("watches_max", "4000000",
-            "Maximum watches on this node; above it the client with the most is disconnected."),
+    Setting.count("watches_max", None,
+            "Maximum watches on this node; above it the client with the most is disconnected "
+            "(default: 4000000, or what fits into a third of the memory that the node may use)."),
     Setting("four_letter_words", parse_words,
             ",".join(sorted(word.decode() for word in ALLOWED_WORDS)), "WORD,...",
             "Enabled four-letter words; * for all (ZooKeeper: 4lw.commands.whitelist).", "words"),
@@ -128,6 +133,8 @@ def take_client_limits(known: dict[str, Any], *, is_tick_given: bool) -> ClientL
             raise SettingsError(f"{setting.flag} must be at least 1: nothing would work with 0")
     if values["data_bytes_max"] is None:
         values["data_bytes_max"] = default_data_bytes_max(memory_limit_bytes())
+    if values["watches_max"] is None:
+        values["watches_max"] = default_watches_max(memory_limit_bytes())
     # A silent leader is replaced within two election timeouts, and a client pings every third.
     own_ms = max(OWN_TIMEOUT_MIN_MS, 3 * known["election_timeout_ms"])
     values["own_timeout_min_ms"] = values["session_timeout_min_ms"] or own_ms

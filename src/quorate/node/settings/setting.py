@@ -37,7 +37,7 @@ class Setting:
         return cls(key, Path, None, "FILE", about)
 
     @classmethod
-    def count(cls, key: str, default: str, about: str) -> Setting:
+    def count(cls, key: str, default: str | None, about: str) -> Setting:
         """A whole number."""
         return cls(key, parse_count, default, "N", about)
 

@@ -150,8 +150,8 @@ def _take_over(state: State, group: Group, txn: Transaction, former: Session) ->
             assert isinstance(znode, Znode)
             state.touch(path, znode)
             znode.ephemeral_owner = txn.session.session_id
-            former.ephemerals.remove(path)
-            txn.session.ephemerals.add(path)
+            former.disown(path)
+            txn.session.own(path)
     end_session(state, txn.watches, txn.zxid, former)
     state.replies = ReplyCache()  # it does not compare owners
 

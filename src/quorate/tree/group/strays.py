@@ -60,12 +60,12 @@ def replace(state: State, path: bytes, new: Znode) -> None:
     state.size_bytes += footprint_bytes(path, new) - footprint_bytes(path, old)
     state.containers.pop(path, None)
     if old.ephemeral_owner > 0:
-        state.sessions[old.ephemeral_owner].ephemerals.remove(path)
+        state.sessions[old.ephemeral_owner].disown(path)
     elif state.objects.pop(path, None) is not None:
         state.drop_guess(path)
         state.replaced[path] = None
     if new.ephemeral_owner > 0:
-        state.sessions[new.ephemeral_owner].ephemerals.add(path)
+        state.sessions[new.ephemeral_owner].own(path)
     elif isinstance(new, ObjectZnode):
         state.objects[path], state.replaced[path] = new, None
     elif new.ephemeral_owner:

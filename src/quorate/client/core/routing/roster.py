@@ -16,13 +16,14 @@ from quorate.client.core.routing.commit import Committer, Part
 from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send, ask
 from quorate.client.core.routing.siblings import nodes_in
 from quorate.client.errors import ClientClosed, Conflict, TimedOut, as_unknown
-from quorate.errors import QuorateError, Refused, UsageError
+from quorate.errors import OutcomeUnknown, QuorateError, Refused, UsageError
 from quorate.protocol.directory import GROUP_NUMBER_MAX, NOWHERE, Servers, encode_directory, is_fit
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import GROUPS_MAX, ROOT_GROUP, ShardMap, read_map, roster_path
 from quorate.protocol.zookeeper import OpCode
 
 STEP_MS: Final = 10_000
+ROUNDS_MAX: Final = 20
 """How long a group may take to answer, or stay busy."""
 
 _POLL_MS: Final = 100
@@ -34,7 +35,7 @@ def publish(
     """Announce new addresses of some groups to all groups; return those that were not reached."""
     for group, hosts in servers.items():
         _require_fit(group, hosts)
-    while True:
+    for _ in range(ROUNDS_MAX):
         directory = {group: each for group, each in context.directory.items() if each.version}
         for group, hosts in servers.items():
             known = directory.get(group, NOWHERE)
@@ -52,6 +53,14 @@ def publish(
         # A group tells its directory before it answers, and may have had a higher version.
         if all(context.directory.get(g, NOWHERE) <= directory[g] for g in servers):
             return list(failed)
+    raise _outbid("publish")
+
+
+def _outbid(name: str) -> OutcomeUnknown:
+    return OutcomeUnknown(
+        f"{name}: others have published addresses {ROUNDS_MAX} times meanwhile; see quorate groups "
+        "show, and run this again"
+    )
 
 
 def _require_fit(group: int, hosts: str) -> None:
@@ -95,7 +104,10 @@ def add_group(
 
 def _claim(context: Context, number: int, hosts: str) -> Procedure[None]:
     """Reserve a group number for these addresses in the root group; refuse if it is taken."""
-    while (known := context.directory.get(number, NOWHERE)).hosts != hosts or not known.version:
+    for _ in range(ROUNDS_MAX):
+        known = context.directory.get(number, NOWHERE)
+        if known.hosts == hosts and known.version:
+            return
         if known.version and not _overlap(known.hosts, hosts):
             raise Refused(
                 f"another cluster, at {known.hosts}, has been offered as group {number}; start "
@@ -105,6 +117,7 @@ def _claim(context: Context, number: int, hosts: str) -> Procedure[None]:
         due_ms = context.now_ms + STEP_MS
         request = _request("add", OpCode.PUBLISH, body, Kind.WRITE, due_ms)
         yield from ask(ROOT_GROUP, Role.MAIN, request)
+    raise _outbid(f"add group {number}")
 
 
 def _overlap(hosts: str, others: str) -> bool:

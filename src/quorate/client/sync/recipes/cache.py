@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Self, TypeVar
 
@@ -28,6 +27,7 @@ from quorate.client.statements import entering, watched_exit
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.sync.recipes.inheriting import resolved
+from quorate.client.sync.recipes.races import Races
 from quorate.client.sync.transaction import Result, Transaction
 from quorate.client.values import AclEntry, Stat, Znode, inherits
 
@@ -95,6 +95,7 @@ class Cache:
         Without a condition, a missing znode is created, with its parents.
         """
         path, due_ms = self.path, self._engine.due(timeout_ms)
+        races = Races(self._engine, due_ms)
         while True:
             try:
                 return self._write(
@@ -104,8 +105,10 @@ class Cache:
             except NoNode:
                 if version not in (None, -1) or if_unchanged is not None:
                     raise
-            with suppress(NodeExists, NoNode):  # another client was faster
+            try:
                 return self._create(data, due_ms)
+            except (NodeExists, NoNode) as error:
+                races.lose(f"set {shown_path(path)}", error)
 
     def delete(
         self,
@@ -139,15 +142,20 @@ class Cache:
         The transaction checks the hold, so even an abandoned write cannot apply after the release.
         """
         add(self._client.transaction())  # a bad argument raises before any cache is disturbed
+        races = Races(self._engine, due_ms)
         while True:
             self._caching.require_open()
             writer = Writer(self._wire_path, self._engine.own_note(), self._engine.detach)
-            with _Leaving(self._engine, writer), suppress(HoldLostBefore):
-                if self._acquire(writer, due_ms):
-                    hold, left_ms = Hold(self._engine, writer), self._engine.left(due_ms)
-                    with self._client.transaction(under=hold, timeout_ms=left_ms) as it:
-                        result = add(it)
-                    return result.value
+            try:
+                with _Leaving(self._engine, writer):
+                    if self._acquire(writer, due_ms):
+                        hold, left_ms = Hold(self._engine, writer), self._engine.left(due_ms)
+                        with self._client.transaction(under=hold, timeout_ms=left_ms) as it:
+                            result = add(it)
+                        return result.value
+            except HoldLostBefore:
+                if races.is_over():
+                    raise
 
     def _acquire(self, writer: Writer, due_ms: int | None) -> bool:
         """Wait for the exclusive lock; return False if the caller should try again.

@@ -10,9 +10,18 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from quorate.client.core.draft import BACKOFF_MS_MAX
-from quorate.client.errors import BadVersion, NodeExists, NoNode, Refused, Unsupported, UsageError
+from quorate.client.errors import (
+    BadVersion,
+    NodeExists,
+    NoNode,
+    Refused,
+    Unsupported,
+    UsageError,
+    shown_path,
+)
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.follow import get_or_none
+from quorate.client.sync.recipes.races import Races
 from quorate.client.values import AclEntry, Stat, Znode
 
 if TYPE_CHECKING:
@@ -38,7 +47,7 @@ class Updater:
         due_ms: int | None,
     ) -> Znode:
         """Read, apply ``change`` and write conditionally; retry if another client wrote first."""
-        backoff_ms = 1
+        backoff_ms, races = 1, Races(self._engine, due_ms)
         while True:
             old = get_or_none(client, path, self._engine.left(due_ms))
             data = change(None if old is None else old.data)
@@ -50,7 +59,8 @@ class Updater:
                     path, data, acl=acl, make_parents=True, timeout_ms=timeout_ms
                 )
                 return Znode(data, created.stat)
-            except (BadVersion, NodeExists, NoNode):
+            except (BadVersion, NodeExists, NoNode) as error:
+                races.lose(f"update {shown_path(path)}", error)
                 # Without a backoff, n writers would need n * n / 2 attempts.
                 wait_ms = self._engine.random.randrange(backoff_ms)
                 self._engine.sleep(wait_ms if timeout_ms is None else min(wait_ms, timeout_ms))
