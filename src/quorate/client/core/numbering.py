@@ -7,7 +7,7 @@ stops numbering, until the next session.
 The service caches replies until the client acknowledges them, and refuses writes when that cache is
 full. The client holds back writes whose replies might overflow it.
 
-On the wire, serials begin above ``ORDERED_SERIALS`` (``put_off.py``).
+Serials begin above ``ORDERED_SERIALS`` (``put_off.py``).
 
 Invariants: a write keeps its number while it may be resent; numbers increase in sending order; the
 client acknowledges only replies that have arrived.
@@ -52,7 +52,8 @@ class Numbering:
     def __init__(self, known: bool | None) -> None:
         self.known = self._assumed = known
         self._unanswered_connections = 0
-        self.serial = self._settled = self._answers_bytes = 0
+        self.serial = self._settled = ORDERED_SERIALS
+        self._answers_bytes = 0
 
     def has_capacity(self, request: Request[Any]) -> bool:
         """Whether the service can cache this request's reply too."""
@@ -67,9 +68,8 @@ class Numbering:
         if not request.serial:
             request.serial = self.serial = self.serial + 1
         self._answers_bytes += request.answer_bytes
-        size, serial = HEADS_BYTES_MAX + len(body), ORDERED_SERIALS + request.serial
-        first = ORDERED_SERIALS + self._settled + 1
-        return _pack_header(size, request.xid, _ONCE, serial, first, request.opcode) + body
+        size, first = HEADS_BYTES_MAX + len(body), self._settled + 1
+        return _pack_header(size, request.xid, _ONCE, request.serial, first, request.opcode) + body
 
     def answered(self, request: Request[Any]) -> None:
         """Record a reply, which implies that all earlier writes were answered."""
@@ -116,7 +116,8 @@ class Numbering:
             request.serial = 0
 
     def begin_session(self) -> None:
-        """Restart the serial numbers at 1 for a new session."""
+        """Restart the serial numbers for a new session."""
         self._unanswered_connections = 0
         self.known = self._assumed if self._assumed is not None else (self.known or None)
-        self.serial = self._settled = self._answers_bytes = 0
+        self.serial = self._settled = ORDERED_SERIALS
+        self._answers_bytes = 0

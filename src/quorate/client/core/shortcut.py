@@ -24,7 +24,7 @@ from quorate.client.core.session import SessionCore
 from quorate.client.core.traffic import MALFORMED, XID_MAX
 from quorate.errors import QuorateError
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode, encode_request
-from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX, ONCE_HEADER, ORDERED_SERIALS
+from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX, ONCE_HEADER
 
 _XID_MAX: Final = XID_MAX - 2
 """Beyond this xid the core sends the requests, because only it handles the wrap-around."""
@@ -107,7 +107,7 @@ class Shortcut:
 
     def encode_write(self, at: Position, request: Request[Any]) -> bytes:
         """Encode a write like ``encode``, without its checks for holds and ephemeral znodes."""
-        body, xid, serial = request.body, at.xid + 1, ORDERED_SERIALS + at.serial + 1
+        body, xid, serial = request.body, at.xid + 1, at.serial + 1
         if self._is_numbered is None or len(body) > self._body_bytes_max or at.xid > _XID_MAX:
             return b""
         if not self._is_numbered:

@@ -32,7 +32,7 @@ from quorate.client.core.host_selector import Rng
 from quorate.client.core.lease import Lease
 from quorate.client.core.numbering import Numbering
 from quorate.client.core.put_off import PutOff
-from quorate.client.core.requests import Callee, Kind, Multi, Origin, Request, internal
+from quorate.client.core.requests import Kind, Multi, Origin, Request, internal
 from quorate.client.errors import (
     ClientClosed,
     ConnectionLost,
@@ -69,7 +69,6 @@ _CALL: Final = int(OpCode.CALL)
 _NEWER_OPCODES: Final = (int(OpCode.CALL), int(OpCode.CUT))
 """A cluster that numbers writes may still answer these with UNIMPLEMENTED."""
 _UNIMPLEMENTED: Final = int(ErrorCode.UNIMPLEMENTED)
-_RESULTS_FULL: Final = int(ErrorCode.RESULTS_FULL)
 _VIEW_MISSING: Final = int(ErrorCode.VIEW_MISSING)
 _ASK_ELSEWHERE: Final = frozenset(
     map(int, (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED, _VIEW_MISSING))
@@ -143,7 +142,7 @@ class Traffic:
         self._unresolved = 0  # in-doubt writes whose probes are in flight
         self._rng = rng
         self._put_off: PutOff | None = None
-        self._may_rest: Request[Any] | None = None  # the last such command in flight
+        self._may_rest: Request[Any] | None = None  # the last command that others could overtake
 
     def add_credentials(self, body: bytes) -> bool:
         """Keep the body of an auth request for later connections; return whether it is new."""
@@ -297,8 +296,10 @@ class Traffic:
         if self._put_off is not None:
             capacity, stop = self._hold_back(self._put_off, capacity, now_ms)
         body_bytes_max = self.request_bytes_max - wire.HEADS_BYTES_MAX
-        while queue and capacity > 0 and queue[0] is not stop:
+        while queue and capacity > 0:
             request = queue[0]
+            if request is stop:
+                return
             if request.is_settled:
                 pass
             elif len(request.body) > body_bytes_max:
@@ -311,7 +312,9 @@ class Traffic:
                         return
                     if self._may_rest is not None and self.could_overtake(request):
                         return
-                    if request.callee is not None and self._is_unguarded(request.callee):
+                    if request.callee is not None and (
+                        not request.callee.is_shipped or self.numbering.known is False
+                    ):
                         self._may_rest = request
                     if request.is_ephemeral and request.origin is _CALLER:
                         self.has_ephemerals = True
@@ -322,10 +325,6 @@ class Traffic:
                 self.send(request)
                 capacity -= 1
             queue.popleft()
-
-    def _is_unguarded(self, callee: Callee) -> bool:
-        """Whether the service may put off a command of this callee, and execute later writes."""
-        return not callee.is_shipped or self.numbering.known is False
 
     def could_overtake(self, write: Request[Any]) -> bool:
         """Whether the service would execute this write although an earlier command rests."""
@@ -426,8 +425,7 @@ class Traffic:
         if request is self._may_rest:
             self._may_rest = None
         if self._put_off is not None or (
-            (request.callee is not None or error == _RESULTS_FULL)
-            and request.is_put_off(error, frame)
+            (error or request.callee is not None) and request.is_put_off(error, frame)
         ):
             if self._comes_back(request, error, frame, now_ms):
                 return
