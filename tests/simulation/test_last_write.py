@@ -1,14 +1,12 @@
-"""Power fails everywhere, and last writes are torn or damaged; with every engine."""
+"""Power fails everywhere, and last writes are torn; with every engine."""
 
 from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.entry import ANY_INDEX
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.workloads.catalogue import workload_named
-from quorate.storage.last_group import save_doubt
 
 SECOND = 1_000_000
 
@@ -24,9 +22,8 @@ def test_a_cluster_heals_when_all_its_nodes_are_in_doubt(engine, nodes):
     run = Run(draw_scenario(1, options, workload_named))
 
     def lose_power() -> None:
-        for host in run.cluster.hosts.values():
-            host.crash()
-            save_doubt(host.disk, ANY_INDEX)
+        for node in run.cluster.hosts:
+            run.cluster.tear(node)
 
     run.world.at(2 * SECOND, lose_power)
     assert "log-in-doubt" in run.run().situations

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from quorate.consensus.raft import codec
+from quorate.consensus.raft import codec, doubt
 from quorate.consensus.raft.messages import VoteReply
+from quorate.lab.mutants.mutant import Patches
 from support.mutants import catches
 from support.raft_cluster import RaftCluster
 
@@ -49,8 +50,7 @@ def has_healed(cluster: RaftCluster, *nodes: int) -> bool:
     return all(each.applied[-1:] == ["last"] and not each.disk.doubted_index for each in found)
 
 
-@catches("votes-as-if-nothing-was-cut")
-@catches("counts-votes-in-doubt-fully")
+@catches("votes-as-if-nothing-was-cut", "counts-votes-in-doubt-fully")
 def test_a_damaged_write_is_not_voted_away():
     """Nodes 2 and 3 lack it and wait, whichever campaigns, until node 1 brings it back."""
     cluster = stopped(behind=(3,))
@@ -107,7 +107,11 @@ def test_a_voter_under_repair_counts_as_having_answered():
     assert has_healed(cluster, 1, 2, 3)
 
 
-@catches("ends-a-doubt-on-hearing-a-leader")
+def ends_a_doubt_on_hearing_a_leader(patches: Patches) -> None:
+    patches.put(doubt, "on_tick", lambda state: state.leader and state.settle_doubt())
+
+
+@catches(ends_a_doubt_on_hearing_a_leader)
 def test_the_doubt_lasts_until_the_leaders_log_is_on_disk():
     """Knowing a leader is not having its entries."""
     cluster = stopped()

@@ -8,7 +8,9 @@ import pytest
 
 from quorate.consensus.entry import ANY_INDEX, Entry, Persist, Recovered
 from quorate.errors import CorruptData, DiskFailed
+from quorate.lab.mutants.mutant import Patches
 from quorate.lab.simulation.model.disk import VirtualDisk
+from quorate.storage import last_group
 from quorate.storage.inspection import Verdict, inspect_directory
 from quorate.storage.last_group import DOUBT_NAME
 from quorate.storage.record import Stamp
@@ -137,7 +139,11 @@ def test_a_visible_tear_leaves_no_doubt(tear):
     assert (len(recovered.entries), recovered.doubted_index) == (1, 0)
 
 
-@catches("takes-any-zeros-for-a-tear")
+def takes_any_zeros_for_a_tear(patches: Patches) -> None:
+    patches.put(last_group, "_may_be_one_byte", lambda *_: False)
+
+
+@catches(takes_any_zeros_for_a_tear)
 def test_zeros_that_a_client_wrote_are_no_tear():
     """The checksum shows that one byte is wrong, not a sector."""
     disk, _ = written(bytes(1500))

@@ -45,7 +45,7 @@ MARGIN_US = 1_000
 _T = TypeVar("_T")
 
 _UNDOES = {
-    "restart": ("crash", "crash-after", "kill", "restart-and-crash", "wipe", "fail-sync"),
+    "restart": ("crash", "tear", "crash-after", "kill", "restart-and-crash", "wipe", "fail-sync"),
     "restart-and-crash": ("crash", "crash-after", "kill"),
     "resume": ("pause",),
     "unclog": ("clog",),

@@ -19,7 +19,7 @@ from quorate.lab.simulation.model import host, links
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Host
 from quorate.protocol import peer
-from quorate.storage import last_group, record, recovery, snapshot_file, store
+from quorate.storage import record, recovery, snapshot_file, store
 from quorate.storage.record import (
     GROUP_HEADER_BYTES,
     RECORD_HEADER_BYTES,
@@ -319,12 +319,6 @@ def cuts_the_last_group_in_silence(*_: Any) -> int:
     return 0
 
 
-@GROUP.mutant(last_group, "_may_be_one_byte", _CUT, _REPAIRS)
-def takes_any_zeros_for_a_tear(*_: Any) -> bool:
-    """A sector of zeros shows no tear if one wrong byte explains the checksum."""
-    return False
-
-
 @GROUP.mutant(store, "save_doubt", _CUT, _REPAIRS)
 def forgets_a_doubt_at_the_next_start(*_: Any) -> None:
     """A doubt is durable before the cut group is overwritten."""
@@ -353,10 +347,3 @@ def counts_votes_in_doubt_fully(*_: Any) -> bool:
 def waits_for_ever_after_torn_writes(*_: Any) -> bool:
     """Nodes in doubt elect a leader once all voters have answered."""
     return False
-
-
-@GROUP.mutant(doubt, "on_tick", _CUT, _REPAIRS)
-def ends_a_doubt_on_hearing_a_leader(state: RaftState) -> None:
-    """A doubt lasts until the node holds its leader's log."""
-    if state.leader:
-        state.settle_doubt()

@@ -174,6 +174,7 @@ _QUALITY = _Shape("QUALITY", _parse_quality, _format_quality)
 _SHAPES: dict[str, tuple[_Shape, ...]] = {
     "crash": (_NODE,),
     "crash-after": (_NODE, _COUNT),
+    "tear": (_NODE,),
     "kill": (_NODE,),
     "restart": (_NODE,),
     "restart-and-crash": (_NODE, _COUNT),

@@ -55,7 +55,11 @@ def _lost_majority(draft: Draft, at_us: int) -> int:
     for node in (victim, *rest):
         draft.add(at_us, rng.pick(DEATHS), node)
     draft.add(at_us, "heal")
-    draft.add(at_us + draft.span(MS, 100 * MS), "restart", victim)
+    up_us = at_us + draft.span(MS, 100 * MS)
+    draft.add(up_us, "restart", victim)
+    if rng.chance(0.5):  # that start has overwritten what it cut
+        draft.add(up_us + 1, rng.pick(DEATHS), victim)
+        draft.add(up_us + 2, "restart", victim)
     back_us = at_us + draft.span(3 * election_us, 8 * election_us)
     for node in rest:
         draft.add(back_us, "restart", node)
@@ -111,4 +115,15 @@ def _forgotten_vote(draft: Draft, at_us: int) -> int:
     return lost_us + away_us
 
 
-PLOTS = (_lost_majority, _old_acknowledgements, _forgotten_vote)
+def _torn_everywhere(draft: Draft, at_us: int) -> int:
+    """The power fails on all machines, and tears a write on most. No disk is damaged."""
+    back_us = at_us
+    for node in draft.nodes:
+        draft.add(at_us, "tear" if draft.rng.chance(0.8) else "crash", node)
+        up_us = at_us + draft.span(MS, 3 * draft.election_us)
+        draft.add(up_us, "restart", node)
+        back_us = max(back_us, up_us)
+    return back_us + 2 * draft.election_us
+
+
+PLOTS = (_lost_majority, _lost_majority, _old_acknowledgements, _forgotten_vote, _torn_everywhere)

@@ -189,6 +189,11 @@ class VirtualCluster:
         if self.hosts[node].alive:
             self.hosts[node].crash_after(operations)
 
+    def tear(self, node: int) -> None:
+        """The machine loses power, and leaves a garbled write that was never confirmed."""
+        self._at(node).begin_garbled_write()
+        self.crash(node)
+
     def kill(self, node: int) -> None:
         """The process is killed; unsynced writes stay in the page cache."""
         host = self._at(node)

@@ -35,7 +35,7 @@ from quorate.consensus.engine import (
     SnapshotRead,
     SnapshotSaved,
 )
-from quorate.consensus.entry import Damage, Persist, Recovered, SnapshotMeta
+from quorate.consensus.entry import Damage, Entry, EntryKind, Persist, Recovered, SnapshotMeta
 from quorate.consensus.member_change import MemberRole
 from quorate.consensus.registry import create_engine
 from quorate.errors import (
@@ -422,6 +422,18 @@ class Host:
     def crash_after(self, operations: int) -> None:
         """Lose power after this many more disk operations."""
         self.disk.fail_after(operations)
+
+    def begin_garbled_write(self) -> None:
+        """Leave a torn group that looks like a damaged one; a crash must follow at once."""
+        store, disk = self._store, self.disk
+        if store is None or self.is_harmed or self.may_stop or disk.is_dead:
+            return  # another fault could strike this write
+        step = Persist(0, entries=[Entry(store.statistics().next_index, 0, EntryKind.NOOP, b"")])
+        if step.entries[0].index > 1 and store.has_capacity([step]):
+            disk.fail_after(1 << 30)  # lifts an earlier limit
+            store.persist([step])
+            disk.rot_newest_write(self.rng.draw)
+            self._queue = []
 
     def _interrupt_disk(self) -> None:
         """Perform a random prefix of the write in progress."""
