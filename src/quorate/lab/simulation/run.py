@@ -243,10 +243,11 @@ class Run:
 
     def _waive_doubts(self, cluster: VirtualCluster) -> None:
         """Act as the operator if a torn node waits for a voter that is gone for good."""
-        if any(host.retired is not None for host in cluster.hosts.values()):
-            end_us = self.world.now_us + LEADER_US
-            while cluster.torn() and self.world.now_us < end_us:
-                self.world.run(CALM_STEP_US)
+        suspects = [host for host in cluster.hosts.values() if host.is_harmed or host.retired]
+        end_us = self.world.now_us + LEADER_US
+        while suspects and cluster.torn() and self.world.now_us < end_us:
+            self.world.run(CALM_STEP_US)
+        if any(not host.alive for host in suspects):
             cluster.waive_doubts()
 
     def _wait_for_leaders(self, links: DialledLinks) -> None:
