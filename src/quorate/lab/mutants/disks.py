@@ -327,7 +327,7 @@ def forgets_a_doubt_at_the_next_start(*_: Any) -> None:
 @GROUP.mutant(Wal, "append", _CUT, _REPAIRS)
 def writes_a_vote_only_once(original: Any, self: Wal, records: list[Record]) -> None:
     """A new term or vote is in two groups before it counts."""
-    if records or self.state.hard_state is None:
+    with overriding(self, "append", bool):
         original(self, records)
 
 
