@@ -240,3 +240,15 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="QuorateGroupShort",group="2"}', value: 1}
+
+  - name: a node under repair is reported, also some minutes after the repair
+    interval: 1m
+    input_series:
+      - {series: 'quorate_role{instance="a",role="repairing"}', values: '0x9 1 0x20'}
+      - {series: 'quorate_role{instance="b",role="repairing"}', values: '0x30'}
+      - {series: 'quorate_role{instance="b",role="leader"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="QuorateNodeLostData",instance="a"}', value: 1}

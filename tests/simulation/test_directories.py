@@ -6,6 +6,7 @@ from quorate.lab.mutants.catalogue import mutant_named
 from quorate.lab.simulation.properties import Violation
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import FORMAT, parse_scenario
+from support.mutants import catches
 
 WRITES = [f"client 1 at {number}s write a {number}" for number in range(1, 40)]
 
@@ -48,6 +49,7 @@ def test_a_member_that_joined_and_whose_volume_is_missing_stays_out():
     assert run.cluster.hosts[4].alive
 
 
+@catches("links-to-old-copies")
 def test_an_old_copy_is_refused_although_all_others_were_started_again():
     """The log knows newer starts of it."""
     starts = [f"at {at}s {word} 2" for at in (3, 5, 7, 9) for word in ("kill", "restart")]
@@ -56,14 +58,14 @@ def test_an_old_copy_is_refused_although_all_others_were_started_again():
     run.cluster.world.at(19_900_000, lambda: seen.append(run.cluster.outsiders.at(2).retired))
     seen = []
     run.run()
-    assert "old copy" in seen[0]
+    assert "old copy" in str(seen[0])
     assert run.cluster.hosts[2].alive
 
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", [2, 5, 7])
 def test_an_old_copy_that_deceives_a_damaged_peer_is_stopped_by_an_intact_one(seed):
-    """Node 3 has lost the entries about node 2's later starts, so its link is no violation."""
+    """Node 3 has lost the entries about node 2's later starts, so only node 1 can refuse it."""
     starts = [f"at {at}s {word} 2" for at in (1, 2, 3, 4) for word in ("kill", "restart")]
     copy = ["at 6s partition 2 1,3", "at 7s old-copy 2"]
     damage = ["at 8s kill 3", *["at 8s rot 3 wal"] * 8, "at 8s partition 1 2,3", "at 9s restart 3"]

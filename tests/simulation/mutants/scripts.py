@@ -147,10 +147,6 @@ SCRIPTS = {
         f"{_FOUNDED}duration 4s; at 2s link-quality loss=0.2; "
         + "; ".join(f"at {2_000 + 50 * n}ms prefer 1 {n % 2}" for n in range(20))
     ),
-    "links-to-old-copies": (
-        f"{_FOUNDED}duration 12s; at 9s old-copy 2; "
-        + "; ".join(f"at {n}s kill 2; at {n}.1s restart 2; 1 {n}.7s write a 2" for n in range(2, 8))
-    ),
     "leaves-before-its-removal-is-committed": (
         f"{_FOUNDED}duration 8s; at 1s prefer 1 2; at 3s slow-disk 2 200; at 3s slow-disk 3 200; "
         "at 3s remove-member 1"
