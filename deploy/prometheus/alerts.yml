@@ -79,7 +79,7 @@ groups:
             or it is receiving a snapshot.
 
       - alert: QuorateNodeLostData
-        expr: max_over_time(quorate_role{role="repairing"}[15m]) == 1
+        expr: quorate_started_under_repair == 1 unless quorate_started_under_repair offset 1h == 1
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} has lost data that it had acknowledged"

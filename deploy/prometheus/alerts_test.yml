@@ -241,14 +241,14 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateGroupShort",group="2"}', value: 1}
 
-  - name: a node under repair is reported, also some minutes after the repair
+  - name: a node that has lost data is reported for an hour, however short its repair
     interval: 1m
     input_series:
-      - {series: 'quorate_role{instance="a",role="repairing"}', values: '0x9 1 0x20'}
-      - {series: 'quorate_role{instance="b",role="repairing"}', values: '0x30'}
-      - {series: 'quorate_role{instance="b",role="leader"}', values: '1x30'}
+      - {series: 'quorate_started_under_repair{instance="a"}', values: '0x50 1x40'}
+      - {series: 'quorate_started_under_repair{instance="b"}', values: '0x90'}
+      - {series: 'quorate_started_under_repair{instance="c"}', values: '1x90'}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
-        eval_time: 20m
+        eval_time: 80m
         exp_samples:
           - {labels: '{alertname="QuorateNodeLostData",instance="a"}', value: 1}

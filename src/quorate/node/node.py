@@ -378,6 +378,7 @@ class Node:
             lines_left_out=self._log.bound.suppressed if self._log is not None else 0,
             backup_seconds=self._backups.saved_seconds,
             dns_queries=self._dns.results if self._dns is not None else {},
+            is_started_under_repair=self._damage is not None,
         )
         return render(METRICS, sources)
 

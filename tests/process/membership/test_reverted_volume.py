@@ -47,6 +47,7 @@ def test_a_reverted_node_waits_for_the_node_that_has_the_writes(tmp_path: Path) 
         assert not behind.is_serving()
         intact.start()
         reverted.wait_logged("repaired: all lost data is restored")
+        assert "quorate_started_under_repair 1" in str(reverted.page("/metrics"))
         with client(reverted.server) as kazoo:
             kazoo.sync("/")
             assert kazoo.exists("/seen-by-two")

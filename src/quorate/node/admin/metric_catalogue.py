@@ -43,6 +43,7 @@ class MetricSources:
         lines_left_out: suppressed log lines.
         backup_seconds: Unix time of the last fresh backup from this process; 0: none.
         dns_queries: counts by result.
+        is_started_under_repair: its directory was damaged or reverted at the start.
     """
 
     status: dict[str, Any]
@@ -54,6 +55,7 @@ class MetricSources:
     lines_left_out: int
     backup_seconds: int = 0
     dns_queries: dict[str, int] = field(default_factory=dict)
+    is_started_under_repair: bool = False
 
 
 def _status(key: str) -> Callable[[MetricSources], Any]:
@@ -284,6 +286,9 @@ _DISK = (
            lambda p: p.measures.disk_write),
     Metric("quorate_disk_stalls_total", "counter", "Writes that took longer than slow_disk.",
            lambda p: p.measures.disk_stalls),
+    Metric("quorate_started_under_repair", "gauge",
+           "1 if this process started with a damaged or reverted data directory.",
+           lambda p: p.is_started_under_repair),
     Metric("quorate_disk_stalled", "gauge", "1 while a write takes longer than slow_disk.",
            lambda p: p.disk.is_stalled),
     Metric("quorate_disk_busy_seconds", "gauge", "Age of the WAL write in progress.",

@@ -576,7 +576,7 @@ class VirtualCluster:
         self._exchange_directory(node, lambda outsiders: outsiders.put_foreign(node))
 
     def mount(self, node: int) -> None:
-        """The right data directory is in its place again, and its node is started."""
+        """A node is started with its own directory again, unless it has learnt of a revert."""
         self._exchange_directory(node, lambda outsiders: outsiders.mount(node))
         self._put_back(node)
 
