@@ -12,6 +12,7 @@ from quorate.lab.simulation.model.links import LinkQuality
 from quorate.node.admin.metric_catalogue import METRICS
 from quorate.node.machine.nodes import _lead
 from quorate.replication import health
+from quorate.replication.controls import FilesLost
 from quorate.replication.turn import Channel
 from quorate.service.dns import ready_notes
 from support.mutants import catches
@@ -63,6 +64,11 @@ def fill(cluster, node):
 def stall(cluster, node):
     cluster.groups[1].stall_disk(node.number, 12_000_000)
     return lambda: None
+
+
+def lose_files(_cluster, node):
+    node.call(lambda server: server.control(FilesLost(is_lost=True)))
+    return lambda: node.call(lambda server: server.control(FilesLost(is_lost=False)))
 
 
 def isolate(cluster, node):
@@ -122,6 +128,7 @@ async def damage(cluster, node):
     [
         (fill, health.DISK_FULL),
         (stall, health.DISK_STALLED),
+        (lose_files, health.FILES_LOST),
         (isolate, health.ABSENT),
         (lose_entries, health.STUCK),
         (apply_nothing, health.LAGGING),
