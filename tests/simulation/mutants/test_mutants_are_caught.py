@@ -120,7 +120,8 @@ def test_every_mutant_is_in_the_table():
 def definitions(path: str) -> dict[str, ast.stmt]:
     """The functions and constants of a module of tests."""
     body = ast.parse((ROOT / "tests" / path).read_text("utf-8")).body
-    functions = {each.name: each for each in body if isinstance(each, ast.FunctionDef)}
+    kinds = (ast.FunctionDef, ast.AsyncFunctionDef)
+    functions = {each.name: each for each in body if isinstance(each, kinds)}
     return functions | {ast.unparse(it.targets[0]): it for it in body if isinstance(it, ast.Assign)}
 
 
