@@ -278,3 +278,22 @@ async def test_at_feature_level_2_the_client_keeps_what_order_it_can(cluster, ex
         await asyncio.gather(*calls, client.create("/later"))
         assert await diary.read() == list(range(6))
         assert (await client.exists("/diary")).mzxid < (await client.exists("/later")).czxid
+
+
+@pytest.mark.parametrize("seed", range(4))
+@in_virtual_time(objects=CLASSES, groups=2)
+async def test_the_order_outlasts_a_move_to_another_group(ann, bob, seed):
+    """Some writes are put off by the old group, and others are refused there."""
+    diary = ann.object("/shard/diary", Diary)
+    await diary.write(0)
+    await ann.create("/shard/plain")
+    await bob.place("/shard", group=1)
+    calls = []
+    for number in range(1, 13):
+        calls += [diary.write(number, HEAVY), diary.write(number), ann.set("/shard/plain", b"")]
+    work = asyncio.gather(*calls)
+    await asyncio.sleep(0.05 + seed / 10)
+    await bob.move("/shard", group=2)
+    assert not work.done()
+    assert [stat.version for stat in (await work)[2::3]] == list(range(1, 13))
+    assert await diary.read() == sorted([0, *range(1, 13), *range(1, 13)])

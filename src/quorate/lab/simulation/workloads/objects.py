@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from quorate.client.errors import NoAuth
 from quorate.client.values import OPEN_ACL, AclEntry
-from quorate.errors import CallFailed, DidNotHappen, OutcomeUnknown
+from quorate.errors import CallFailed, DidNotHappen, OutcomeUnknown, UsageError
 from quorate.lab.simulation.checks.object_copies import ending_of
 from quorate.lab.simulation.checks.objects import DENIED, RUNS_AWAY, UNKNOWN, Call, Made, set_fields
 from quorate.lab.simulation.exemptions import Exemption
@@ -202,6 +202,10 @@ class ObjectsWorkload(ProgramWorkload):
                 self._checker.sound_objects_are_served(self._open[task], str(error))
         except DidNotHappen:
             told = DENIED
+        except UsageError:  # its own node had it sent again, and the others had parked it
+            if not Exemption.DIFFERING_COPIES.excuses(self._open[task].is_skipped):
+                raise
+            told = UNKNOWN
         except OutcomeUnknown as error:
             self._counts["unsure" if "under repair" in str(error) else "unknown"] += 1
             told = await self._withdrawal(process, self._open[task])
