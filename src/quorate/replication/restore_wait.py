@@ -29,6 +29,9 @@ class Restorable(Protocol):
     def disown_sessions(self) -> None:
         """Keep the clients of the old cluster from resuming their sessions."""
 
+    def end_old_sessions(self) -> None:
+        """End those that have not timed out yet."""
+
     def lease_ms_max(self) -> int:
         """How long a lease of the old cluster may last; 0 if the operator says that all ended."""
 
@@ -80,6 +83,7 @@ class RestoreWait:
         """Apply a batch of node 0; False if it is an ordinary note."""
         if note == END_OF_WAIT:
             state.wait_ms = 0
+            self._machine.end_old_sessions()
         elif (found := floor_in(note)) is not None:
             floor, wait_ms = found
             before, after = self._machine.raise_zxid(floor)

@@ -12,6 +12,7 @@ from hashlib import sha256
 from quorate.protocol.extensions import OWN_SESSION_PREFIX
 from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.service.data_cap import DataCap
+from quorate.tree.sessions import STAGED
 from quorate.tree.tree import Tree
 
 
@@ -46,6 +47,13 @@ class RestoreGap:
             state.touch_session(session)
             kind = session.password[: len(OWN_SESSION_PREFIX)]
             session.password = (kind + sha256(session.password).digest())[:PASSWORD_BYTES]
+
+    def end_old_sessions(self) -> None:
+        """Each new leader restarts their timeouts, but their leases are over by now."""
+        tree = self._tree
+        for session_id, session in sorted(tree.sessions.items()):
+            if session_id <= tree.state.floor and session.standing < STAGED:
+                tree.expire_session(session_id)
 
     def lease_ms_max(self) -> int:
         """The old cluster's setting is unknown, but its sessions may show a longer one."""

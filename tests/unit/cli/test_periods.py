@@ -107,3 +107,21 @@ def test_outcomes(code, outcome):
     assert (record.schedule, record.next_due_ms) == ("every 1h", BEGIN + HOUR)
     assert claim(record, HOUR, Start(BEGIN + 9, BEGIN + 9)) is None
     assert (claim(record, HOUR, Start(BEGIN + HOUR, BEGIN + HOUR)).error is None) == (code == 0)
+
+
+def test_a_period_that_had_opened_at_a_restore_is_not_run():
+    """The record lacks the runs of the old cluster. Those periods are unknown, not missed."""
+    hour_ms, first_ms = 3_600_000, 1_800_000_000_000
+    record = claim(None, hour_ms, Start(first_ms, first_ms, fence=7))
+    restored_ms = first_ms + 2 * hour_ms + 600_000
+
+    def start(after_ms):
+        return Start(restored_ms + after_ms, restored_ms + after_ms, fence=restored_ms * 1000 + 5)
+
+    assert claim(record, hour_ms, start(120_000)) is None
+    later = claim(record, hour_ms, start(2 * hour_ms - 600_000))
+    assert (later.unknown, later.missed) == (2, 1)
+    last = claim(later, hour_ms, start(3 * hour_ms - 600_000))
+    assert (last.unknown, last.missed) == (2, 1)
+    assert claim(None, hour_ms, start(hour_ms // 2)) is None  # its first run may be in the gap
+    assert claim(None, hour_ms, start(hour_ms)) is not None

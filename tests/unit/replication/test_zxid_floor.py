@@ -133,3 +133,14 @@ def test_the_newest_gaps_travel_in_snapshots_but_not_in_the_digest(level: int) -
     loaded, _, rest = split_header([encode_header(state, AppliedBatches()), b"tree"])
     assert (loaded.gaps, loaded.encode(), list(rest)) == (state.gaps, plain, [b"tree"])
     assert [loaded.is_skipped(zxid) for zxid in (1, 11, 16)] == [False, True, False]
+
+
+def test_two_restores_with_a_clock_before_the_backup_have_different_floors() -> None:
+    """Both are above the backup's date, and the later one is higher."""
+    first, second = (floor_of(wall_ms, WALL_MS) or 0 for wall_ms in (5_000, 65_000))
+    assert WALL_MS * 1000 < first == second - 60_000_000
+
+
+def test_a_floor_of_the_release_before_has_no_wait() -> None:
+    """Stored logs have it, and must apply as they did."""
+    assert floor_in(struct.pack(">BQ", 3, 77)) == (77, None)

@@ -99,7 +99,6 @@ class Agenda:
     def _pass_gap(self, until_ms: int) -> None:
         """Pass over what the old cluster may have run after the record was saved."""
         first_ms = self._schedule.after(self.record.settled_ms)
-        until_ms = min(until_ms, self._date_ms)
         if first_ms is None or first_ms > until_ms:
             return
         count, last_ms, is_exact = self._schedule.span(first_ms, until_ms)

@@ -33,6 +33,7 @@ _MODULES = (
     "locks",
     "jobs",
     "caches",
+    "restores",
     "objects",
     "actors",
     "actor_drivers",

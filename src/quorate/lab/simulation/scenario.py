@@ -33,6 +33,7 @@ from urllib.parse import quote, unquote
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import BadInput
 from quorate.lab.simulation.faults.actions import (
+    DISASTER,
     FOUNDED,
     Action,
     format_action,
@@ -262,6 +263,8 @@ def _problem_of(scenario: Scenario) -> str | None:
     for action in scenario.actions:
         if action.name in FOUNDED and not scenario.settings.founding:
             return f"`{format_action(action)}` needs `set founding 1`"
+        if action.name == DISASTER and (scenario.settings.founding or scenario.spares):
+            return f"`{format_action(action)}` needs fixed members: no spares, and no founding"
         if action.group > scenario.groups:
             return f"`{format_action(action)}` names a group that does not exist"
         if max(nodes_of(action), default=0) > (count := scenario.nodes + scenario.spares):

@@ -111,6 +111,7 @@ SITUATIONS = (
         "parties_in_doubt"),
     _in("locks", "strict-deadlines", "no fault of the cluster extends a lock's deadlines",
         "strict_seconds"),
+    _in("locks", "old-holder-sure", "a holder is still sure when a restored cluster serves"),
     _in("jobs", "job-cut-short", "a run of a job loses its hold or its process", "runs_cut_short"),
     _in("merging", "delta-relayed", "a replica gets updates without a quorum", "relayed"),
     # objects and actors

@@ -66,11 +66,13 @@ class BarrierChecker:
     Attributes:
         parties: by user.
         znodes: the parties' znodes that exist, oldest first.
+        is_deaf: the nodes replay the log of a lost cluster, which may end in entries of no effect.
     """
 
     def __init__(self) -> None:
         self.parties: dict[str, Party] = {}
         self.znodes: dict[bytes, Party] = {}
+        self.is_deaf = False
         self._heard: set[tuple[int, bytes, int]] = set()
         self._groups: dict[int, list[Party]] = {}  # by zxid, until they are checked
 
@@ -79,7 +81,7 @@ class BarrierChecker:
         watches.arm(Kind.RECURSIVE, b"/", Listener(partial(self._on_change, tree)))
 
     def _on_change(self, tree: Tree, event_type: int, path: bytes, zxid: int) -> None:
-        if (event_type, path, zxid) in self._heard:
+        if self.is_deaf or (event_type, path, zxid) in self._heard:
             return
         self._heard.add((event_type, path, zxid))
         if event_type == EventType.CREATED:

@@ -62,7 +62,7 @@ class JobChecker:
         self.fences: list[int] = []
         self.are_dates_right = self.are_clocks_equal = are_dates_right
         self._world, self._path = world, path.encode()
-        self._zxid = 0
+        self._zxid = self._floor = 0
         self._data: bytes | None = None
         self._sessions: set[int] = set()
         self._done: dict[int, Work] = {}  # by due date; what the record can still know of
@@ -83,6 +83,15 @@ class JobChecker:
         if data != self._data:
             self._data = data
             self._on_record(job_record.decode(data or b""), [*before, *self.fences])
+
+    def on_restored(self, tree: Tree) -> None:
+        """Go on from the record that a restored cluster has. The runs since then still count."""
+        znode = tree.znodes.get(self._path + b"/" + job_record.NAME.encode())
+        self._floor, self._data = tree.state.floor, znode.data if znode else None
+        self.record = job_record.decode(self._data or b"")
+        self._last = self.record.last if self.record else None
+        if Exemption.WRONG_DATES.excuses(not self.are_dates_right):
+            self._done.clear()
 
     def _on_record(self, new: JobRecord | None, fences: list[int]) -> None:
         old, self.record = self.record, new
@@ -124,6 +133,8 @@ class JobChecker:
         return work is not None and work.claim is claim
 
     def _is_troubled(self, fence: int) -> bool:
+        if fence <= self._floor:
+            return True
         for contender, (process, job) in self.contenders.items():
             if contender.fence == fence:
                 is_lapsed = process.core.lease.left_ms(self._world.now_ms) <= 0
@@ -200,14 +211,14 @@ class JobChecker:
     def occurrences_are_accounted_for(
         self, old: JobRecord, new: JobRecord, *, is_claim: bool
     ) -> str | None:
-        """The record passes an occurrence only by claiming it or by counting it as missed."""
+        """The record passes an occurrence only by claiming it or by counting it."""
         period_ms, since_ms, least = self.periods_ms[new.schedule], old.settled_ms, 0
         if new.schedule != old.schedule:  # it applies from the first occurrence that was not served
             assert old.next_due_ms is not None
             since_ms = min(old.next_due_ms - 1, new.settled_ms)
             least = old.next_due_ms <= new.settled_ms
         passed = max(new.settled_ms // period_ms - since_ms // period_ms, least)
-        if passed == new.missed - old.missed + is_claim:
+        if passed == new.missed - old.missed + new.unknown - old.unknown + is_claim:
             return None
         return f"{passed} occurrences lie between {old} and {new}"
 

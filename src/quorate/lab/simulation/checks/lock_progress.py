@@ -94,6 +94,7 @@ class LockProgressChecker:
                 and new.batches_pending <= new.batches_submitted - old.batches_submitted
                 for old, new in zip(earlier, self._statistics, strict=True)
             )
+            and not any(host.replica.restore_wait_ms() for host in hosts)
             and not any(host.paused or host.gauge.is_full or host.clock.drift_ppm for host in hosts)
         )
 

@@ -90,6 +90,8 @@ class LockChecker:
         queues: the children of each recipe's path, oldest first.
         deleted: the znodes that another client was told to delete.
         refused: how many writes the fenced store refused.
+        floor: zxids up to this one are of a cluster that was lost. What was granted there may be
+            missing in the tree, and still excludes every later holder.
     """
 
     def __init__(self, world: World) -> None:
@@ -97,7 +99,7 @@ class LockChecker:
         self.processes: list[ClientProcess] = []
         self.queues: dict[str, list[Child]] = {}
         self.deleted: set[str] = set()
-        self.refused = 0
+        self.refused = self.floor = 0
         self._world = world
         self._zxid = 0
         self._sessions: set[int] = set()
@@ -129,7 +131,7 @@ class LockChecker:
         znode = tree.znodes.get(parent.encode())
         if znode is None:
             return []
-        if znode.data and znode.mzxid != self._written_zxid.get(parent):
+        if znode.data and self.floor < znode.mzxid != self._written_zxid.get(parent):
             self._written_zxid[parent] = znode.mzxid
             self.guards_refuse_late_writes(self._seen[znode.data.decode()].attempt)
         queue = []
@@ -169,6 +171,10 @@ class LockChecker:
             self._writers[contender.parent] = attempt
         else:
             self.refused += 1
+
+    def has_sure_holder(self) -> bool:
+        """Whether any client would act as a holder now."""
+        return any(attempt.is_sure(self._world.now_ms) for attempt in self._granted)
 
     def is_exempt(self, attempt: Attempt) -> bool:
         """Whether another client has deleted its znode."""
@@ -217,6 +223,7 @@ class LockChecker:
         """A holder is sure only while its znode exists, unless another client deleted it."""
         path = attempt.contender.path
         is_gone = path in self._gone_us or path not in self._seen
+        is_gone &= attempt.contender.fence > self.floor
         if is_gone and path not in self.deleted and attempt.is_sure(self._world.now_ms):
             return f"{attempt} is sure, but {path} is gone"
         return None
@@ -226,7 +233,8 @@ class LockChecker:
         """The service ends no session while its client is sure that the session lives."""
         for process in self.processes:
             core = process.core
-            if core.session.id and core.session.id not in self._sessions and not core.is_closing:
+            is_over = core.session.id > self.floor and core.session.id not in self._sessions
+            if is_over and not core.is_closing:
                 left_ms = core.lease.left_ms(self._world.now_ms)
                 if left_ms > 0:
                     return f"the session of {process.name} is over with {left_ms} ms of lease left"
@@ -270,6 +278,8 @@ class LockChecker:
             was_waiting = self._seen[attempt.contender.path].created_us <= gone_us
             drift_us = 0 if was_waiting else passed_us * self._world.drift_ppm // 1_000_000
             early_us = delay_ms * 1_000 - passed_us - _ROUNDING_US
+            if Exemption.LOST_DELAY.excuses(early_us > 0 and other.contender.fence <= self.floor):
+                continue
             if early_us > 0 and not Exemption.DRIFTING_CLOCKS.excuses(early_us <= drift_us):
                 return f"{attempt} holds {passed_us // 1_000} ms after {other}, not {delay_ms} ms"
         return None

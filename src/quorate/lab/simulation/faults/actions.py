@@ -155,6 +155,9 @@ def _format_quality(quality: LinkQuality) -> str:
     return ",".join(parts) or "good"
 
 
+DISASTER = "disaster"
+DISASTER_WAYS = ("restore", "recover")
+
 _NODE = _Shape("NODE", _parse_node, str)
 _NODES = _Shape("NODES", _parse_nodes, lambda nodes: ",".join(map(str, nodes)))
 _COUNT = _Shape("COUNT", _parse_count, str)
@@ -223,6 +226,7 @@ _SHAPES: dict[str, tuple[_Shape, ...]] = {
     "stall-disk": (_NODE, _SPAN),
     "jump-clock": (_NODE, _JUMP, _FOR),
     "drift-clock": (_NODE, _PPM),
+    DISASTER: (_NODE, _one_of(DISASTER_WAYS, "is no way to make a cluster anew")),
     "move": (_NODE, _OTHER),
     "settings": (_NODE, _LIST),
     "unmount": (_NODE,),

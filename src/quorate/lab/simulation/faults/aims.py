@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
+from quorate.lab.simulation.faults import disaster_plan
 from quorate.lab.simulation.workloads.catalogue import workload_names
 from quorate.lab.simulation.world import Rng
 
@@ -61,6 +62,7 @@ _OF_CONSENSUS = (
     Profile(("load",)),
     Profile(("identity",)),
 )
+_OF_DISASTERS = Profile(("disaster", "crash", "blackout", "transfer"))
 _OF_RAFT = (
     *[Profile(("membership",))] * 3,
     Profile(("membership", "unrest", "ambush")),
@@ -88,6 +90,8 @@ def draw_profile(seed: int, workload: str, engine: str) -> Profile:
     rng = Rng(seed, "profile")
     if not rng.chance(PROFILE_SHARE):
         return Profile()
+    if workload in disaster_plan.WORKLOADS and Rng(seed, "disaster profile").chance(0.3):
+        return _OF_DISASTERS
     if workload != "cells" and rng.chance(0.5):
         return QUIET
     return rng.pick(_OF_CONSENSUS + (_OF_RAFT if engine == DEFAULT_ENGINE else ()))

@@ -17,8 +17,8 @@ from dataclasses import dataclass, replace
 
 from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.errors import SettingsError
-from quorate.lab.simulation.faults import aims
-from quorate.lab.simulation.faults.actions import NODE_FAULTS, ROT_KINDS, Action
+from quorate.lab.simulation.faults import aims, disaster_plan
+from quorate.lab.simulation.faults.actions import DISASTER, NODE_FAULTS, ROT_KINDS, Action
 from quorate.lab.simulation.faults.clock_plan import add_wrong_clocks
 from quorate.lab.simulation.faults.damage_plots import add_damage_plots
 from quorate.lab.simulation.faults.draft import MS, SECOND, Draft
@@ -348,6 +348,9 @@ IDENTITY = "identity"
 
 IDENTITY_SHARE = 0.2
 
+DISASTER_SHARE = 0.4
+"""Share of the runs that ``disaster_plan.py`` can add to."""
+
 MACHINES_SHARE = 0.25
 """Share of the runs of groups in which each fault hits the same node of every group."""
 
@@ -359,7 +362,7 @@ EARLY_SHARE = 0.1
 
 SETUP_US = 800 * MS
 
-DRAWN_APART = (MEMBERSHIP, REPAIR, REVERT, WALL_CLOCKS, LOAD, IDENTITY)
+DRAWN_APART = (MEMBERSHIP, REPAIR, REVERT, WALL_CLOCKS, LOAD, IDENTITY, DISASTER)
 """Kinds with their own random stream: enabling them leaves a seed's other faults unchanged."""
 
 KINDS = {name: description for name, (_, description) in _KINDS.items()} | {
@@ -369,6 +372,7 @@ KINDS = {name: description for name, (_, description) in _KINDS.items()} | {
     WALL_CLOCKS: "wall clocks of one node, some or all are wrong by up to 400 days, for a while",
     LOAD: "limited bandwidth, busy nodes, simultaneous disk stalls",
     IDENTITY: "bootstrap, address changes, and missing, old or copied data directories",
+    DISASTER: "the cluster is lost, and restored or recovered while its clients run",
 }
 """Kinds of fault, with a description of each."""
 
@@ -442,6 +446,8 @@ def draw_scenario(
         scenario = _with_faults_of_groups(rng, scenario, allowed)
     else:
         scenario = _with_faults(rng, scenario, allowed)
+        if DISASTER in allowed:
+            scenario = _with_disasters(scenario, is_certain=options.faults is not None)
     steps: Iterable[Step] = workload.plan(Rng(seed, "workload"), scenario)
     return replace(scenario, steps=tuple(steps))
 
@@ -497,6 +503,15 @@ def _with_faults(rng: Rng, scenario: Scenario, allowed: list[str]) -> Scenario:
             scenario, more = draw_identity(rng, scenario, is_alone=allowed == [IDENTITY])
             actions = _by_time([*actions, *more])
     return replace(scenario, actions=tuple(actions))
+
+
+def _with_disasters(scenario: Scenario, *, is_certain: bool) -> Scenario:
+    rng = Rng(scenario.seed, DISASTER)
+    is_fixed = not (scenario.spares or scenario.settings.founding)
+    is_fit = scenario.workload in disaster_plan.WORKLOADS and scenario.engine == DEFAULT_ENGINE
+    if is_fixed and is_fit and (is_certain or rng.chance(DISASTER_SHARE)):
+        return disaster_plan.with_disasters(rng, scenario)
+    return scenario
 
 
 def _draw_reads(seed: int, options: ScenarioOptions, settings: RunSettings) -> RunSettings:

@@ -25,6 +25,7 @@ from quorate.lab.simulation.faults.actions import ROT_AT_END, ROT_IN_LAST_WRITE
 from quorate.lab.simulation.faults.ambush import ELECTED, Ambush, Ambushes
 from quorate.lab.simulation.model.dialled_links import DialledLinks
 from quorate.lab.simulation.model.direct_links import DirectLinks
+from quorate.lab.simulation.model.disasters import rebuild
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Build, Host, HostSettings, WrapEngine
 from quorate.lab.simulation.model.links import LinkQuality
@@ -95,6 +96,7 @@ class VirtualCluster:
         self.checkers = checkers
         self.network = VirtualNetwork(world, self._deliver, costs.link_bytes_per_ms)
         self.on_down: Callable[[Host], None] = lambda _: None
+        self.on_disaster: Callable[[], None] = lambda: None
         self.needs_all_nodes: Callable[[], bool] = lambda: False  # then no disk is damaged
         self.crashes = self.partitions = self.stops = 0
         self._ambushes = Ambushes(world, self._strike)
@@ -534,6 +536,16 @@ class VirtualCluster:
     def drift_clock(self, node: int, ppm: int) -> None:
         """A node's clocks run fast or slow by this many parts per million."""
         self.hosts[node].clock.drift(ppm)
+
+    # ---- the whole cluster ---------------------------------------------------------------------
+
+    def disaster(self, node: int, way: str) -> None:
+        """All machines are lost; new ones, still down, get a node's snapshot or whole directory."""
+        if rebuild(self, node, is_backup=way == "restore"):
+            self._traffic = None  # it learns of new leaders from the checks of the engines
+            for host in self.hosts.values():
+                host.send, host.on_read = self.links.send, None
+            self.on_disaster()
 
     # ---- addresses -----------------------------------------------------------------------------
 

@@ -3,6 +3,7 @@
 They model an unmounted or wrong volume, a machine copied while running, and
 a recovery from a cluster that is still alive. Each outsider is a host with its own disk and no
 clients, on the cluster's network. The cluster must neither admit it nor be disrupted by it.
+A cluster that takes over the clients of a lost one is in ``disasters.py``.
 
 Only detectable cases are injected: some node always remains that can tell the outsider from the
 original (see ``unmount``).

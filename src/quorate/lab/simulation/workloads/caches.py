@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from quorate.client import Cache
 from quorate.client.core.cache import CacheCore, Writer
@@ -22,13 +22,13 @@ from quorate.client.core.participant import Stage as HoldStage
 from quorate.client.values import Znode
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess
-from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.properties import liveness, safety
 from quorate.lab.simulation.workloads.programs import PROCESS_STEPS, ProgramWorkload
 from quorate.lab.simulation.workloads.small_recipes import VERBS, SmallRecipes
 from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.tree.tree import Tree
 
 PATH: Final = "/cached"
 STEPS: Final = PROCESS_STEPS.extended(
@@ -95,21 +95,30 @@ class CachesWorkload(ProgramWorkload):
         self._writers: dict[Writer, ClientProcess] = {}
         self._calls: dict[object, tuple[ClientProcess, ParsedStep]] = {}  # by task
         self._states = [0]  # each mzxid that the znode has had; 0 while it was missing
+        self._lost: list[int] = []  # the last state of each lost cluster
         self._zxid = 0
         self._due_us = 0  # counts from the first look, which a joining node can put off
 
-    def on_turn(self, host: Host, turn: Any) -> None:
-        """Note a change of the znode, then send the node's replies."""
-        tree = host.core.service.tree
+    def _on_restored(self, tree: Tree) -> None:
+        """Copies of a lost write may be served until the new cluster's first write of the znode."""
+        znode = tree.znodes.get(PATH.encode())
+        self._lost.append(self._states[-1])
+        self._states.append(0 if znode is None else znode.mzxid)
+        self._recipes.on_restored(tree)
+        super()._on_restored(tree)
+
+    def _on_tree(self, tree: Tree) -> None:
+        """Note a change of the znode."""
         if tree.zxid > self._zxid:
             self._zxid, znode = tree.zxid, tree.znodes.get(PATH.encode())
             if (state := 0 if znode is None else znode.mzxid) != self._states[-1]:
                 self._states.append(state)
+                self._lost.clear()
                 for process, cache in self._open_caches():
                     self._serves(process, cache)
                     if process.route.rng.chance(0.5):  # while its node may still lag
                         process.spawn(self._perform, process, _GET)
-        super().on_turn(host, turn)
+        super()._on_tree(tree)
 
     def _start(self, client: int) -> ClientProcess:
         process = super()._start(client)
@@ -180,7 +189,7 @@ class CachesWorkload(ProgramWorkload):
         self, process: ClientProcess, znode: Znode | None, oldest: int
     ) -> str | None:
         """A cache gives the znode, or its absence, as it was at some moment during the call."""
-        seen, allowed = 0 if znode is None else znode.stat.mzxid, self._states[oldest:]
+        seen, allowed = 0 if znode is None else znode.stat.mzxid, self._states[oldest:] + self._lost
         return None if seen in allowed else f"{process.name} gets mzxid {seen}, not in {allowed}"
 
     # ---- the end -------------------------------------------------------------------------------

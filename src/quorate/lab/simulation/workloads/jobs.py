@@ -25,7 +25,6 @@ from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.lab.simulation.checks.jobs import JobChecker, Work
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, ClientProcess, sleep
-from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.properties import liveness
 from quorate.lab.simulation.workloads.job_plan import INTRUSIONS, JOB, STEPS, JobPlan
 from quorate.lab.simulation.workloads.programs import ProgramWorkload
@@ -33,6 +32,7 @@ from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.protocol import job_record
 from quorate.protocol.zookeeper import Permission
+from quorate.tree.tree import Tree
 
 OPERATOR: Final = 250
 """The number of the operator's client."""
@@ -59,10 +59,16 @@ class JobsWorkload(ProgramWorkload):
         self._mutexes: defaultdict[ClientProcess, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._has_gone_on = False
 
-    def on_turn(self, host: Host, turn: Any) -> None:
-        """Show the checker a node's tree, then send the node's replies."""
-        self._checker.on_tree(host.core.service.tree)
-        super().on_turn(host, turn)
+    def _on_tree(self, tree: Tree) -> None:
+        self._checker.on_tree(tree)
+        super()._on_tree(tree)
+
+    def _on_restored(self, tree: Tree) -> None:
+        self._checker.on_restored(tree)
+        if tree.acl_of(_RECORD.encode()) and self._counts["intrusions"]:
+            operator = self._process(OPERATOR)  # the end of a ``forbid`` may be lost
+            operator.spawn(self._allow, operator, 0)
+        super()._on_restored(tree)
 
     # ---- processes -----------------------------------------------------------------------------
 

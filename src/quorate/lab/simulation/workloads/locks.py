@@ -28,6 +28,7 @@ from quorate.lab.simulation.workloads.programs import PROCESS_STEPS, ProgramWork
 from quorate.lab.simulation.workloads.syntax import ParsedStep, at_least
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.service.server import CoordinationServer
+from quorate.tree.tree import Tree
 
 _COUNT: Final = at_least("1", parse_whole)
 _STEPS: Final = PROCESS_STEPS.extended(
@@ -71,6 +72,16 @@ class LocksWorkload(ProgramWorkload):
     def on_turn(self, host: Host, turn: Any) -> None:
         self._barriers.on_turn()
         super().on_turn(host, turn)
+
+    def _on_disaster(self) -> None:
+        self._barriers.is_deaf = True
+        super()._on_disaster()
+
+    def _on_restored(self, tree: Tree) -> None:
+        self._barriers.is_deaf = False
+        self._barriers.znodes.clear()  # no party arrives until those of the old cluster have gone
+        self._counts["old-holder-sure"] += self._locks.has_sure_holder()
+        super()._on_restored(tree)
 
     def _sample(self) -> None:
         # Let healthy peer links keep order, as TCP does. A forwarded write that overtakes another

@@ -14,6 +14,7 @@ from typing import Any, Final
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
 from quorate.lab.simulation.checks.locks import LockChecker
+from quorate.lab.simulation.faults.disaster_plan import TIMEOUT_MAX_MS, has_disaster
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import FAULTS, ClientProcess
 from quorate.lab.simulation.model.host import Host
@@ -24,6 +25,7 @@ from quorate.lab.simulation.workloads.servers import ServerWorkload
 from quorate.lab.simulation.workloads.syntax import ParsedStep, Syntax, at_least
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.service.server import ServerSettings
+from quorate.tree.tree import Tree
 
 PATH: Final = r"/(?!zookeeper$)[A-Za-z0-9_-]+  # directly below the root, such as /lock"
 PROCESS_STEPS: Final = Syntax(
@@ -61,17 +63,46 @@ class ProgramWorkload(ServerWorkload):
         self._locks = LockChecker(stage.world)
         self._options: dict[int, dict[str, int]] = {}  # of each client's next process
         self._processes: dict[int, ClientProcess] = {}
+        self._seen_zxid = 0
+        self._is_lost = False  # from a disaster until the new cluster's floor
+        if stage.checkers is stage.cluster.checkers:
+            stage.cluster.on_disaster = self._on_disaster
 
     def _settings(self, host: Host) -> ServerSettings:  # noqa: ARG002
+        more: dict[str, Any] = {}
+        if has_disaster(self._scenario):
+            more["session_timeout_max_ms"] = TIMEOUT_MAX_MS
         # The path of an unused lock is deleted soon.
         return server_settings(
-            self._scenario.settings, reap_interval_ms=1_000, ttl_interval_ms=1_000
+            self._scenario.settings, reap_interval_ms=1_000, ttl_interval_ms=1_000, **more
         )
 
     def on_turn(self, host: Host, turn: Any) -> None:
-        """Show the checker a node's tree, then send the node's replies."""
-        self._locks.on_tree(host.core.service.tree)
+        """Show the checkers a node's tree, then send the node's replies."""
+        tree = host.core.service.tree
+        if self._is_lost and tree.state.floor > self._seen_zxid:
+            self._is_lost = False
+            self._on_restored(tree)
+        if not self._is_lost:
+            self._seen_zxid = max(self._seen_zxid, tree.zxid)
+            self._on_tree(tree)
         super().on_turn(host, turn)
+
+    def _on_tree(self, tree: Tree) -> None:
+        """Check the tree of a node that has taken a turn."""
+        self._locks.on_tree(tree)
+
+    def _on_disaster(self) -> None:
+        """Some clients do not find the new cluster for a while, and so believe in their leases."""
+        self._is_lost = True
+        self._counts["disasters"] += 1
+        for process in self._processes.values():
+            if process.route.rng.chance(0.5):
+                process.strike("cut", self._world.now_us + self._limited(TIMEOUT_MAX_MS * MS))
+
+    def _on_restored(self, tree: Tree) -> None:
+        """The first tree of a new cluster that a client could see; ``_on_tree`` follows."""
+        self._locks.floor = tree.state.floor
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
         parsed = self.parse_step(step.words)

@@ -32,8 +32,15 @@ class SmallRecipes:
     ) -> None:
         self._processes, self._counts, self._limited = processes, counts, limited
         self._sums = [0]  # that adds have returned
+        self._restores = 0  # data goes back in one, so a call across it is not checked
         self._adds = 0  # that may have happened
         self._seen: dict[ClientProcess, dict[str, Any]] = {}  # the latest value of each follower
+
+    def on_restored(self, tree: Tree) -> None:
+        """Go on from the data that a restored cluster has."""
+        znode = tree.znodes.get(COUNTER.encode())
+        self._sums = [int(znode.data or 0) if znode else 0]
+        self._restores += 1
 
     async def perform(self, process: ClientProcess, step: ParsedStep) -> None:
         """Take one of the steps in ``VERBS``."""
@@ -55,14 +62,15 @@ class SmallRecipes:
 
     async def _add(self, process: ClientProcess) -> None:
         self._adds += 1
-        before = max(self._sums)
+        before, restores = max(self._sums), self._restores
         try:
             value = await process.client.counter(COUNTER).add()
         except DidNotHappen:
             self._adds -= 1
             raise
-        self.counters_count_each_add_once(value, before)
-        self._sums.append(value)
+        if restores == self._restores:
+            self.counters_count_each_add_once(value, before)
+            self._sums.append(value)
 
     async def _follow(self, process: ClientProcess, name: str, changes: Changes[Any]) -> None:
         async with changes:
@@ -77,18 +85,20 @@ class SmallRecipes:
 
     async def _protect(self, process: ClientProcess) -> None:
         """Name a new user in the folder's ACL; then all create a child, while nodes may lag."""
+        restores = self._restores
         await process.client.ensure(FOLDER)
         version = (await process.client.get_acl(FOLDER)).stat.aversion
         user = AclEntry(Permission.READ, "digest", f"user:{version:06}")
         await process.client.set_acl(FOLDER, (*OPEN_ACL, user), version=version)
         for each in self._processes.values():
-            each.spawn(self._inherit, each, user.id)
+            each.spawn(self._inherit, each, user.id, restores)
 
-    async def _inherit(self, process: ClientProcess, user: str) -> None:
+    async def _inherit(self, process: ClientProcess, user: str, restores: int) -> None:
         with suppress(*CALL_ERRORS):
             child = await process.client.create(f"{FOLDER}/c", sequential=True, acl=PARENT_ACL)
             acl = await process.client.get_acl(child)
-            self.children_inherit_the_current_acl(acl.entries[-1].id, user)
+            if restores == self._restores:
+                self.children_inherit_the_current_acl(acl.entries[-1].id, user)
 
     def outdated(self, tree: Tree) -> Iterator[str]:
         """What followers show that is not the final value. By then every member has left."""

@@ -1,0 +1,341 @@
+"""A restored cluster knows that time is missing: it waits for old leases, and repeats nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from quorate.client import LockBusy, TimedOut
+from quorate.errors import Overloaded
+from quorate.lab.simulation.model.sockets import BufferedConnection, Route
+from quorate.node.admin.explanations import warnings
+from quorate.objects.classes import register
+from quorate.objects.shipped import (
+    Conflict,
+    KeyValue,
+    LeaseLost,
+    PriorityLock,
+    Queue,
+    Semaphore,
+    SharedKeyValue,
+    SharedPriorityLock,
+    SharedQueue,
+    SharedSemaphore,
+)
+from quorate.protocol import job_record
+from quorate.protocol.handshake import encode_connect
+from quorate.protocol.jute import encode_buffer
+from quorate.protocol.zookeeper import OpCode, Xid, encode_request
+from quorate.service import data_cap
+from quorate.service.restore_gap import RestoreGap
+from quorate.service.server import CoordinationServer
+from quorate.tree import object_calls, objects
+from quorate.tree.acl import OPEN_ACL
+from support.mutants import catches
+from support.virtual_time import in_virtual_time, until
+
+WAIT_SECONDS = 10
+restored = partial(in_virtual_time, session_timeout_max_ms=WAIT_SECONDS * 1000)
+SHIPPED = tuple(map(register, (KeyValue, PriorityLock, Queue, Semaphore)))
+
+
+async def back_up(cluster):
+    """Have node 1 save a snapshot, which ``restore`` then uses."""
+    await asyncio.sleep(0.1)
+    server = cluster.nodes()[0].core
+    saved = server.replica.statistics().snapshots_saved
+    server.ask_for_snapshot()
+    await until(lambda: server.replica.statistics().snapshots_saved > saved)
+
+
+async def restore(cluster, way="restore"):
+    """Lose all nodes, and start new ones from the backup; return when that was."""
+    group = cluster.groups[1]
+    group.disaster(1, way)
+    began = now()
+    for number in group.hosts:
+        group.restart(number)
+    await cluster.serving()
+    return began
+
+
+def now():
+    return asyncio.get_running_loop().time()
+
+
+@pytest.mark.parametrize("level", [0, 1, 2, 3])
+@pytest.mark.parametrize("way", ["restore", "recover"])
+def test_no_lock_is_granted_while_an_old_holder_is_sure(level, way):
+    """Reads and plain writes are served meanwhile, at every feature level."""
+
+    @restored(nodes=3, replica={"level_offered": level})
+    async def scenario(cluster, ann):
+        await ann.create("/kept")
+        await back_up(cluster)
+        cluster.stop(cluster.nodes()[0])
+        await cluster.serving()
+        old = await ann.lock("/l").acquire()
+        with cluster.cut(ann):
+            began = await restore(cluster, way)
+            async with cluster.connect() as bob:
+                await bob.set("/kept", b"new")
+                assert await bob.lock("/l").try_acquire() is None
+                with pytest.raises(LockBusy, match="restored"):
+                    await bob.lock("/l").acquire(timeout_ms=700)
+                with pytest.raises(Overloaded, match="restored"):
+                    await bob.create("/mine", ephemeral=True)
+                assert old.is_sure
+                new = await bob.lock("/l").acquire()
+                assert WAIT_SECONDS <= now() - began < WAIT_SECONDS + 1
+                assert not old.is_sure
+                assert new.fence > old.fence
+
+    scenario()
+
+
+@restored(nodes=3, replica={"level_offered": 0})
+async def test_neither_a_new_leader_nor_a_clock_changes_the_wait(cluster, ann):
+    """Also at level 0, where the log's time follows the wall clocks. Every node shows the rest."""
+    await back_up(cluster)
+    began = await restore(cluster)
+    async with cluster.connect() as bob:
+        for node in cluster.nodes():
+            node.clock.jump(3_600_000, 0)
+        await asyncio.sleep(3)
+        for node in cluster.nodes():
+            assert 5_000 < node.core.health()["restore_wait_ms"] < 7_000
+            assert "grants no lock" in warnings(node.core.health())[0]
+        cluster.stop()
+        await bob.lock("/l").acquire()
+        assert WAIT_SECONDS <= now() - began < WAIT_SECONDS + 1
+        assert cluster.leader().core.health()["restore_wait_ms"] == 0
+
+
+@catches("forgets-the-wait-in-a-snapshot")
+@restored(replica={"level_offered": 2})
+async def test_the_wait_outlasts_a_restart_and_keeps_earlier_releases_out(cluster, ann):
+    """They would grant holds. Afterwards they may join, and a restart waits no more."""
+    await back_up(cluster)
+    began = await restore(cluster)
+    async with cluster.connect() as bob:
+        await back_up(cluster)
+        await cluster.restart()
+        assert "was restored" in cluster.leader().core.why_not_level(2, "node 2")
+        await bob.lock("/l").acquire()
+        assert now() - began >= WAIT_SECONDS
+        await cluster.restart()
+        assert await bob.lock("/other").try_acquire()
+        assert cluster.leader().core.why_not_level(2, "node 2") == ""
+
+
+@restored()
+async def test_the_operator_can_skip_the_wait(cluster, ann, monkeypatch):
+    """A hold in the backup still stays until its session times out."""
+    await ann.lock("/old").acquire()
+    await back_up(cluster)
+    make = CoordinationServer.__init__
+
+    def skipping(self, *, settings, **more):
+        make(self, settings=replace(settings, skips_restore_wait=True), **more)
+
+    monkeypatch.setattr(CoordinationServer, "__init__", skipping)
+    await restore(cluster)
+    async with cluster.connect() as bob:
+        assert await bob.lock("/l").try_acquire()
+        assert await bob.lock("/old").try_acquire() is None
+
+
+@catches("resumes-sessions-after-a-restore")
+@restored()
+async def test_a_waiter_in_the_backup_queues_anew(cluster, ann, bob):
+    """It does not hold beside the holder of the gap, nor with its old fence."""
+    first = await ann.lock("/l").acquire()
+    waiting = asyncio.create_task(bob.lock("/l").acquire())
+    await back_up(cluster)
+    began = await restore(cluster)
+    await first.release()
+    hold = await waiting
+    assert now() - began >= WAIT_SECONDS
+    assert hold.fence > cluster.tree().state.floor
+
+
+def keeps_old_sessions(patches):
+    patches.put(RestoreGap, "end_old_sessions", lambda _self: None)
+
+
+@catches(keeps_old_sessions)
+@restored(nodes=3)
+async def test_no_old_hold_outlasts_the_wait(cluster):
+    """A new leader restarts the timeouts of sessions, but not of these."""
+    ann = await cluster.connect(session_timeout_ms=WAIT_SECONDS * 1000).open()
+    await ann.lock("/l").acquire()
+    await back_up(cluster)
+    await restore(cluster)
+    await asyncio.sleep(WAIT_SECONDS - 3)
+    await cluster.restart()
+    await until(lambda: not cluster.leader().replica.restore_wait_ms())
+    assert await ann.lock("/l").try_acquire()
+    await ann.close()
+
+
+def refuses_zookeeper_clients(patches):
+    patches.put(data_cap, "takes_hold", lambda _frame: False)
+
+
+@catches(refuses_zookeeper_clients)
+@restored()
+async def test_an_ephemeral_znode_of_a_zookeeper_client_is_only_late(cluster, ann):
+    """Its pings are answered, so that it keeps its session, and it gets no error."""
+    await back_up(cluster)
+    began = await restore(cluster)
+    route = Route("10.3.0.1", cluster.world.rng("zookeeper"))
+    node = next(iter(cluster.sockets.hosts))
+    peer = BufferedConnection(cluster.sockets, node, route, lambda: None)
+
+    async def reply():
+        await until(lambda: peer.received)
+        size, xid, _zxid, error = struct.unpack_from(">iiqi", peer.received)
+        del peer.received[: 4 + size]
+        return xid, error
+
+    peer.send(encode_connect(0, 4_000, 0, bytes(16)))
+    await reply()
+    body = encode_buffer(b"/mine") + encode_buffer(b"") + OPEN_ACL.wire + struct.pack(">i", 1)
+    peer.send(encode_request(1, OpCode.CREATE, body))
+    while True:
+        await asyncio.sleep(1)
+        peer.send(encode_request(Xid.PING, OpCode.PING))
+        sent = now()
+        if (answer := await reply()) != (Xid.PING, 0):
+            break
+        assert now() - sent < 0.5
+    assert answer == (1, 0)
+    assert now() - began >= WAIT_SECONDS
+
+
+@restored()
+async def test_a_cache_is_read_at_once_and_written_after_the_old_copies(cluster, ann):
+    """No process serves a copy from the old cluster once a write has returned."""
+    await ann.create("/c", b"old")
+    await back_up(cluster)
+    copy = ann.cache("/c")
+    await copy.get()
+    with cluster.cut(ann):
+        began = await restore(cluster)
+        async with cluster.connect() as bob:
+            asked, cache = now(), bob.cache("/c")
+            assert (await cache.get()).data == b"old"
+            assert now() - asked < 0.2
+            await cache.set(b"new")
+            assert now() - began >= WAIT_SECONDS
+            await cache.close()
+    await copy.close()
+
+
+@catches("runs-the-occurrences-of-the-gap")
+@restored(limit_seconds=200)
+async def test_a_job_does_not_run_the_occurrences_of_the_gap(cluster, ann):
+    """They are counted as unknown, also where it should make up for all, and with a fast clock."""
+    runs = []
+
+    async def work(run):
+        runs.append(run.due)
+
+    cluster.set_clock(ann, ahead_ms=40_000)
+    async with ann.job("/job", work, every_ms=5_000, missed="all"):
+        await until(lambda: runs)
+        await back_up(cluster)
+        await until(lambda: len(runs) == 4)
+    await restore(cluster)
+    async with cluster.connect() as bob, bob.job("/job", work, every_ms=5_000, missed="all"):
+        await until(lambda: len(runs) == 6)
+        record = job_record.decode((await bob.get("/job/__job__")).data)
+    assert runs == sorted(set(runs))
+    assert (record.missed, record.unknown) == (0, 3 + (runs[4] - runs[3]).seconds // 5 - 1)
+
+
+def grants_shipped_leases(patches):
+    patches.put(objects, "withheld_answer", lambda *_: b"")
+
+
+@catches(grants_shipped_leases)
+@restored(objects=SHIPPED)
+async def test_shipped_classes_grant_no_lease_during_the_wait(cluster, ann):
+    """Their commands wait as they do for another holder; the others are served."""
+    await ann.object("/q", SharedQueue).put(b"work")
+    await back_up(cluster)
+    began = await restore(cluster)
+    async with cluster.connect() as bob:
+        permits, lock = bob.object("/s", SharedSemaphore), bob.object("/p", SharedPriorityLock)
+        assert await permits.try_acquire() is None
+        with pytest.raises(TimedOut):
+            await bob.object("/s", SharedSemaphore, timeout_ms=500).acquire()
+        ticket = await lock.request()
+        calls = permits.acquire(), lock.acquire(ticket), bob.object("/q", SharedQueue).take()
+        for call in asyncio.as_completed(calls):
+            await call
+            assert WAIT_SECONDS <= now() - began < WAIT_SECONDS + 2
+
+
+def keeps_the_counters_of_the_backup(patches):
+    patches.put(objects, "above_floor", lambda _state, instance, *_: instance)
+
+
+def counts_from_one_in_new_objects(patches):
+    patches.put(object_calls, "above_floor", lambda _state, instance, *_: instance)
+
+
+@catches(keeps_the_counters_of_the_backup, counts_from_one_in_new_objects)
+@restored(nodes=3, objects=SHIPPED)
+async def test_the_numbers_of_shipped_classes_rise_across_two_restores(cluster, ann):
+    """Also those of objects that the backup lacks. All nodes agree, and after a restart."""
+
+    async def numbers(client, top):
+        await client.ensure(top)
+        permits = client.object(f"{top}/s", SharedSemaphore)
+        lock = client.object(f"{top}/p", SharedPriorityLock)
+        permit, ticket = await permits.acquire(), await lock.request()
+        fence = await lock.acquire(ticket)
+        await permits.release(permit)
+        await lock.release(ticket)
+        job_id = await client.object(f"{top}/q", SharedQueue).put(b"")
+        revision = await client.object(f"{top}/k", SharedKeyValue).set("key", b"")
+        return permit, ticket, fence, job_id, revision
+
+    await numbers(ann, "/old")
+    await back_up(cluster)
+    before = await numbers(ann, "/old") + await numbers(ann, "/new")
+    for _ in range(2):
+        await restore(cluster)
+        async with cluster.connect() as bob:
+            for _ in range(2):
+                after = await numbers(bob, "/old") + await numbers(bob, "/new")
+                assert all(map(int.__lt__, before, after))
+                before = after
+                await cluster.restart()
+            await asyncio.sleep(3)  # for the audits
+            assert len({node.replica.digest() for node in cluster.nodes()}) == 1
+
+
+@catches(keeps_the_counters_of_the_backup)
+@restored(objects=SHIPPED)
+async def test_a_receipt_or_a_revision_of_the_gap_is_refused(cluster, ann):
+    """The job keeps its id, and as many attempts as it had left."""
+    job_id = await ann.object("/q", SharedQueue).put(b"work", attempts=3)
+    await back_up(cluster)
+    old = await ann.object("/q", SharedQueue).take()
+    revision = await ann.object("/k", SharedKeyValue).set("key", b"lost")
+    await restore(cluster)
+    async with cluster.connect() as bob:
+        queue, values = bob.object("/q", SharedQueue), bob.object("/k", SharedKeyValue)
+        new = await queue.take()
+        assert (new.id, new.attempts_max - new.attempt) == (job_id, 2)
+        with pytest.raises(LeaseLost):
+            await queue.ack(old.receipt)
+        await values.set("key", b"new")
+        with pytest.raises(Conflict):
+            await values.compare_and_set("key", b"late", revision)
