@@ -11,6 +11,7 @@ from pathlib import Path
 
 import click
 
+from quorate.cli.cluster.old_leader import find_old_leader
 from quorate.cli.new_directory import (
     about_the_wait,
     describe_member,
@@ -35,7 +36,7 @@ _HELP = """Make a new cluster from ONE surviving data directory. Last resort.
 
 A cluster that has permanently lost its majority cannot commit writes. This command creates the
 data directory of a member of a new cluster from that of one stopped node. The old directory is
-only read.
+only read. The command refuses if a leader of the old cluster answers on a peer port without TLS.
 
 \b
 WHAT IT MAY LOSE
@@ -91,6 +92,11 @@ def recover(
     disk = ReadOnlyDisk(directory)
     found = inspect_directory(disk)
     survivor = read_survivor(disk, found, str(directory))
+    if address := find_old_leader(survivor):
+        raise UsageError(
+            f"the old cluster still has a leader, which answers through {address}; nothing was "
+            "created. Replace the lost nodes there (docs/operations.md), or stop all of its nodes"
+        )
     own = survivor.identity.incarnation
     newest = newest_used(own, survivor.chunks(), survivor.entries)
     source, last = survivor.source(before_era_after(newest)), survivor.last

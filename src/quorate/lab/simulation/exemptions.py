@@ -34,7 +34,7 @@ class Exemption(Enum):
     EXTENDED_DEADLINES = "a fault extends the time in which a lock must pass on"
     REPEATED_PAGES = "a leader that reads its log from disk may repeat a chunk with each probe"
     LOST_DELAY = "the delay of a hold that a restored cluster does not know is not kept"
-    RESTORED_ENGINES = "after a restore, clients and disks are checked, but not the engines"
+    RESTORED_ENGINES = "after a restore the engines are not checked, and no volume is reverted"
     INSTANT_COMPUTING = "a call of a class, and applying an entry, take no time"
     OPERATING_SYSTEM = "threads, signals, forks, TLS and real files are not modelled"
 
