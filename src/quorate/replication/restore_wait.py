@@ -13,11 +13,13 @@ Invariant: the wait ends only when some node of this era has run for its whole l
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import Final, Protocol
 
 from quorate.replication.batch import encode_sub_batch
 from quorate.replication.log_state import LogState
 from quorate.replication.zxid_floor import END_OF_WAIT, encode_floor, floor_in
+
+_END: Final = encode_sub_batch(0, 0, 0, END_OF_WAIT)
 
 
 class Restorable(Protocol):
@@ -67,17 +69,18 @@ class RestoreWait:
         return max(1, self._started_ms + state.wait_ms - now_ms) if state.wait_ms else 0
 
     def floor(self, state: LogState, now_ms: int, wall_ms: int, date_ms: int) -> bytes:
-        """The sub-batch of the floor that is due."""
+        """The sub-batch of the floor that is due, and the end of its wait if that is due too."""
         self.is_floor_due = False
-        waits = self.left_ms(state, now_ms, is_before_floor=True) > 0
-        return encode_floor(wall_ms, date_ms, self._length_ms(state) if waits else 0)
+        length_ms = self._length_ms(state)
+        is_over = length_ms > 0 and now_ms >= self._started_ms + length_ms
+        return encode_floor(wall_ms, date_ms, length_ms) + (_END if is_over else b"")
 
     def end(self, state: LogState, now_ms: int) -> bytes:
         """On the leader, the sub-batch that ends the wait; empty if that is not due."""
         if self._is_end_proposed or now_ms < self._started_ms + state.wait_ms:
             return b""
         self._is_end_proposed = True
-        return encode_sub_batch(0, 0, 0, END_OF_WAIT)
+        return _END
 
     def apply(self, state: LogState, note: bytes) -> bool:
         """Apply a batch of node 0; False if it is an ordinary note."""

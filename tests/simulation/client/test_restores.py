@@ -30,6 +30,7 @@ from quorate.protocol import job_record
 from quorate.protocol.handshake import encode_connect
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
+from quorate.replication.log_state import LogState
 from quorate.service import data_cap
 from quorate.service.restore_gap import RestoreGap
 from quorate.service.server import CoordinationServer
@@ -115,7 +116,15 @@ async def test_neither_a_new_leader_nor_a_clock_changes_the_wait(cluster, ann):
         assert cluster.leader().core.health()["restore_wait_ms"] == 0
 
 
-@catches("forgets-the-wait-in-a-snapshot")
+def forgets_the_wait_in_a_snapshot(patches):
+    def decode(self, data):
+        original(self, data)
+        self.wait_ms = 0
+
+    original = patches.put(LogState, "decode", decode)
+
+
+@catches(forgets_the_wait_in_a_snapshot)
 @restored(replica={"level_offered": 2})
 async def test_the_wait_outlasts_a_restart_and_keeps_earlier_releases_out(cluster, ann):
     """They would grant holds. Afterwards they may join, and a restart waits no more."""
@@ -149,7 +158,11 @@ async def test_the_operator_can_skip_the_wait(cluster, ann, monkeypatch):
         assert await bob.lock("/old").try_acquire() is None
 
 
-@catches("resumes-sessions-after-a-restore")
+def resumes_old_sessions(patches):
+    patches.put(RestoreGap, "disown_sessions", lambda _self: None)
+
+
+@catches(resumes_old_sessions)
 @restored()
 async def test_a_waiter_in_the_backup_queues_anew(cluster, ann, bob):
     """It does not hold beside the holder of the gap, nor with its old fence."""
@@ -161,6 +174,18 @@ async def test_a_waiter_in_the_backup_queues_anew(cluster, ann, bob):
     hold = await waiting
     assert now() - began >= WAIT_SECONDS
     assert hold.fence > cluster.tree().state.floor
+
+
+@restored()
+async def test_the_wait_passes_without_clients_too(cluster):
+    """The first client of a cluster that has run for long enough finds the lock free."""
+    async with cluster.connect():
+        await back_up(cluster)
+    await restore(cluster)
+    assert cluster.leader().replica.restore_wait_ms() > 0
+    await asyncio.sleep(WAIT_SECONDS)
+    async with cluster.connect() as bob:
+        assert await bob.lock("/l").try_acquire()
 
 
 def keeps_old_sessions(patches):

@@ -37,7 +37,7 @@ def rebuild(cluster: VirtualCluster, node: int, *, is_backup: bool) -> bool:
     Args:
         cluster: one whose members are fixed.
         node: whose directory is the source.
-        is_backup: only its newest snapshot is used, as ``quorate snapshot restore`` does.
+        is_backup: only its newest snapshot is used, if any, as ``quorate snapshot restore`` does.
     """
     source = cluster.hosts[node]
     disk = source.disk.clone()
@@ -47,9 +47,7 @@ def rebuild(cluster: VirtualCluster, node: int, *, is_backup: bool) -> bool:
         survivor = read_survivor(disk, inspect_directory(disk), f"node {node}")
     except UsageError:
         return False
-    if is_backup:
-        if survivor.snapshot is None:
-            return False
+    if is_backup and survivor.snapshot is not None:
         survivor = replace(survivor, entries=(), hard_state=None)
     for number in cluster.hosts:
         cluster.crash(number)

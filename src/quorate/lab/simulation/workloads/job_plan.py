@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.lab.simulation.faults.disaster_plan import has_disaster
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import FAULTS
 from quorate.lab.simulation.scenario import Scenario
@@ -44,6 +45,8 @@ class JobPlan(StepPlan):
         self._periods = rng.some(("100ms", "300ms", "700ms", "2s"), rng.pick((1, 1, 2)))
         self._work = rng.pick(("10ms", "10ms", "200ms", "1s", "5s"))
         self._missed = rng.pick(("", "", "all", "skip"))
+        if has_disaster(scenario) and rng.chance(0.5):
+            self._missed = "all"  # the others seldom reach back into the gap
 
     def draw(self) -> None:
         rng, scenario = self._rng, self._scenario

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.lab.simulation.faults.actions import DISASTER
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import FAULTS
 from quorate.lab.simulation.scenario import Scenario, Step
@@ -62,6 +63,19 @@ class LockPlan(StepPlan):
                 self._shutdown(at_us, self._client())
         for at_us in self._times(5 * SECOND) if self._guarded_share else ():
             self._unnoticed_deposal(at_us, self._client())
+        for number, action in enumerate(self._scenario.actions):
+            if action.name == DISASTER:
+                self._hold_in_the_gap(action.at_us, f"/gap-{number}")
+
+    def _hold_in_the_gap(self, at_us: int, path: str) -> None:
+        """Take a lock that the next cluster has never heard of, and have the others ask for it."""
+        holder = self._client()
+        self._add(max(0, at_us - 100 * MS), holder, f"lock {path} hold=3s")
+        self._add(max(0, at_us - MS), holder, "cut for=3s")
+        for client in range(1, self._scenario.clients + 1):
+            if client != holder:
+                self._add(at_us + MS, client, "reset")
+                self._add(at_us + MS, client, f"lock {path} hold=100ms")
 
     def _times(self, gap_us: int) -> list[int]:
         duration_us = self._scenario.duration_us
