@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -37,7 +38,12 @@ def test_a_restored_node_grants_no_lock_while_an_old_holder_is_sure(tmp_path: Pa
         session = kazoo.client_id
         kazoo.create("/plain")
         assert "grants no lock" in run_quorate("status", "--servers", new.servers).stdout
-        assert kazoo.Lock("/lock").acquire()
+        with quorate.connect_sync(new.servers) as own, ThreadPoolExecutor(1) as pool:
+            own.create("/free")
+            assert own.lock("/free").try_acquire() is None
+            granted = pool.submit(lambda: own.lock("/free").acquire() and time.monotonic())
+            assert kazoo.Lock("/lock").acquire()
+            assert granted.result() - began >= 15
         assert (hold.is_sure, kazoo.client_id) == (False, session)
         assert time.monotonic() - began >= 15
         kazoo.stop()

@@ -364,3 +364,24 @@ async def test_a_receipt_or_a_revision_of_the_gap_is_refused(cluster, ann):
         await values.set("key", b"new")
         with pytest.raises(Conflict):
             await values.compare_and_set("key", b"late", revision)
+
+
+@restored(groups=2)
+async def test_a_recovered_group_waits_and_the_others_do_not(cluster, ann):
+    """Nor can a transaction across both make an ephemeral znode there."""
+    await ann.place("/far", group=2)
+    await asyncio.sleep(0.1)
+    cluster.groups[2].disaster(1, "recover")
+    began = now()
+    cluster.groups[2].restart(1)
+    await cluster.serving()
+    async with cluster.connect() as bob:
+        assert await bob.lock("/near").try_acquire()
+        assert await bob.lock("/far/l").try_acquire() is None
+        change = bob.transaction()
+        change.create("/one")
+        change.create("/far/other", ephemeral=True)
+        with pytest.raises(Overloaded, match="restored"):
+            await change.commit()
+        await bob.lock("/far/l").acquire()
+        assert now() - began >= WAIT_SECONDS
