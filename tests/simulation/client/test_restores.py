@@ -368,7 +368,7 @@ async def test_a_receipt_or_a_revision_of_the_gap_is_refused(cluster, ann):
 
 @restored(groups=2)
 async def test_a_recovered_group_waits_and_the_others_do_not(cluster, ann):
-    """Nor can a transaction across both make an ephemeral znode there."""
+    """Nor can a transaction make an ephemeral znode there."""
     await ann.place("/far", group=2)
     await asyncio.sleep(0.1)
     cluster.groups[2].disaster(1, "recover")
@@ -379,7 +379,7 @@ async def test_a_recovered_group_waits_and_the_others_do_not(cluster, ann):
         assert await bob.lock("/near").try_acquire()
         assert await bob.lock("/far/l").try_acquire() is None
         change = bob.transaction()
-        change.create("/one")
+        change.create("/far/one")
         change.create("/far/other", ephemeral=True)
         with pytest.raises(Overloaded, match="restored"):
             await change.commit()
