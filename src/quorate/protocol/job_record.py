@@ -104,7 +104,10 @@ def every(period_ms: int) -> str:
 
 def encode(record: JobRecord) -> bytes:
     """The znode's data: ASCII, and shorter than ``SIZE_MAX``."""
-    return json.dumps(_fields(record)).encode()
+    fields = _fields(record)
+    if not record.unknown:  # so that only a restore changes the form that earlier releases wrote
+        del fields["unknown"]
+    return json.dumps(fields).encode()
 
 
 def decode(data: bytes) -> JobRecord | None:

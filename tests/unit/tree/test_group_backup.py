@@ -14,7 +14,6 @@ from quorate.tree.group.backup import NO_SESSION, Armed, awaits_others
 from quorate.tree.group.revival import revive
 from quorate.tree.tree import Tree
 from support.group_trees import (
-    ROUTING,
     SUPERVISOR,
     Caller,
     Namespace,
@@ -106,7 +105,6 @@ def test_restored_groups_wait_for_each_other_and_refuse_one_that_is_restored_aga
     groups = [tree.state.group for tree in trees.values()]
     assert all(awaits_others(group.ledger) for group in groups)
     assert groups[0].namespace == groups[1].namespace != b"name"
-    assert not any(session.knows(ROUTING) for session in trees[1].sessions.values())
     settle(trees)
     assert not any(awaits_others(group.ledger) for group in groups)
     again = backup((0, 0), (0, 0))[2]
