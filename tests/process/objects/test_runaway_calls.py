@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 import quorate
 from support.hall import Hall
-from support.harness import Cluster
+from support.harness import Cluster, wait_until
 
 pytestmark = [pytest.mark.process, pytest.mark.alone]
 
@@ -34,7 +35,9 @@ async def abuse(cluster: Cluster) -> Counter[str]:
     refused: Counter[str] = Counter()
     async with (
         quorate.connect(cluster.servers, session_timeout_ms=10_000) as holder,
-        quorate.connect(cluster.servers, session_timeout_ms=60_000) as other,
+        quorate.connect(
+            cluster.servers, session_timeout_ms=60_000, request_timeout_ms=300_000
+        ) as other,
     ):
         hall = other.object("/hall", Hall)
         await hall.add(1)
@@ -53,3 +56,20 @@ def test_a_lock_is_kept_while_callers_send_runaway_calls(tmp_path: Path) -> None
         assert min(asyncio.run(abuse(cluster)).values()) >= REFUSALS
         assert all(node.is_running for node in cluster.nodes.values())
         print("elections:", cluster.leader().status()["epoch"] - epoch)
+
+
+def test_a_blocking_client_keeps_its_order_behind_a_command_that_rests(tmp_path: Path) -> None:
+    """The command began on the fast path, and another thread writes while it waits."""
+    with Cluster(tmp_path, 1, ["--objects", f"{inspect.getfile(Hall)}:Hall"]) as cluster:
+        cluster.start()
+        with quorate.connect_sync(cluster.servers) as client, ThreadPoolExecutor(1) as pool:
+            hall = client.object("/new/hall", Hall)
+            hall.add(1)
+            with pytest.raises(quorate.CallFailed):
+                hall.add(CALLS["add"])
+            resting, traffic = pool.submit(hall.add, 1), client._engine.core.traffic
+            wait_until(lambda: traffic._put_off or resting.done(), 30, "the rest")
+            later = client.create("/later")
+            resting.result()
+            command = client.get("/new/hall").stat
+            assert (command.version, command.mzxid < later.stat.czxid) == (2, True)
