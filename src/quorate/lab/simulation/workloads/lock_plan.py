@@ -163,7 +163,7 @@ class LockPlan(StepPlan):
     def _unseen_reset(self, at_us: int, client: int) -> None:
         """Reset the connection of a paused holder, which may resume before or after its session."""
         rng, path = self._rng, self._path()
-        self._add(at_us, client, f"pause {path} for={self._span(500, 1_000)}")
+        self._add(at_us, client, f"pause {path} for={self._span(500, 2_000, 2_000)}")
         self._add(at_us + rng.draw(200 * MS), client, f"reset {path} for={self._span(1, 1_000)}")
 
     def _lost_reply(self, at_us: int, client: int) -> None:
