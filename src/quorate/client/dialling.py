@@ -75,7 +75,7 @@ def is_sound(sock: socket.socket) -> bool:
             with suppress(BlockingIOError):
                 sock.send(b"")
     except OSError as error:
-        if error.errno not in _BROKEN:
+        if error.errno not in _BROKEN and not getattr(error, "winerror", None):
             raise  # from a signal handler
         return False
     return sock.fileno() >= 0  # else another thread closed it, and another socket may have answered

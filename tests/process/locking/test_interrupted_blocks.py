@@ -9,7 +9,10 @@ pytestmark = pytest.mark.process
 
 # The handler runs at the first instruction after ``fuse`` was dropped, which is that of the exit.
 PROGRAM = """
-    import _thread, asyncio, functools
+    import _thread, asyncio, dataclasses, functools
+    @dataclasses.dataclass
+    class Usage:
+        total: quorate.merging.Count
     class Fuse:
         __del__ = staticmethod(functools.partial(_thread.interrupt_main, signal.SIGUSR1))
     class TimeLimit(Exception): ...
@@ -20,7 +23,7 @@ PROGRAM = """
     async def main():
         async with quorate.connect(HOSTS, session_timeout_ms=6_000) as client:
             async def is_empty(path):
-                while await client.exists(path) and await client.children(path):
+                while await client.exists(path) and {*await client.children(path)} - {"__job__"}:
                     await asyncio.sleep(0.01)
                 return True
             managers = {
@@ -29,6 +32,8 @@ PROGRAM = """
                 "/permit": client.semaphore("/permit", permits=2),
                 "/free": client.lock("/free").if_free(),
                 "/member": client.members("/member").join(),
+                "/job": client.job("/job", print, cron="0 9 1 1 *"),
+                "/usage": client.merging("/usage", Usage),
             }
             for path, manager in managers.items():
                 for _ in range(2):  # the same object can be entered again at once
@@ -68,8 +73,8 @@ def blocking(program):
     ids=["blocking", "asyncio"],
 )
 def test_a_handler_that_raises_before_the_exit_leaves_nothing(server, program):
-    """No lock, permit, member or session, although the program keeps the exceptions."""
-    assert run(server, program) == ["True"] * 6 + ["11"]
+    """No lock, permit, member, job, replica or session, although the program keeps the exceptions."""
+    assert run(server, program) == ["True"] * 8 + ["15"]
 
 
 # Unlike a signal, the tracer also strikes in a generator that is being dropped.
