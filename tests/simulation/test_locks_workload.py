@@ -141,6 +141,8 @@ CASES = {
         ),
     ),
     "keeps-its-lease-after-a-reset": (NO_ZNODE, f"{QUEUE}; 1 1s reset for=2s"),
+    "waits-to-be-told-of-a-reset": (NO_ZNODE, f"{QUEUE}; 1 1s pause for=1s; 1 1.1s reset"),
+    "counts-a-reset-from-its-discovery": (NO_ZNODE, f"{QUEUE}; 1 1s pause for=1s; 1 1.1s reset"),
     "hangs-up-before-it-reconnects": (
         NO_ZNODE,
         f"1 0s settings hangup=100ms; {QUEUE}; 1 1s deafen for=2s",

@@ -123,7 +123,7 @@ class _Link(asyncio.Protocol):
     """One asyncio connection to a node. It resolves the node's name and tries each address.
 
     For ``is_sound`` it keeps a duplicate of the socket. The event loop closes its own before it
-    reports why, and uvloop reports a reset behind unread bytes as the end of the stream.
+    reports why, and it may report a reset behind unread bytes as the end of the stream.
     """
 
     def __init__(self, engine: Owner, loop: Loop, endpoint: Endpoint) -> None:

@@ -73,7 +73,7 @@ def blocking(program):
     ids=["blocking", "asyncio"],
 )
 def test_a_handler_that_raises_before_the_exit_leaves_nothing(server, program):
-    """No lock, permit, member, job, replica or session, although the program keeps the exceptions."""
+    """No lock, permit, member, job, replica or session, although the exceptions are kept."""
     assert run(server, program) == ["True"] * 8 + ["15"]
 
 

@@ -325,7 +325,10 @@ def counts_a_reset_from_its_discovery(original: Any, self: Lease, now_ms: int) -
 @GROUP.mutant(SessionCore, "take", _SESSIONS)
 def hangs_up_before_it_reconnects(original: Any, self: SessionCore) -> Any:
     """A client keeps an abandoned connection open until another one owns the session."""
-    return original(self)._replace(linger=False)
+    effects = original(self)
+    if effects.linger:
+        self.lease.closed(by_node=True)  # or the closed socket would end the hold in time
+    return effects._replace(linger=False)
 
 
 @GROUP.mutant(HangupTimers, "start", _SESSIONS)
