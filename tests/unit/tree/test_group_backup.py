@@ -100,7 +100,7 @@ def test_a_transaction_is_whole_however_late_a_cut_or_a_snapshot_comes():
 
 
 def test_restored_groups_wait_for_each_other_and_refuse_one_that_is_restored_again():
-    """Nor do they know the old sessions' passwords, or the old namespace."""
+    """Nor do they know the old namespace."""
     trees = backup((0, 0), (0, 0))
     groups = [tree.state.group for tree in trees.values()]
     assert all(awaits_others(group.ledger) for group in groups)
