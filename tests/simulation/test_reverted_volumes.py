@@ -5,6 +5,7 @@ import pytest
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import FORMAT, parse_scenario
 from quorate.replication.marks import decode_marks
+from quorate.replication.replica import Replica
 from support.mutants import catches
 
 WRITES = [f"client 3 at {number}00ms write a {number}" for number in range(10, 60, 4)]
@@ -59,7 +60,30 @@ def test_a_reverted_node_uses_no_incarnation_twice():
     run = Run(parse_scenario(text, "it"))
     host = run.cluster.hosts[2]
     before = look(run, 5.9, lambda: host.identity.incarnation)
+    lives = look(run, 5.9, lambda: host.life)
     assert "revert-found" in run.run().situations
+    assert host.life == lives[0] + 2, "one start finds the revert, and the next is past them all"
+    assert host.identity.incarnation > before[0]
+
+
+def takes_forgotten_batches_for_its_own(patches):
+    patches.put(Replica, "_check_own_batches", lambda _self: True)
+
+
+@catches(takes_forgotten_batches_for_its_own)
+def test_a_copy_from_during_a_repair_uses_no_incarnation_twice():
+    """No peer tells it, since it knows that its log is short; it finds its lost batches there."""
+    first = ["at 2s snapshot-volume 2", "at 4s kill 3", "at 4.1s revert 2"]
+    second = ["at 6s snapshot-volume 2", "at 6.1s restart 3", "at 9s kill 2", "at 9s restart 2"]
+    writes = [f"client {n % 4 + 1} at {n}00ms write a {n}" for n in range(10, 160)]
+    lines = [*first, *second, "at 10s kill 2", "at 10s restart 2", "at 13s revert 2", *writes]
+    text = "\n".join([FORMAT, "seed 5", "workload cells", "nodes 3", "duration 16s", *lines])
+    run = Run(parse_scenario(text, "it"))
+    host = run.cluster.hosts[2]
+    was_repairing = look(run, 5.99, lambda: host.knows_of_revert)
+    before = look(run, 12.9, lambda: host.identity.incarnation)
+    run.run()
+    assert was_repairing == [True]
     assert host.identity.incarnation > before[0]
 
 

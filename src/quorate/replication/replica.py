@@ -324,7 +324,8 @@ class Replica(Replicated):
         self._installing = None
         self._load(meta, chunks)
         self._counters.snapshots_installed += 1
-        self._outbox.settle(self._applied.last_number(self.node_id, self.incarnation))
+        if self._check_own_batches():
+            self._outbox.settle(self._applied.last_number(self.node_id, self.incarnation))
         self._apply_committed(self._out, self._slice(self.leadership.leader))
 
     # ---- output --------------------------------------------------------------------------------
@@ -693,12 +694,32 @@ class Replica(Replicated):
             context.node = node
             context.incarnation = incarnation
             context.number = number
-            local = node == self.node_id and incarnation == self.incarnation
+            local = node == self.node_id and incarnation >= self.incarnation
+            if local and (incarnation > self.incarnation or number > self._outbox.number_last):
+                local = False
+                self._check_own_batches()
             context.local = local
             result = self.state_machine.apply(payload, context) if payload else None
             if local:
                 self._outbox.applied(number)
                 self._out.results.append((number, result))
+
+    def _check_own_batches(self) -> bool:
+        """Stop, and return False, if the log has a batch of this node that it has forgotten.
+
+        No peer tells a copy that was made during a repair: it knows that its log is short.
+        """
+        row = self._applied.incarnation(self.node_id)
+        is_closed = (row + 1) >> ERA_SHIFT > row >> ERA_SHIFT
+        last = self._applied.last_number(self.node_id, self.incarnation)
+        if (row <= self.incarnation or is_closed) and last <= self._outbox.number_last:
+            return True
+        self.is_reverted = True
+        self._fatal = (
+            "the log has writes from a start of this node that it does not remember: the data "
+            "directory was reverted to a snapshot or an old copy"
+        )
+        return False
 
     def _apply_note(self, note: bytes, index: int) -> None:
         if is_marks_note(note):
