@@ -20,7 +20,9 @@ class Exemption(Enum):
     """The values say what passes."""
 
     EMPTY_FOUNDERS = "no disk is emptied if no other node could tell that the cluster exists"
-    DROPPED_WRITE = "a node whose disk drops its last confirmed write without a trace is retired"
+    DROPPED_WRITE = (
+        "a disk that loses its last confirmed write, or its header, is spared or retired"
+    )
     TORN_WITHOUT_VOTER = "an operator ends the wait of a torn node for a voter that is gone"
     UNSEEN_REVERT = "a reverted node hears no peer that has no record of what it has forgotten"
     REVERTED_CLUSTER = "no volume is reverted if the others could not repair its node"
@@ -34,9 +36,9 @@ class Exemption(Enum):
     EXTENDED_DEADLINES = "a fault extends the time in which a lock must pass on"
     REPEATED_PAGES = "a leader that reads its log from disk may repeat a chunk with each probe"
     LOST_DELAY = "the delay of a hold that a restored cluster does not know is not kept"
-    RESTORED_ENGINES = "after a restore the engines are not checked, and no volume is reverted"
+    RESTORED_ENGINES = "only locks, jobs and caches are restored, and then no engine is checked"
     INSTANT_COMPUTING = "a call of a class, and applying an entry, take no time"
-    OPERATING_SYSTEM = "threads, signals, forks, TLS and real files are not modelled"
+    OPERATING_SYSTEM = "threads, signals, forks, TLS, real files, the cap and health are not run"
 
     @property
     def label(self) -> str:

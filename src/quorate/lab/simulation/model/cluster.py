@@ -442,7 +442,8 @@ class VirtualCluster:
         """The whole directory is lost, while the node is down."""
         if self.needs_all_nodes() or not self.operator.may_harm(node):
             return
-        if self.reverts.is_pending or not self._may_lose_directory(self.hosts[node]):
+        is_needed = Exemption.REVERTED_CLUSTER.excuses(self.reverts.is_pending)
+        if is_needed or not self._may_lose_directory(self.hosts[node]):
             return
         host = self._harm(node)
         self.crash(node)
@@ -455,7 +456,9 @@ class VirtualCluster:
     def _may_damage(self, node: int) -> bool:
         """Founding needs every founder, so none is damaged before a leader was elected."""
         is_founded = self.outsiders is None or bool(self.checkers.engine.leaders)
-        is_needed = self.needs_all_nodes() or self.reverts.is_pending
+        is_needed = self.needs_all_nodes() or Exemption.REVERTED_CLUSTER.excuses(
+            self.reverts.is_pending
+        )
         return is_founded and not is_needed and self.operator.may_harm(node)
 
     def _may_lose_directory(self, host: Host) -> bool:

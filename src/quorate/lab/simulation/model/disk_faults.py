@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple, TypeAlias
 
 from quorate.errors import DiskFailed, DiskFull, Unreadable
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.inode import Draw, Inode, Span, Write
 
 Where: TypeAlias = str | Callable[[str], bool]
@@ -199,6 +200,7 @@ class DiskFaults:
             data = write.data[: len(target.durable) - begin]
             span = begin, begin + len(data)
             taken = target.newest_headers() if is_log(name) else []
+            Exemption.DROPPED_WRITE.excuses(any(_overlap(span, other) for other in taken))
             if target is source:
                 taken = [*taken, write.span]
             if not any(_overlap(span, other) for other in taken):

@@ -90,7 +90,8 @@ class Reverts:
             return False
         if host.node_id not in self._checkers.engine.logs:
             return False
-        return len(self._checkers.membership.in_force(host.node_id).voters) > 1
+        voters = self._checkers.membership.in_force(host.node_id).voters
+        return not Exemption.UNSEEN_REVERT.excuses(len(voters) <= 1)
 
     def _copy(self, host: Host) -> VirtualDisk:
         twin = host.disk.clone()
