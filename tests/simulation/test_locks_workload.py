@@ -6,6 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from quorate.client.core import requests
+from quorate.client.core.contender import ContenderCore
+from quorate.client.core.participant import ask
 from quorate.client.core.participants import Participants
 from quorate.errors import BadInput
 from quorate.lab.campaigns.trial import Failure, attempt
@@ -263,14 +266,21 @@ def test_the_delays_of_dead_readers_run_together():
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("option", ["", " shared"])
-def test_a_latecomer_does_not_shorten_the_delay_of_a_waiter(option):
-    """The service's date jumps forward during the delay, as it does after a restart."""
+@pytest.mark.parametrize("has_timer", [True, False])
+def test_a_latecomer_does_not_shorten_the_delay_of_a_waiter(option, has_timer, monkeypatch):
+    """The service's date jumps forward during the delay; an earlier release leaves no timer."""
+
+    def stamp(self, marker):
+        yield from ask(requests.set_data(*self._at(marker.name), b"", 0))
+
+    if not has_timer:
+        monkeypatch.setattr(ContenderCore, "_stamp", stamp)
     assert passed(scenario(LATECOMER.format(option=option))).figures["grants"] == 3
 
 
 def test_callers_that_never_wait_get_the_lock_after_the_delay():
     """The first one starts the delay, the second comes too early, and the third holds."""
-    tries = "; 2 2s lock /l try; 3 3s lock /l try; 4 4.1s lock /l try"
+    tries = "; 2 2s lock /l try; 3 3s lock /l try; 4 4.2s lock /l try"
     outcome = passed(scenario("1 0s lock /l hold=9s delay=2s; 1 1s kill for=9s" + tries))
     assert outcome.figures["grants"] == 2
 

@@ -54,11 +54,11 @@ def takes_an_expiry_during_its_work_for_a_release(
 
 @SCRIPTED.mutant(ContenderCore, "_end_of_delay", _LOCKS)
 def shortens_the_delay_of_a_waiter(
-    original: Any, self: ContenderCore, marker: Place, *rest: Any
+    original: Any, self: ContenderCore, marker: Place, stat: Any
 ) -> Any:
     """A latecomer does not rely on the service's date while an earlier waiter times the delay."""
     self._adjacent_markers.add(marker.name)
-    return original(self, marker, *rest)
+    return original(self, marker, stat._replace(data_length=0))
 
 
 @SCRIPTED.mutant(Lease, "prove", "Chubby §2.8")

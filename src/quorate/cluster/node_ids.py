@@ -140,9 +140,8 @@ class MemberRows:
         closing = closing_incarnation(self._era)
         self._left -= {node for node in self._left if row_of(node) == closing}
         before = {node: self._starts.get(node, 1) - 1 for node in self._members}
-        wanted = before | dict.fromkeys(
-            filter(self.has_left, (*self._left, *self._removed())), closing
-        )
+        left = filter(self.has_left, [*sorted(self._left), *self._removed()])
+        wanted = before | dict.fromkeys(left, closing)
         return {
             node: incarnation
             for node, incarnation in sorted(wanted.items())

@@ -5,7 +5,6 @@ Each scenario passes as the code is, and fails with its mutant. The other mutant
 """
 
 from itertools import product
-from types import SimpleNamespace
 
 import pytest
 
@@ -184,7 +183,7 @@ def test_the_search_for_an_unanswered_create_sees_beyond_a_lagging_node():
 
 def orders_a_stamp_by_its_date(patches):
     def end_of_delay(original, self, marker, found):
-        return original(self, marker, SimpleNamespace(version=1, mtime=found.mtime, mzxid=0))
+        return original(self, marker, found._replace(mzxid=0))
 
     wrap(patches, ContenderCore, "_end_of_delay", end_of_delay)
 

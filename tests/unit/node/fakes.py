@@ -32,6 +32,7 @@ class FakeTurn:
     read_log: tuple[Any, ...] = ()
     audit_records: tuple[Any, ...] = ()
     save_snapshot: Any = None
+    denial: Any = None
     abandon_snapshot: bool = False
     install: SnapshotMeta | None = None
     may_wait_for_disk: bool = False

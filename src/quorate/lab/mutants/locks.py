@@ -229,7 +229,7 @@ def guards_with_the_parent(self: ContenderCore) -> Any:
 @GROUP.mutant(ContenderCore, "_end_of_delay", "Chubby §2.4")
 def skips_the_lock_delay(original: Any, self: ContenderCore, marker: Place, *rest: Any) -> Any:
     """The successor of a dead holder waits for that holder's delay."""
-    return original(self, marker._replace(delay_ms=0), *rest)
+    return original(self, marker._replace(delay_ms=1), *rest)
 
 
 @GROUP.mutant(ContenderCore, "_confirm", "Chubby §2.4")

@@ -73,9 +73,7 @@ class ProgramWorkload(ServerWorkload):
         if has_disaster(self._scenario):
             more["session_timeout_max_ms"] = TIMEOUT_MAX_MS
         # The path of an unused lock is deleted soon.
-        return server_settings(
-            self._scenario.settings, reap_interval_ms=1_000, ttl_interval_ms=1_000, **more
-        )
+        return server_settings(self._scenario.settings, reap_interval_ms=1_000, **more)
 
     def on_turn(self, host: Host, turn: Any) -> None:
         """Show the checkers a node's tree, then send the node's replies."""
