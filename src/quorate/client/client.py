@@ -28,6 +28,7 @@ from quorate.client.errors import (
 )
 from quorate.client.naming import keyed
 from quorate.client.placement import Groups, groups_of, require_no_shard, within_shard
+from quorate.client.races import Races
 from quorate.client.recipes.barrier import Barrier
 from quorate.client.recipes.cache import Cache
 from quorate.client.recipes.counter import Counter
@@ -39,7 +40,6 @@ from quorate.client.recipes.job import Job
 from quorate.client.recipes.lock import Lock
 from quorate.client.recipes.members import Members
 from quorate.client.recipes.objects import Handle, ObjectLink
-from quorate.client.recipes.races import Races
 from quorate.client.recipes.setting import Setting
 from quorate.client.recipes.update import Updater
 from quorate.client.run import Run
@@ -505,7 +505,9 @@ class Client:
                 except NotEmpty:
                     if not recursive or (races is not None and races.is_over()):
                         raise
-                    races = races or Races(self._engine, due_ms)  # the first pass is no race
+                    races = races or Races(
+                        self._engine.now_ms, self._engine.core.settings.request_timeout_ms, due_ms
+                    )  # the first pass is no race
                 if (router := self._engine.router) is not None and not has_started:
                     require_no_shard(router, wire_path, path)
                 answers = await self._delete_below(path, condition, due_ms)

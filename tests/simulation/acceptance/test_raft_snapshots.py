@@ -145,6 +145,9 @@ def test_ra_6_two_snapshots_in_short_time(seed: int) -> None:
         ensemble.run_until(lambda: any(chunk.is_last for chunk in story.sent))
     first = story.sent[-1].meta.index
     ensemble.network.partition([story.away], others(ensemble, story.away))
+    for _ in range(31):  # for so many seconds, the leader keeps its log for it
+        ensemble.world.run(1_000_000)
+        story.write(1)
     story.write(200)
     ensemble.network.heal()
     story.end()

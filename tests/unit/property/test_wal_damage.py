@@ -55,7 +55,8 @@ def small_log(*, groups: int = 12, is_sealed: bool = False) -> tuple[VirtualDisk
     for number in range(groups):
         entries = [Entry(index + i, 1, 1, bytes([65 + number]) * 20) for i in (1, 2)]
         index += 2
-        store.persist([Persist(number + 1, hard_state=b"%d" % number, entries=entries)])
+        vote = None if number else b"0"  # a new one is written twice, in a group of its own
+        store.persist([Persist(number + 1, hard_state=vote, entries=entries)])
         lasts.append(index)
     if is_sealed:
         store.close()

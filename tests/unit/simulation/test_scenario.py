@@ -160,6 +160,7 @@ def test_every_action_is_drawn_and_has_a_usage():
     """Nothing in the vocabulary is dead: each action occurs in some plan."""
     seen = {action.name for seed in range(150) for action in drawn(seed).actions}
     alone = [drawn(seed, faults=("identity",)) for seed in range(30)]  # clones are only there
+    alone += [drawn(seed, faults=("disaster",), workload="locks") for seed in range(3)]
     seen |= {action.name for scenario in alone for action in scenario.actions}
     assert set(ACTIONS) <= seen
     assert all(usage(name).startswith(name) for name in ACTIONS)

@@ -28,6 +28,7 @@ from quorate.client.errors import (
 )
 from quorate.client.naming import keyed
 from quorate.client.placement import Groups, groups_of, require_no_shard, within_shard
+from quorate.client.races import Races
 from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
 from quorate.client.statements import entering, watched_exit
@@ -43,7 +44,6 @@ from quorate.client.sync.recipes.job import Job
 from quorate.client.sync.recipes.lock import Lock
 from quorate.client.sync.recipes.members import Members
 from quorate.client.sync.recipes.objects import Handle, ObjectLink
-from quorate.client.sync.recipes.races import Races
 from quorate.client.sync.recipes.setting import Setting
 from quorate.client.sync.recipes.update import Updater
 from quorate.client.sync.snapshot import Snapshot
@@ -489,7 +489,9 @@ class Client:
                 except NotEmpty:
                     if not recursive or (races is not None and races.is_over()):
                         raise
-                    races = races or Races(self._engine, due_ms)  # the first pass is no race
+                    races = races or Races(
+                        self._engine.now_ms, self._engine.core.settings.request_timeout_ms, due_ms
+                    )  # the first pass is no race
                 if (router := self._engine.router) is not None and not has_started:
                     require_no_shard(router, wire_path, path)
                 answers = self._delete_below(path, condition, due_ms)

@@ -19,9 +19,9 @@ from quorate.client.errors import (
     UsageError,
     shown_path,
 )
+from quorate.client.races import Races
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.follow import get_or_none
-from quorate.client.sync.recipes.races import Races
 from quorate.client.values import AclEntry, Stat, Znode
 
 if TYPE_CHECKING:
@@ -47,7 +47,10 @@ class Updater:
         due_ms: int | None,
     ) -> Znode:
         """Read, apply ``change`` and write conditionally; retry if another client wrote first."""
-        backoff_ms, races = 1, Races(self._engine, due_ms)
+        backoff_ms, races = (
+            1,
+            Races(self._engine.now_ms, self._engine.core.settings.request_timeout_ms, due_ms),
+        )
         while True:
             old = get_or_none(client, path, self._engine.left(due_ms))
             data = change(None if old is None else old.data)

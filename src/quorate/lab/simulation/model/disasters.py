@@ -56,6 +56,7 @@ def rebuild(cluster: VirtualCluster, node: int, *, is_backup: bool) -> bool:
     Exemption.RESTORED_ENGINES.excuses()
     old, cluster.checkers = cluster.checkers, OutsideCheckers(cluster.checkers.identity)
     cluster.checkers.signs = cluster.checkers.engine.signs = old.signs
+    cluster.checkers.engine.elections = old.engine.elections
     for host in cluster.hosts.values():
         host.checkers = cluster.checkers
         host.retired, host.is_harmed = None, False

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.client.engine import Engine
+from collections.abc import Callable
+
 from quorate.client.errors import Conflict
 from quorate.errors import QuorateError
 
@@ -11,21 +12,21 @@ class Races:
     """The races that one call has lost.
 
     Args:
-        engine: has the clock and the request timeout.
+        now_ms: the client's clock.
+        limit_ms: its request timeout.
         due_ms: the caller's own deadline, which ends the loop instead, at its next request.
     """
 
-    def __init__(self, engine: Engine, due_ms: int | None) -> None:
-        self._engine, self._has_deadline = engine, due_ms is not None
+    def __init__(self, now_ms: Callable[[], int], limit_ms: int, due_ms: int | None) -> None:
+        self._now_ms, self._limit_ms, self._has_deadline = now_ms, limit_ms, due_ms is not None
         self._first_ms: int | None = None
 
     def is_over(self) -> bool:
         """Count a lost race; return whether the first was lost a request timeout ago."""
-        now_ms = self._engine.now_ms()
+        now_ms = self._now_ms()
         if self._first_ms is None:
             self._first_ms = now_ms
-        limit_ms = self._engine.core.settings.request_timeout_ms
-        return not self._has_deadline and now_ms - self._first_ms >= limit_ms
+        return not self._has_deadline and now_ms - self._first_ms >= self._limit_ms
 
     def lose(self, where: str, error: QuorateError) -> None:
         """Count a race that was lost with this error; raise ``Conflict`` if ``is_over``."""
