@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 import pytest
 
 import quorate
+from quorate.client.core.traffic import Traffic
 from quorate.objects.classes import register
 from quorate.objects.shipped import KeyValue, Queue, SharedKeyValue, SharedQueue
 from quorate.tree.audits import FREEZE, Audit
@@ -297,3 +298,21 @@ async def test_the_order_outlasts_a_move_to_another_group(ann, bob, seed):
     assert not work.done()
     assert [stat.version for stat in (await work)[2::3]] == list(range(1, 13))
     assert await diary.read() == sorted([0, *range(1, 13), *range(1, 13)])
+
+
+def lets_a_moving_queue_time_out(patches):
+    patches.put(Traffic, "_renew_deadlines", lambda _self, _now_ms: None)
+
+
+@catches(lets_a_moving_queue_time_out)
+@in_virtual_time(objects=CLASSES)
+async def test_a_long_mix_of_commands_and_plain_writes_does_not_time_out(cluster):
+    """Each plain write waits for the command before it, so all take many request timeouts."""
+    async with cluster.connect(request_timeout_ms=100) as client:
+        diary, began = client.object("/diary", Diary), asyncio.get_running_loop().time()
+        await diary.write(0)
+        pairs = [(diary.write(line), client.set("/", b"")) for line in range(300)]
+        calls = [call for pair in pairs for call in pair]
+        results = await asyncio.gather(*calls, return_exceptions=True)
+        assert not [each for each in results if isinstance(each, Exception)]
+        assert asyncio.get_running_loop().time() - began > 0.2

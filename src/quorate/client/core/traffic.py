@@ -143,6 +143,7 @@ class Traffic:
         self._rng = rng
         self._put_off: PutOff | None = None
         self._may_rest: Request[Any] | None = None  # the last command that others could overtake
+        self._has_waited = False  # a write has waited for that command
 
     def add_credentials(self, body: bytes) -> bool:
         """Keep the body of an auth request for later connections; return whether it is new."""
@@ -311,11 +312,14 @@ class Traffic:
                     if not self.numbering.has_capacity(request):
                         return
                     if self._may_rest is not None and self.could_overtake(request):
+                        self._has_waited = True
                         return
                     if request.callee is not None and (
                         not request.callee.is_shipped or self.numbering.known is False
                     ):
                         self._may_rest = request
+                        if self._has_waited:
+                            self._renew_deadlines(now_ms)
                     if request.is_ephemeral and request.origin is _CALLER:
                         self.has_ephemerals = True
                     if self.hooks is not None and (request.is_ephemeral or request.opcode == _CALL):
@@ -325,6 +329,15 @@ class Traffic:
                 self.send(request)
                 capacity -= 1
             queue.popleft()
+
+    def _renew_deadlines(self, now_ms: int) -> None:
+        """Keep a queue from timing out that advances by one round trip at a time."""
+        self._has_waited = False
+        queue = self._queue
+        if self._put_off is None and queue[0].deadline_ms - now_ms < self._timeout_ms // 2:
+            for request in queue:
+                if request.deadline_ms and not request.sendings:
+                    request.deadline_ms = now_ms + self._timeout_ms
 
     def could_overtake(self, write: Request[Any]) -> bool:
         """Whether the service would execute this write although an earlier command rests."""
