@@ -50,7 +50,12 @@ _COUNTERS: Final = MappingProxyType(
 def withheld_answer(instance: Any, call: bytes) -> bytes:
     """During the wait, the answer in place of running a command; empty if it may run."""
     method = call[CALL_HEAD.size :].partition(b" ")[0]
-    answer = _WITHHELD.get((_shipped_class(instance), method), b"")
+    name = _shipped_class(instance)
+    answer = _WITHHELD.get((name, method), b"")
+    if not answer and name in ("PriorityLock", "Queue", "Semaphore"):
+        own = getattr(instance.active.code().cls, method.decode(errors="replace"), None)
+        if callable(own) and not (getattr(own, "__module__", "") or "").startswith(_PACKAGE):
+            answer = PARKED  # a subclass's own command may grant a lease
     if answer:  # what running it would have set, equal on all nodes
         instance.retry_ms, instance.steps, instance.refused_bytes = RETRY_MS, 0, 0
         if instance.is_audited:

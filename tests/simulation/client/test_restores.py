@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 
 import pytest
 
+import quorate
 from quorate.client import LockBusy, TimedOut
 from quorate.errors import Overloaded
 from quorate.lab.simulation.model.sockets import BufferedConnection, Route
@@ -385,3 +386,21 @@ async def test_a_recovered_group_waits_and_the_others_do_not(cluster, ann):
             await change.commit()
         await bob.lock("/far/l").acquire()
         assert now() - began >= WAIT_SECONDS
+
+
+@dataclass
+class Pool(Semaphore):
+    @quorate.command
+    def borrow(self) -> int:
+        return self.acquire()
+
+
+@restored(objects=(register(Pool),))
+async def test_the_command_of_a_subclass_grants_no_lease_during_the_wait(cluster, ann):
+    """The nodes cannot tell what it calls."""
+    await ann.object("/pool", Pool).resize(1)
+    await back_up(cluster)
+    began = await restore(cluster)
+    async with cluster.connect() as bob:
+        await bob.object("/pool", Pool).borrow()
+        assert asyncio.get_running_loop().time() - began >= WAIT_SECONDS
