@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.consensus.raft import codec, doubt
-from quorate.consensus.raft.messages import VoteReply
+from quorate.consensus.raft import codec, doubt, voting
+from quorate.consensus.raft.messages import RepairAnswer, VoteReply
 from quorate.lab.mutants.mutant import Patches
 from support.mutants import catches
 from support.raft_cluster import RaftCluster
@@ -132,3 +132,46 @@ def test_earlier_releases_take_a_vote_in_doubt_for_one_of_another_term():
     one, other = codec.encode(plain), codec.encode(marked)
     assert (one[:9], one[17:]) == (other[:9], other[17:])
     assert one[9:17] != other[9:17]
+
+
+def counts_a_better_log_under_repair_as_consent(patches) -> None:
+    original = voting._answer
+
+    def answer(state, sender, message, *, granted):
+        original(state, sender, message, granted=granted)
+        reply = state.out.messages[-1][1] if state.out.messages else None
+        if state.repair is not None and isinstance(reply, VoteReply):
+            reply.is_in_doubt = True
+
+    patches.put(voting, "_answer", answer)
+
+
+@catches(counts_a_better_log_under_repair_as_consent)
+def test_nobody_is_elected_past_the_only_copy_on_a_node_under_repair() -> None:
+    """That node has acknowledged the entry, and the leader's own copy is then damaged."""
+    cluster = RaftCluster(3)
+    cluster.elect(1)
+    cluster.propose(1, "first")
+    cluster.run(200)
+    cluster.crash(2)
+    cluster.nodes[2].disk.lose(1)
+    cluster.crash(3)
+    cluster.start(2)
+    cluster.tell_opened(1, 2)
+    for step in range(30):
+        if step == 15:
+            cluster.propose(1, "last")
+        cluster.advance(10)
+        while cluster.network:
+            if isinstance(cluster.network[0].message, RepairAnswer):  # the repair does not end
+                cluster.network.pop(0)
+            else:
+                cluster.deliver_one()
+    cluster.crash(1)
+    cluster.crash(2)
+    disk = cluster.nodes[1].disk
+    disk.doubted_index = disk.entries.pop().index
+    for node in (1, 2, 3):
+        cluster.start(node)
+    cluster.run(10_000)
+    assert not cluster.leader()

@@ -9,9 +9,9 @@ its own included, is marked as in doubt. A candidate wins
 
 * with a majority of unmarked votes. Each of them would also have been granted with the whole log,
   so Raft's argument holds (§5.4.1); or
-* with a majority of any votes, if every voter with data has granted its vote or is under repair.
-  The candidate then has what the best intact log has. A committed entry was on a majority, so it
-  is lost only if all those copies are damaged.
+* with a majority of any votes, if every voter with data has granted its vote, or is under repair
+  and has no better log. The candidate then has the best log. A committed entry was on a majority,
+  so it is lost only if all those copies are damaged.
 
 The second rule lets a cluster start after all nodes were torn at once, and a single node too.
 Witnesses need not agree: an entry that only a witness still has cannot be restored.

@@ -37,7 +37,7 @@ class VoteReply:
     candidate's term would otherwise be ignored as outdated, and both would wait for ever.
 
     ``is_in_doubt``: the voter may have lost entries that the candidate lacks (``doubt.py``). With a
-    refusal, it says that the voter is under repair.
+    refusal, it says that the voter is under repair, and has no better log.
     """
 
     term: int
