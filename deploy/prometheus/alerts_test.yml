@@ -244,6 +244,7 @@ tests:
   - name: a node that has lost data is reported for an hour, however short its repair
     interval: 1m
     input_series:
+      - {series: 'quorate_serving{cluster="c"}', values: '1x90'}
       - {series: 'quorate_started_under_repair{instance="a"}', values: '0x50 1x40'}
       - {series: 'quorate_started_under_repair{instance="b"}', values: '0x90'}
       - {series: 'quorate_started_under_repair{instance="c"}', values: '1x90'}

@@ -60,7 +60,7 @@ class Statement:
     def __init__(self) -> None:
         self.place: tuple[int, int] | None = None
         self.exit: Callable[[], object] = NOTHING
-        self._actions = [NOTHING]
+        self._actions: list[Action] = [NOTHING]
         self._keeper: object = None
 
     def on_end(self, release: Action) -> None:

@@ -308,6 +308,7 @@ def test_alive_is_reported_only_while_turns_are_taken(
             manager=service,
             log=None,
             late_ms=60_000,
+            upkeep=lambda: None,
         )
         watch.start()
         heard: list[str] = []

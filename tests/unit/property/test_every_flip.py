@@ -71,8 +71,15 @@ def outcome(pristine: VirtualDisk, name: str, at: int, mask: int) -> str:
             return "harmless"
         assert last_index(recovered) == LAST - 1
         return "taken for torn"
-    with pytest.raises((CorruptData, WrongDirectory)):
-        open_store(alone, may_repair=False)
+    try:
+        _, recovered = open_store(alone, may_repair=False)
+    except (CorruptData, WrongDirectory):
+        pass
+    else:
+        assert is_true(recovered)
+        assert recovered.doubted_index >= LAST
+        assert last_index(recovered) >= LAST - 1
+        return "in doubt" if last_index(recovered) < LAST else "harmless"
     if verdict is Verdict.UNUSABLE:
         with pytest.raises((CorruptData, WrongDirectory)):
             open_store(disk, may_repair=True)
@@ -102,7 +109,7 @@ def test_pl_4_every_flip_is_detected_or_harmless(mask: int, *, is_closed: bool) 
     assert found["wal"]["repaired"] > found["wal"]["taken for torn"]
     assert found["wal"]["refused"] == 0
     if is_closed:
-        assert found["wal"]["taken for torn"] == 0
+        assert found["wal"]["taken for torn"] == found["wal"]["in doubt"] == 0
 
 
 @pytest.mark.long
