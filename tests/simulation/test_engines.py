@@ -40,6 +40,6 @@ def test_the_comparison_counts_each_engine_in_each_situation():
     assert len(runs) == 12
     for run, kind in zip(runs[:3], ("Append", "Accept", "Proposal"), strict=True):
         assert (run["requests"], run["elections"]) == (300, 0)
-        assert 900 <= run["syncs"] <= 915  # an idle log also gets a closing group
-        assert run["by_kind"][kind] == 600
+        assert 900 <= run["syncs"] <= 915  # the leader also logs marks, once a second
+        assert 600 <= run["by_kind"][kind] <= 610
     assert all(run["elections"] and 0 < run["recovery_ms"] < 1000 for run in runs[3:])
