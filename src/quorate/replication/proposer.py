@@ -64,6 +64,7 @@ class Proposer:
         assert self._admitted is None
         assert not self._queue
         self.delay.begin()
+        self._time_ms = 0  # its last entry may be lost, and the log's time behind that entry's
         self._admitted = applied.copy()
         held, self._held, self._held_bytes = self._held, [], 0
         for data in held:

@@ -84,10 +84,9 @@ def test_pl_4_flipped_byte_in_any_file_is_noticed_or_harmless() -> None:
             continue
         damaged.flip(name, ensemble.world.draw(size), 1 << ensemble.world.draw(8))
         host.disk, host.is_harmed = damaged, True
-        # a flip in the newest group looks torn (docs/wal-format.md): the others have what it held
-        ensemble.checkers.durability.forget(node)
         ensemble.restart(node)
         noticed += host.damage is not None or host.is_starting  # asks the others for entries
+        noticed += host.damage is None and host.doubted_index > 0
         if host.retired is not None:
             noticed += 1
             assert name in host.retired, "the error names the file"

@@ -26,7 +26,7 @@ class Echo:
         return payload.decode()
 
     def snapshot(self) -> Iterator[bytes]:
-        yield json.dumps(self.state, sort_keys=True).encode()
+        return iter([json.dumps(self.state, sort_keys=True).encode()])
 
     def restore(self, chunks: Iterable[bytes]) -> None:
         self.state = json.loads(b"".join(chunks))

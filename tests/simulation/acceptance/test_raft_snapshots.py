@@ -7,6 +7,7 @@ import random
 import pytest
 
 from quorate.consensus.raft import snapshots
+from quorate.consensus.raft.catch_up import HEADWAY
 from quorate.consensus.raft.codec import decode
 from quorate.consensus.raft.messages import InstallChunk
 from quorate.consensus.settings import EngineSettings
@@ -190,9 +191,12 @@ def test_ra_6_commits_go_on_as_fast_while_a_snapshot_travels() -> None:
     ensemble.restart(story.away)
     story.until_chunks(1)
     story.sent.clear()
+    log = ensemble.hosts[ensemble.leader()].core.replica.engine.state.log
+    before_bytes = log.end_bytes
     beside = writes_in(300_000)
+    headway_bytes = HEADWAY * (log.end_bytes - before_bytes)
     sent = sum(len(chunk.data) for chunk in story.sent)
-    assert 2_000 < sent < 10_000 * 0.3 + 1_000 + 2 * 100
+    assert 2_000 < sent < 10_000 * 0.3 + headway_bytes + 1_000 + 2 * 100
     assert beside > 0.8 * alone
     story.end()
 

@@ -84,12 +84,10 @@ def takes_batches_of_an_earlier_life_for_its_own(
 
 
 class _AnyLife(int):
-    """An incarnation that equals all others."""
+    """An incarnation that is no later than any other."""
 
-    def __eq__(self, _other: object) -> bool:
+    def __le__(self, _other: int) -> bool:
         return True
-
-    __hash__ = int.__hash__
 
 
 @GROUP.mutant(
@@ -168,3 +166,11 @@ def counts_the_leaders_time_from_the_last_tick(self: LogClock, *times_ms: int) -
 def keeps_the_time_of_an_earlier_leader(original: Any, *given: Any) -> None:
     """A new leader that has not heard its predecessor's time continues from the last entry."""
     original(*given[:-1], 0)
+
+
+@GROUP.mutant(Proposer, "open", "docs/guarantees.md")
+def keeps_the_time_of_a_lost_entry(original: Any, self: Proposer, applied: Any) -> None:
+    """A node that leads again continues from the log's time, not from its last proposal's."""
+    time_ms = self._time_ms
+    original(self, applied)
+    self._time_ms = time_ms
