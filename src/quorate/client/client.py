@@ -505,9 +505,7 @@ class Client:
                 except NotEmpty:
                     if not recursive or (races is not None and races.is_over()):
                         raise
-                    races = races or Races(
-                        self._engine.now_ms, self._engine.core.settings.request_timeout_ms, due_ms
-                    )  # the first pass is no race
+                    races = races or Races(self._engine, due_ms)  # the first pass is no race
                 if (router := self._engine.router) is not None and not has_started:
                     require_no_shard(router, wire_path, path)
                 answers = await self._delete_below(path, condition, due_ms)

@@ -2,23 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from typing import Protocol
 
+from quorate.client.core.session import SessionCore
 from quorate.client.errors import Conflict
 from quorate.errors import QuorateError
+
+
+class _Engine(Protocol):
+    """Of either client."""
+
+    @property
+    def core(self) -> SessionCore: ...
+
+    def now_ms(self) -> int: ...
 
 
 class Races:
     """The races that one call has lost.
 
     Args:
-        now_ms: the client's clock.
-        limit_ms: its request timeout.
+        engine: has the client's clock and its request timeout.
         due_ms: the caller's own deadline, which ends the loop instead, at its next request.
     """
 
-    def __init__(self, now_ms: Callable[[], int], limit_ms: int, due_ms: int | None) -> None:
-        self._now_ms, self._limit_ms, self._has_deadline = now_ms, limit_ms, due_ms is not None
+    def __init__(self, engine: _Engine, due_ms: int | None) -> None:
+        self._now_ms, self._limit_ms = engine.now_ms, engine.core.settings.request_timeout_ms
+        self._has_deadline = due_ms is not None
         self._first_ms: int | None = None
 
     def is_over(self) -> bool:

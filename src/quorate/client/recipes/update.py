@@ -48,7 +48,7 @@ class Updater:
         """Read, apply ``change`` and write conditionally; retry if another client wrote first."""
         backoff_ms, races = (
             1,
-            Races(self._engine.now_ms, self._engine.core.settings.request_timeout_ms, due_ms),
+            Races(self._engine, due_ms),
         )
         while True:
             old = await get_or_none(client, path, self._engine.left(due_ms))

@@ -95,7 +95,7 @@ class Cache:
         Without a condition, a missing znode is created, with its parents.
         """
         path, due_ms = self.path, self._engine.due(timeout_ms)
-        races = Races(self._engine.now_ms, self._engine.core.settings.request_timeout_ms, due_ms)
+        races = Races(self._engine, due_ms)
         while True:
             try:
                 return self._write(
@@ -142,7 +142,7 @@ class Cache:
         The transaction checks the hold, so even an abandoned write cannot apply after the release.
         """
         add(self._client.transaction())  # a bad argument raises before any cache is disturbed
-        races = Races(self._engine.now_ms, self._engine.core.settings.request_timeout_ms, due_ms)
+        races = Races(self._engine, due_ms)
         while True:
             self._caching.require_open()
             writer = Writer(self._wire_path, self._engine.own_note(), self._engine.detach)
