@@ -17,13 +17,16 @@ from typing import Final, Protocol
 
 from quorate.replication.batch import encode_sub_batch
 from quorate.replication.log_state import LogState
-from quorate.replication.zxid_floor import END_OF_WAIT, encode_floor, floor_in
+from quorate.replication.zxid_floor import BLIND_STEP, END_OF_WAIT, encode_floor, floor_in
 
 _END: Final = encode_sub_batch(0, 0, 0, END_OF_WAIT)
 
 
 class Restorable(Protocol):
     """What the gap of a restore means to a state machine with zxids and sessions."""
+
+    def last_zxid(self) -> int:
+        """The zxid of the last applied write."""
 
     def raise_zxid(self, floor: int) -> tuple[int, int]:
         """Apply a floor; return the zxid before and after."""
@@ -98,6 +101,17 @@ class RestoreWait:
             return False
         self.follow(state)
         return True
+
+    def agree_on_floor(self, state: LogState) -> None:
+        """Give all nodes one floor, at the note that raises the level to where commands use it.
+
+        A node that has run ``7f81bcd`` since the restore has lost its gaps; only the size of the
+        zxid tells it of one. During the wait no node can have lost them.
+        """
+        zxid = self._machine.last_zxid()
+        if zxid > BLIND_STEP and not state.wait_ms:
+            state.skip(zxid, zxid)
+            self.follow(state)
 
     def follow(self, state: LogState) -> None:
         """Tell the state machine of the gap; also needed after loading a snapshot."""

@@ -32,6 +32,10 @@ class RestoreGap:
         self._timeout_ms_max = timeout_ms_max
         self._skips_wait = skips_wait
 
+    def last_zxid(self) -> int:
+        """The zxid of the last applied write."""
+        return self._tree.zxid
+
     def raise_zxid(self, floor: int) -> tuple[int, int]:
         """Apply a floor; return the zxid before and after."""
         return self._tree.raise_zxid(floor)

@@ -31,7 +31,9 @@ from quorate.protocol import job_record
 from quorate.protocol.handshake import encode_connect
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
-from quorate.replication.log_state import LogState
+from quorate.replication.log_state import LEVEL_MAX, LogState
+from quorate.replication.restore_wait import RestoreWait
+from quorate.replication.zxid_floor import BLIND_STEP
 from quorate.service import data_cap
 from quorate.service.restore_gap import RestoreGap
 from quorate.service.server import CoordinationServer
@@ -345,6 +347,32 @@ async def test_the_numbers_of_shipped_classes_rise_across_two_restores(cluster, 
                 await cluster.restart()
             await asyncio.sleep(3)  # for the audits
             assert len({node.replica.digest() for node in cluster.nodes()}) == 1
+
+
+def keeps_its_own_floor(patches):
+    patches.put(RestoreWait, "agree_on_floor", lambda *_: None)
+
+
+@catches(keeps_its_own_floor)
+@restored(nodes=3, objects=SHIPPED, replica={"level_offered": 1})
+async def test_a_node_that_has_lost_its_gaps_gives_the_same_numbers(cluster, ann):
+    """Release 7f81bcd drops them from its snapshots."""
+    await ann.object("/k", SharedKeyValue).set("key", b"")
+    await back_up(cluster)
+    await restore(cluster)
+    await asyncio.sleep(WAIT_SECONDS + 1)
+    forgetful = cluster.nodes()[0].replica
+    forgetful.log_state.gaps = []
+    forgetful._restore_wait.follow(forgetful.log_state)
+    for node in cluster.nodes():
+        node.replica.timekeeper.set_limits(LEVEL_MAX, 0)
+    await until(lambda: forgetful.log_state.level == LEVEL_MAX)
+    async with cluster.connect() as bob:
+        revision = await bob.object("/k", SharedKeyValue).set("key", b"")
+        await asyncio.sleep(0.1)
+        copies = [node.core._state.znodes[b"/k"].instance for node in cluster.nodes()]
+        assert [each.live_object().revision for each in copies] == [revision] * 3
+        assert revision > BLIND_STEP
 
 
 @catches(keeps_the_counters_of_the_backup)
