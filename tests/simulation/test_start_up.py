@@ -10,7 +10,7 @@ from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.mutants import catches
 
 SEEDS_MAX = 200
-RARE_SEEDS = [54]
+RARE_SEEDS = [189, 69]
 """Tried first, which shortens the search for as long as they reach a rare outcome."""
 
 OUTCOMES = {

@@ -6,6 +6,7 @@ import itertools
 
 import pytest
 
+from quorate.replication.batch import decode_entry
 from quorate.replication.log_clock import (
     HOLD_MS,
     TOLERANCE_MS,
@@ -13,6 +14,10 @@ from quorate.replication.log_clock import (
     LogClock,
     agreed_clock,
 )
+from quorate.replication.log_state import date_note
+from quorate.replication.origins import AppliedBatches
+from quorate.replication.proposer import Proposer
+from support.mutants import catches
 
 DAY_MS = 86_400_000
 
@@ -111,3 +116,13 @@ def test_small_errors_stay():
     """Within the tolerance there is nothing to correct, ever."""
     correction = Correction()
     assert due(correction, [TOLERANCE_MS, -TOLERANCE_MS] * 20) == []
+
+
+@catches("keeps-the-time-of-a-lost-entry")
+def test_a_leader_does_not_continue_from_an_entry_that_was_lost():
+    """Another leader has replaced it, with an earlier time; the next entry must not jump ahead."""
+    proposer = Proposer(1 << 20, 1 << 20)
+    for time_ms in (23_000, 18_000):
+        proposer.open(AppliedBatches())
+        assert decode_entry(proposer.note(time_ms, date_note(0)))[0] == time_ms
+        proposer.close()
