@@ -2,7 +2,6 @@
 
 from types import SimpleNamespace
 
-from quorate.cluster.incarnations import era_of
 from quorate.cluster.local_node import LocalNode
 from quorate.cluster.members import Members
 from quorate.cluster.node_ids import MemberRows
@@ -15,6 +14,7 @@ from quorate.consensus.engine import (
 )
 from quorate.protocol.peer import Hello
 from quorate.replication.controls import NoteIncarnation
+from quorate.replication.incarnations import era_of
 from support.tasks import Script
 
 OWN = Hello("c1", 1, "01" * 16, 1, 1, "a:1")

@@ -16,7 +16,6 @@ logged here. A node that joins at the address of a dead member replaces it (``se
 from __future__ import annotations
 
 from quorate.cluster.change_json import parse_change
-from quorate.cluster.incarnations import INCARNATION_MAX, era_of, first_incarnation
 from quorate.cluster.local_node import LocalNode
 from quorate.cluster.member_changes import NOT_ESTABLISHED, MemberChanges, response
 from quorate.cluster.node_ids import Claim, check_claim
@@ -26,6 +25,7 @@ from quorate.consensus.member_change import Change, NewMember
 from quorate.errors import SettingsError
 from quorate.events import REPLACING
 from quorate.replication.controls import NoteIncarnation
+from quorate.replication.incarnations import INCARNATION_MAX, era_of, first_incarnation
 
 _NOTE_SECONDS = 5.0
 

@@ -19,7 +19,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
-from quorate.cluster.incarnations import INCARNATION_MAX
 from quorate.cluster.local_node import LocalNode
 from quorate.cluster.peer_checks import early_hello
 from quorate.cluster.steps import Message, Reply, Task, ask, log, now, random_bytes, sleep
@@ -27,6 +26,7 @@ from quorate.errors import NoQuorum, QuorateError, SettingsError, WrongDirectory
 from quorate.events import CATCHING_UP, JOIN_WAITS, JOINING
 from quorate.events import JOINED as JOINED_EVENT
 from quorate.protocol.peer import Hello
+from quorate.replication.incarnations import INCARNATION_MAX
 from quorate.storage.disk import Disk
 from quorate.storage.identity import NOT_FOUNDED, Identity, forget_founder, save_identity
 

@@ -18,14 +18,14 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from enum import Enum
 
-from quorate.cluster.incarnations import (
+from quorate.cluster.steps import Signal
+from quorate.consensus.configuration import Configuration
+from quorate.replication.incarnations import (
     are_of_one_directory,
     closing_incarnation,
     era_of,
     is_closing,
 )
-from quorate.cluster.steps import Signal
-from quorate.consensus.configuration import Configuration
 from quorate.replication.removals import settled_members
 
 

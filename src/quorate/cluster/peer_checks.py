@@ -25,11 +25,11 @@ from collections.abc import Callable
 from enum import Enum
 from typing import NamedTuple
 
-from quorate.cluster.incarnations import are_of_one_directory, start_of
 from quorate.cluster.seats import NO_ID
 from quorate.cluster.steps import Task, random_bytes
 from quorate.errors import DiskFull, RemoteProtocolError, WrongDirectory
 from quorate.protocol.peer import Hello, common_version
+from quorate.replication.incarnations import are_of_one_directory, start_of
 from quorate.storage.identity import Identity
 
 CONTROL_CHANNEL = 255

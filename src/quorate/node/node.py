@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from quorate import __version__, events
 from quorate.cluster.addresses import Address
 from quorate.cluster.backfill_protocol import LogGapServer
-from quorate.cluster.incarnations import era_of, start_of
 from quorate.cluster.local_node import LocalNode
 from quorate.cluster.members import Members
 from quorate.cluster.node_ids import MemberRows
@@ -77,6 +76,7 @@ from quorate.node.supervisor import SupervisorThread
 from quorate.node.turn_logger import TurnLogger
 from quorate.prometheus import render
 from quorate.replication.controls import FilesLost
+from quorate.replication.incarnations import era_of, start_of
 from quorate.replication.stored_incarnations import known_incarnations
 from quorate.service.controls import Control, NodeAddresses, SetLimits
 from quorate.service.server import CoordinationServer

@@ -7,7 +7,7 @@ second. Acknowledgements of these notes alone cause no further one, so an idle c
     note = a sub-batch of node 0 with: kind u8 (9), era u32, then node u32, epoch u64, index u64 ...
 
 A mark is true whether or not its note is ever committed, so a node that starts uses the last one in
-its log. Marks of another era (``cluster/incarnations.py``) are about other directories.
+its log. Marks of another era (``replication/incarnations.py``) are about other directories.
 """
 
 from __future__ import annotations

@@ -10,8 +10,8 @@ This needs no feature level, because it changes how no entry is applied and is n
 from __future__ import annotations
 
 from quorate.consensus.configuration import Configuration
+from quorate.replication.incarnations import closing_incarnation, era_of
 from quorate.replication.origins import AppliedBatches
-from quorate.replication.zxid_floor import ERA_SHIFT
 
 REMOVED_MAX = 255
 
@@ -28,7 +28,7 @@ def after_change(
 
     A recovery's own entry precedes every batch of its era, so the ids that it frees stay free.
     """
-    era = applied.newest_incarnation() >> ERA_SHIFT
+    era = era_of(applied.newest_incarnation())
     gone = removed | dict.fromkeys(sorted(settled_members(before)), era)
     return still_open({node: gone[node] for node in gone if node not in after.members}, applied)
 
@@ -36,10 +36,8 @@ def after_change(
 def still_open(removed: dict[int, int], applied: AppliedBatches) -> dict[int, int]:
     """Leave out the ids that are closed, or in use again in a later era."""
     rows = [
-        (node, era) for node, era in removed.items() if _is_open(applied.incarnation(node), era)
+        (node, era)
+        for node, era in removed.items()
+        if applied.incarnation(node) < closing_incarnation(era)
     ]
     return dict(rows[-REMOVED_MAX:])
-
-
-def _is_open(row: int, era: int) -> bool:
-    return (row + 1) >> ERA_SHIFT <= era  # the last incarnation of an era closes an id

@@ -62,6 +62,7 @@ from quorate.replication.controls import (
 )
 from quorate.replication.counters import ReplicaCounters, ReplicaStatistics
 from quorate.replication.digests import DigestAgreement
+from quorate.replication.incarnations import era_of, is_closing
 from quorate.replication.log_state import LEVEL_WITH_FLOORS, LEVEL_WITH_MARKS
 from quorate.replication.marks import (
     MARK_EVERY_MS,
@@ -80,7 +81,7 @@ from quorate.replication.snapshots import SnapshotPolicy, split_withheld
 from quorate.replication.state_machine import StateMachine
 from quorate.replication.timekeeper import Timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, SnapshotJob, Turn
-from quorate.replication.zxid_floor import ERA_SHIFT, is_floor_due
+from quorate.replication.zxid_floor import is_floor_due
 
 # Comparing with an enum member is slow, compiled or not.
 _ENGINE: Final = int(Channel.ENGINE)
@@ -167,7 +168,7 @@ class Replica(Replicated):
         self._new_turn = new_turn
         self._out = new_turn()
         self.is_reverted = False
-        self._marks = MarkWriter(node_id, incarnation >> ERA_SHIFT)
+        self._marks = MarkWriter(node_id, era_of(incarnation))
         self._has_marks = engine.statistics().engine == "raft"
         self._use_marks(last_marks_note(entries))
 
@@ -388,7 +389,7 @@ class Replica(Replicated):
 
     def removed_members(self) -> list[int]:
         """Members that applied entries have removed in this era; their ids may not be closed."""
-        era = self.incarnation >> ERA_SHIFT
+        era = era_of(self.incarnation)
         return [node for node, its_era in self.log_state.removed.items() if its_era == era]
 
     def is_before_floor(self) -> bool:
@@ -710,9 +711,8 @@ class Replica(Replicated):
         No peer tells a copy that was made during a repair: it knows that its log is short.
         """
         row = self._applied.incarnation(self.node_id)
-        is_closed = (row + 1) >> ERA_SHIFT > row >> ERA_SHIFT
         last = self._applied.last_number(self.node_id, self.incarnation)
-        if (row <= self.incarnation or is_closed) and last <= self._outbox.number_last:
+        if (row <= self.incarnation or is_closing(row)) and last <= self._outbox.number_last:
             return True
         self.is_reverted = True
         self._fatal = (
@@ -722,15 +722,18 @@ class Replica(Replicated):
         return False
 
     def _apply_note(self, note: bytes, index: int) -> None:
+        state, wait = self.log_state, self._restore_wait
         if is_marks_note(note):
-            self.log_state.marks = note
+            state.marks = note
             self._marks.noted(index)
             self._use_marks(note)
-            return
-        if self._restore_wait is None or not self._restore_wait.apply(self.log_state, note):
+        elif wait is None or not wait.apply(state, note):
+            level = state.level
             self._take_note(note)
             self.timekeeper.noted()
-        elif self.log_state.level < LEVEL_WITH_FLOORS:  # an earlier release must never apply it
+            if wait is not None and level < LEVEL_WITH_FLOORS <= state.level:
+                wait.agree_on_floor(state)
+        elif state.level < LEVEL_WITH_FLOORS:  # an earlier release must never apply it
             self.ask_for_snapshot(index + 1)
 
     def _check_role(self) -> None:

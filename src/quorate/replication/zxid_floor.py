@@ -1,7 +1,7 @@
 """The zxid floor: how a restored or recovered cluster gets above the zxids of the one before.
 
 The old cluster went on after the backup, and nobody knows how far. So the first entry with a batch
-in a new era (``cluster/incarnations.py``) begins with a *floor*, the leader's clock in
+in a new era (``incarnations.py``) begins with a *floor*, the leader's clock in
 microseconds since 1970, and the zxid jumps to it. No cluster commits a million writes per second,
 so a zxid never overtakes the clock: the floor is above every zxid that was given before, also in
 another cluster made from the same backup. It goes through the log, so members that were restored
@@ -27,9 +27,7 @@ from struct import Struct
 from typing import Final
 
 from quorate.replication.batch import encode_sub_batch
-
-ERA_SHIFT: Final = 40
-"""An incarnation's era is in the bits above these."""
+from quorate.replication.incarnations import era_of
 
 FLOOR_MAX: Final = 7 << 49
 """The year 2094. Zxids must stay below 2**52, because objects shift them into 64-bit seeds."""
@@ -52,7 +50,7 @@ _PLAIN_FLOOR: Final = Struct(">BQ")
 
 def is_floor_due(incarnation: int, newest_applied: int) -> bool:
     """Whether a leader of this incarnation is in an era of which no batch has been applied."""
-    return incarnation >> ERA_SHIFT > newest_applied >> ERA_SHIFT
+    return era_of(incarnation) > era_of(newest_applied)
 
 
 def encode_floor(wall_ms: int, date_ms: int, wait_ms: int) -> bytes:

@@ -10,9 +10,9 @@ from click.testing import CliRunner
 
 from quorate.cli.cluster.recover import recover
 from quorate.cli.snapshot.restore import command as restore
-from quorate.cluster.incarnations import era_of, start_of
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotMeta
 from quorate.replication.batch import encode_entry, encode_sub_batch
+from quorate.replication.incarnations import era_of, start_of
 from quorate.replication.log_state import LogState
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.snapshots import encode_header

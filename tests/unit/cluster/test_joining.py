@@ -2,10 +2,10 @@
 
 import pytest
 
-from quorate.cluster.incarnations import INCARNATION_MAX
 from quorate.cluster.joining import JoinSettings, ask_permission, ask_until_accepted
 from quorate.errors import NoQuorum, SettingsError, WrongDirectory
 from quorate.lab.simulation.model.disk import VirtualDisk
+from quorate.replication.incarnations import INCARNATION_MAX
 from quorate.storage.identity import load_identity
 from support.tasks import PEER, Script
 

@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 
 from quorate.cluster.addresses import Address, parse_address
 from quorate.cluster.change_json import parse_change
-from quorate.cluster.incarnations import closing_incarnation, era_of, first_incarnation
 from quorate.cluster.joining import JoinSettings
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
@@ -20,6 +19,7 @@ from quorate.consensus.engine import (
 from quorate.consensus.member_change import Change, planned
 from quorate.errors import SettingsError
 from quorate.replication.controls import NoteIncarnation
+from quorate.replication.incarnations import closing_incarnation, era_of, first_incarnation
 from support.mutants import catches
 from support.scripted_node import OWN, ScriptedNode
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.incarnations import closing_incarnation, first_incarnation
 from quorate.cluster.node_ids import Claim, MemberRows, check_claim
 from quorate.consensus import member_change
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.member_change import Change, NewMember
+from quorate.replication.incarnations import closing_incarnation, first_incarnation
 
 ERA = 2
 OWN = first_incarnation(ERA, b"\1" * 16)

@@ -2,10 +2,10 @@
 
 import pytest
 
-from quorate.cluster.incarnations import closing_incarnation
 from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.errors import WrongDirectory
 from quorate.protocol.peer import Hello
+from quorate.replication.incarnations import closing_incarnation
 
 OWN = Hello("cluster", 1, "11" * 16, incarnation=5, boot_nonce=1)
 TWO = Hello("cluster", 2, "22" * 16, incarnation=9, boot_nonce=2)

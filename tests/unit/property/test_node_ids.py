@@ -12,13 +12,13 @@ from dataclasses import dataclass, field
 import pytest
 
 from quorate.cluster import node_ids
-from quorate.cluster.incarnations import (
+from quorate.cluster.node_ids import Claim, MemberRows, check_claim
+from quorate.consensus.configuration import Configuration
+from quorate.replication.incarnations import (
     before_era_after,
     era_of,
     first_incarnation,
 )
-from quorate.cluster.node_ids import Claim, MemberRows, check_claim
-from quorate.consensus.configuration import Configuration
 from quorate.replication.origins import AppliedBatches
 
 HISTORIES = 2000

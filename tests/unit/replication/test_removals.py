@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.incarnations import before_era_after, closing_incarnation, era_of
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import ChangeMembership
 from quorate.consensus.entry import Entry, EntryKind, Recovered
@@ -12,6 +11,7 @@ from quorate.consensus.member_change import Change
 from quorate.consensus.raft.codec import encode_hard_state
 from quorate.replication import removals
 from quorate.replication.controls import NoteIncarnation
+from quorate.replication.incarnations import before_era_after, closing_incarnation, era_of
 from quorate.replication.log_state import LogState
 from quorate.replication.replica import Replica
 from quorate.service.server import CoordinationServer, ServerSettings

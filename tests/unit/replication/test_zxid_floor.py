@@ -6,17 +6,16 @@ import struct
 
 import pytest
 
-from quorate.cluster.incarnations import before_era_after
 from quorate.consensus.engine import TransferLeadership
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.replication.batch import decode_entry, encode_entry, note_in
+from quorate.replication.incarnations import before_era_after
 from quorate.replication.log_state import GAPS_MAX, LogState
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.snapshots import encode_header, split_header
 from quorate.replication.stored_incarnations import newest_in_log
 from quorate.replication.zxid_floor import (
     BLIND_STEP,
-    ERA_SHIFT,
     encode_floor,
     floor_in,
     raised,
@@ -54,11 +53,6 @@ def resumes(trio: Trio, server: CoordinationServer, session_id: int, seen: int) 
     else:
         trio.settle()
     return struct.unpack_from(">iiiq", replies[0])[3] == session_id
-
-
-def test_an_era_is_what_incarnations_say() -> None:
-    """``replication`` cannot import ``identity``, and has the same number."""
-    assert before_era_after(0) == 1 << ERA_SHIFT
 
 
 def test_a_cluster_that_was_never_restored_counts_from_one() -> None:

@@ -19,10 +19,10 @@ from quorate.cli.new_directory import (
     member_options,
 )
 from quorate.cli.options import DIRECTORY
-from quorate.cluster.incarnations import before_era_after
 from quorate.consensus.entry import EntryKind
 from quorate.errors import CorruptData, RemoteProtocolError, UsageError
 from quorate.replication.batch import decode_entry
+from quorate.replication.incarnations import before_era_after
 from quorate.replication.snapshots import split_header
 from quorate.replication.stored_incarnations import newest_used
 from quorate.service.batch import Found, read_runs

@@ -8,10 +8,10 @@ from typing import Any
 import click
 
 from quorate.cli.columns import print_table
-from quorate.cluster.incarnations import start_of
 from quorate.consensus.entry import EntryKind
 from quorate.consensus.registry import describe_hard_state
 from quorate.printable import printable_lines
+from quorate.replication.incarnations import start_of
 from quorate.storage.inspection import Inspection, Problem, Verdict
 from quorate.storage.record import Record, RecordKind
 from quorate.storage.recovery import segment_name

@@ -18,9 +18,9 @@ from quorate.cli.new_directory import (
 from quorate.cli.options import DIRECTORY, FILE
 from quorate.cli.snapshot import bundle
 from quorate.cli.snapshot.files import verify, with_data
-from quorate.cluster.incarnations import before_era_after
 from quorate.errors import UsageError
 from quorate.protocol.groups import TransactionId
+from quorate.replication.incarnations import before_era_after
 from quorate.replication.snapshots import encode_header, split_header
 from quorate.replication.stored_incarnations import newest_in_snapshot
 from quorate.storage.backup import STALE, BackupHead, read_backup

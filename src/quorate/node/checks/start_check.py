@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.cluster.addresses import Address
-from quorate.cluster.incarnations import start_of
 from quorate.consensus.registry import check_writer
 from quorate.errors import QuorateError, SettingsError
 from quorate.node.admin.tokens import TokenFile
@@ -32,6 +31,7 @@ from quorate.node.exit_codes import exit_code
 from quorate.node.removed_directory import REMOVED_WAITS, is_half_moved, is_wanted_again
 from quorate.node.security.security import Security
 from quorate.node.settings.node_settings import NodeSettings
+from quorate.replication.incarnations import start_of
 from quorate.storage.identity import load_identity, refuse_foreign
 from quorate.storage.log_reader import first_hard_state
 from quorate.storage.notes import REMOVED_NAME, check_not_retired

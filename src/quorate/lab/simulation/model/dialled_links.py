@@ -25,7 +25,6 @@ from quorate.cluster.addresses import (
     fingerprint,
     parse_address,
 )
-from quorate.cluster.incarnations import era_of
 from quorate.cluster.link_table import UNACKNOWLEDGED_MS_MAX, LinkTable
 from quorate.cluster.node_ids import MemberRows
 from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
@@ -40,6 +39,7 @@ from quorate.lab.simulation.model.peer_ports import CONNECT_US, Machine, PeerPor
 from quorate.lab.simulation.world import World
 from quorate.protocol.peer import Hello
 from quorate.replication.controls import LinkClosed, LinkOpened
+from quorate.replication.incarnations import era_of
 from quorate.replication.stored_incarnations import known_incarnations
 
 PROBES_US = (5_000_000, 7_000_000, 9_000_000, 11_000_000)

@@ -12,13 +12,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from quorate.cluster.incarnations import before_era_after
 from quorate.consensus.configuration import Configuration
 from quorate.errors import UsageError
 from quorate.lab.simulation.checks.checkers import OutsideCheckers
 from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Host
+from quorate.replication.incarnations import before_era_after
 from quorate.replication.stored_incarnations import newest_used
 from quorate.storage.identity import load_identity, save_identity
 from quorate.storage.inspection import inspect_directory

@@ -20,7 +20,6 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from quorate.cluster.incarnations import before_era_after
 from quorate.consensus.configuration import Configuration
 from quorate.errors import UsageError
 from quorate.lab.simulation.checks.checkers import Checkers, OutsideCheckers
@@ -29,6 +28,7 @@ from quorate.lab.simulation.model.dialled_links import DialledLinks
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Build, Host, HostSettings
 from quorate.lab.simulation.world import World
+from quorate.replication.incarnations import before_era_after
 from quorate.replication.stored_incarnations import newest_used
 from quorate.storage.identity import Identity, save_identity
 from quorate.storage.inspection import inspect_directory

@@ -15,13 +15,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from quorate.cluster.incarnations import era_of
 from quorate.consensus.engine import NO_MARK
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.world import World
+from quorate.replication.incarnations import era_of
 from quorate.replication.marks import decode_marks
 from quorate.storage.identity import load_identity, save_identity
 

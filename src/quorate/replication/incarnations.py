@@ -13,7 +13,7 @@ in a cluster that continues the same log:
   distinguish two machines that join at the same time with the same node id by mistake.
 * The *start* counts from 1.
 
-53-bit numbers are exact in every JSON parser. ``node_ids.py`` tracks which ones are in use.
+53-bit numbers are exact in every JSON parser. ``cluster/node_ids.py`` tracks those in use.
 """
 
 from __future__ import annotations

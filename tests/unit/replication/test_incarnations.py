@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.incarnations import (
+from quorate.errors import UsageError
+from quorate.replication.incarnations import (
     ERA_MAX,
     INCARNATION_MAX,
     are_of_one_directory,
@@ -17,7 +18,6 @@ from quorate.cluster.incarnations import (
     is_closing,
     start_of,
 )
-from quorate.errors import UsageError
 
 eras = st.integers(0, ERA_MAX)
 directories = st.binary(min_size=16, max_size=16)
