@@ -5,7 +5,7 @@ files, whatever the names lead to. ``vanished`` compares the two, and ``put_back
 file to its name again, in a new directory if need be. Reads and writes cost nothing more.
 
 Invariants:
-    * a file that stands in the way is renamed to ``damaged-...``, never overwritten
+    * a file that stands in the way is kept as ``damaged-...``, and replaced in one step
     * a crash while files are put back leaves a directory that is refused or repaired, never one
       with a log that merely ends early
 """
@@ -157,15 +157,17 @@ class HeldDisk(RealDisk):
             if name not in held or _leads_to(self._place / name, held[name]):
                 return
             present = super().names()
-            for other in present:
-                is_known = other in held or other in self._let_go
-                if other == name or (_is_data(other) and other.endswith(".q") and not is_known):
-                    super().rename(other, DAMAGED_PREFIX + other)
             if _COPY_NAME in present:
                 super().remove(_COPY_NAME)
             copy = super().open(_COPY_NAME, create=True)
             try:
                 _copy(RealFile(held[name], name), copy)
+                for other in present:
+                    is_known = other in held or other in self._let_go
+                    if _is_data(other) and other.endswith(".q") and not is_known:
+                        super().rename(other, DAMAGED_PREFIX + other)
+                if name in present:
+                    self._keep_aside(name)
                 super().rename(_COPY_NAME, name)
                 self.sync_directory()
             except DiskFailed:
@@ -174,6 +176,16 @@ class HeldDisk(RealDisk):
                     super().remove(_COPY_NAME)
                 raise
             self._take(name, copy)
+
+    def _keep_aside(self, name: str) -> None:
+        """Give a file a second name: it may be a good copy, which a crash must still find."""
+        aside, directory = DAMAGED_PREFIX + name, self._directory
+        try:
+            with suppress(FileNotFoundError):
+                os.unlink(aside, dir_fd=directory)
+            os.link(name, aside, src_dir_fd=directory, dst_dir_fd=directory)
+        except OSError:  # a file system without hard links
+            super().rename(name, aside)
 
     def _claim_directory(self) -> None:
         """Create and lock the directory again, if it or its lock has vanished."""

@@ -146,3 +146,19 @@ def test_a_save_that_is_cut_short_leaves_no_log_that_ends_early(running, monkeyp
     assert list(running.path.glob("wal-*")) == segments[-1:]
     running.files.check_finally()
     running.restart()
+
+
+def test_a_good_copy_keeps_its_name_until_it_is_replaced(running, monkeypatch):
+    """A crash or a full disk in between must not leave the log without its newest segment."""
+    segments = sorted(running.path.glob("wal-*"))
+    replace_by_copy(running.path)
+    rename = RealDisk.rename
+
+    def watched(disk, old, new):
+        assert sorted(running.path.glob("wal-*")) == segments
+        rename(disk, old, new)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(RealDisk, "rename", watched)
+        running.files.check_finally()
+    running.restart()
