@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import pytest
+
 from quorate.consensus.raft import codec, doubt, voting
 from quorate.consensus.raft.messages import RepairAnswer, VoteReply
+from quorate.consensus.raft.state import RaftState
+from quorate.consensus.study.engine import StudyEngine
+from quorate.consensus.study.messages import Abstain
 from quorate.lab.mutants.mutant import Patches
 from support.mutants import catches
-from support.raft_cluster import RaftCluster
+from support.raft_cluster import RaftCluster, add, remove
 
 
 def stopped(voters: int = 3, *, behind: tuple[int, ...] = ()) -> RaftCluster:
@@ -135,21 +140,23 @@ def test_earlier_releases_take_a_vote_in_doubt_for_one_of_another_term():
 
 
 def counts_a_better_log_under_repair_as_consent(patches) -> None:
-    original = voting._answer
+    answer, abstain = voting._answer, StudyEngine._on_abstain
 
-    def answer(state, sender, message, *, granted):
-        original(state, sender, message, granted=granted)
+    def consents(state, sender, message, *, granted):
+        answer(state, sender, message, granted=granted)
         reply = state.out.messages[-1][1] if state.out.messages else None
         if state.repair is not None and isinstance(reply, VoteReply):
             reply.is_in_doubt = True
 
-    patches.put(voting, "_answer", answer)
+    patches.put(voting, "_answer", consents)
+    patches.put(StudyEngine, "_on_abstain", lambda it, node, _: abstain(it, node, Abstain(0, 0)))
 
 
+@pytest.mark.parametrize("engine", ["raft", "paxos", "zab"])
 @catches(counts_a_better_log_under_repair_as_consent)
-def test_nobody_is_elected_past_the_only_copy_on_a_node_under_repair() -> None:
+def test_nobody_is_elected_past_the_only_copy_on_a_node_under_repair(engine) -> None:
     """That node has acknowledged the entry, and the leader's own copy is then damaged."""
-    cluster = RaftCluster(3)
+    cluster = RaftCluster(3, engine=engine)
     cluster.elect(1)
     cluster.propose(1, "first")
     cluster.run(200)
@@ -175,3 +182,96 @@ def test_nobody_is_elected_past_the_only_copy_on_a_node_under_repair() -> None:
         cluster.start(node)
     cluster.run(10_000)
     assert not cluster.leader()
+
+
+# ---- during a change of members ------------------------------------------------------------------
+
+
+def forgets_that_it_was_a_voter(patches) -> None:
+    original = RaftState.possible_configurations
+    patches.put(
+        RaftState, "possible_configurations", lambda it: [original(it)[0], it.configuration]
+    )
+    patches.put(doubt, "is_bystander", lambda _state: False)
+
+
+@catches(forgets_that_it_was_a_voter)
+def test_a_power_failure_while_the_leader_removes_itself_heals() -> None:
+    """It joined after its snapshot, and it alone has the entry that the others were writing."""
+    cluster = RaftCluster(3)
+    cluster.elect(1)
+    cluster.propose(1, "last")
+    cluster.join(4)
+    cluster.run_change(1, add(4))
+    cluster.transfer(1, 4)
+    cluster.run(1_000)
+    cluster.change(4, "leave", remove(4))
+    while 4 in cluster.nodes[4].state.configuration.members:
+        cluster.deliver_one() if cluster.network else cluster.advance(10)
+    for node in (1, 2, 3, 4):
+        cluster.crash(node)
+    cluster.network.clear()
+    tear(cluster, 1, 2)
+    start(cluster, 1, 2, 3, 4)
+    assert has_healed(cluster, 1, 2, 3)
+
+
+def growing(until) -> RaftCluster:
+    """Node 1 is adding nodes 2 and 3, and its configuration is as ``until`` wants it."""
+    cluster = RaftCluster(1)
+    cluster.run(500)
+    cluster.propose(1, "last")
+    cluster.join(2)
+    cluster.join(3)
+    cluster.change(1, "grow", add(2, 3))
+    while not until(cluster.nodes[1].state.configuration):
+        cluster.deliver_one() if cluster.network else cluster.advance(10)
+    return cluster
+
+
+def asks_only_the_voters_that_it_knows(patches) -> None:
+    patches.put(doubt, "have_all_answered", lambda state, _: state.configuration.voters == (1,))
+
+
+@catches(asks_only_the_voters_that_it_knows)
+def test_a_single_node_that_has_cut_its_growth_does_not_lead_alone() -> None:
+    """The others have gone on without it, so there would be two leaders."""
+    cluster = growing(lambda configuration: configuration.is_joint)
+    joint_index = cluster.nodes[1].state.configurations[-1][0]
+    cluster.run(500)
+    cluster.crash(1)
+    disk = cluster.nodes[1].disk
+    disk.doubted_index = disk.entries[-1].index
+    disk.entries = [entry for entry in disk.entries if entry.index < joint_index]
+    cluster.isolate([1], [2, 3])
+    start(cluster, 1)
+    assert not cluster.nodes[1].leadership.established
+    cluster.heal()
+    cluster.run(10_000)
+    assert has_healed(cluster, 1, 2, 3)
+
+
+def waits_for_those_that_cannot_lead(patches) -> None:
+    patches.put(doubt, "is_bystander", lambda _state: False)
+
+
+@pytest.mark.parametrize("joiners", ["empty", "ahead"])
+@catches(waits_for_those_that_cannot_lead)
+def test_a_single_node_that_is_torn_while_it_grows_heals(joiners) -> None:
+    """The new nodes refuse their votes: they have no log yet, or the entry that was torn."""
+    cluster = growing(lambda configuration: configuration.is_planned)
+    if joiners == "ahead":
+        cluster.isolate([3], [1, 2])
+        cluster.run(200)
+        cluster.instant_disk = False
+        cluster.propose(1, "torn")
+        cluster.settle()
+        cluster.persist(2)
+        assert cluster.nodes[2].disk.entries[-1].payload == b"torn"
+        cluster.instant_disk = True
+        cluster.heal()
+    cluster.crash(1)
+    cluster.network.clear()
+    tear(cluster, 1)
+    start(cluster, 1)
+    assert has_healed(cluster, 1)

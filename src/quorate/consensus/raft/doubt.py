@@ -14,7 +14,8 @@ its own included, is marked as in doubt. A candidate wins
   so it is lost only if all those copies are damaged.
 
 The second rule lets a cluster start after all nodes were torn at once, and a single node too.
-Witnesses need not agree: an entry that only a witness still has cannot be restored.
+Witnesses need not agree: an entry that only a witness still has cannot be restored. The new voters
+of a planned change must, because the cut may have held the entry that made them voters.
 
 The doubt ends when the node is elected, or holds a leader's log as after a repair (``repair.py``).
 """
@@ -44,10 +45,18 @@ def is_decisive(state: RaftState, votes: Mapping[int, bool]) -> bool:
 
 
 def have_all_answered(state: RaftState, votes: Mapping[int, bool]) -> bool:
-    """Whether every voter with data has granted its vote, or is under repair."""
+    """Whether every present or planned voter with data has granted its vote, or stands aside."""
     configuration, in_doubt = state.configuration, state.campaign.in_doubt
-    voters = [node for node in configuration.members if configuration.may_lead(node)]
-    return all(votes.get(voter) or voter in in_doubt for voter in voters)
+    voters = (*configuration.voters, *configuration.outgoing, *configuration.next_voters)
+    return all(
+        votes.get(voter) or voter in in_doubt or voter in configuration.witnesses
+        for voter in voters
+    )
+
+
+def is_bystander(state: RaftState) -> bool:
+    """Whether this node's log makes it no voter. It cannot lead, so nobody may wait for it."""
+    return not any(each.is_voter(state.node_id) for each in state.possible_configurations())
 
 
 def on_tick(state: RaftState) -> None:

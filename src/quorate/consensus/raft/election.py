@@ -22,6 +22,7 @@ Invariants:
 from __future__ import annotations
 
 from quorate.consensus.engine import NO_LEADER, NO_MARK
+from quorate.consensus.member_change import new_voters
 from quorate.consensus.quorum import VoteResult
 from quorate.consensus.raft import doubt, leader, timers
 from quorate.consensus.raft.follower_state import Campaign
@@ -40,9 +41,7 @@ def may_campaign(state: RaftState) -> bool:
     """
     if state.installing is not None or state.is_told_removed or state.repair is not None:
         return False  # the log is about to be replaced, outdated, or damaged
-    if state.configuration.may_lead(state.node_id):
-        return True
-    return state.configuration_at(state.commit_index).may_lead(state.node_id)
+    return any(each.may_lead(state.node_id) for each in state.possible_configurations())
 
 
 def on_election_timeout(state: RaftState) -> None:
@@ -134,6 +133,9 @@ def _tally(state: RaftState) -> None:
         state.become_follower(state.term, NO_LEADER)
     elif not doubt.is_decisive(state, state.campaign.votes):
         state.ignore("majority not enough: a voter may have lost entries")
+        for member in new_voters(state.configuration):
+            if member not in state.campaign.votes:
+                _ask(state, member)
     elif state.role is Role.PRE_CANDIDATE:
         campaign(state, forced=False)
     elif state.disk.is_hard_durable:

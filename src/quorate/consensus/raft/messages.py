@@ -37,7 +37,8 @@ class VoteReply:
     candidate's term would otherwise be ignored as outdated, and both would wait for ever.
 
     ``is_in_doubt``: the voter may have lost entries that the candidate lacks (``doubt.py``). With a
-    refusal, it says that the voter is under repair, and has no better log.
+    refusal, it says that nobody need wait for this node: it is under repair and has no better log,
+    or its log makes it no voter.
     """
 
     term: int

@@ -222,6 +222,11 @@ class RaftState:
         """The configuration in force at ``index``."""
         return configuration_at(self.configurations, index)[1]
 
+    def possible_configurations(self) -> list[Configuration]:
+        """Those that may be the last committed one: a restart forgets what was committed."""
+        later = [each for index, each in self.configurations if index > self.commit_index]
+        return [self.configuration_at(self.commit_index), *later]
+
     @property
     def is_established(self) -> bool:
         """Whether this node leads and accepts proposals."""

@@ -83,8 +83,11 @@ def grant_vote(state: RaftState, candidate: int) -> None:
 
 
 def _answer(state: RaftState, sender: int, message: VoteRequest, *, granted: bool) -> None:
-    is_in_doubt = (state.repair is not None and is_log_acceptable(state, message)) or (
-        granted and doubt.is_uncovered(state, message.last_index, message.last_term)
-    )
+    if granted:
+        is_in_doubt = doubt.is_uncovered(state, message.last_index, message.last_term)
+    elif state.repair is not None:
+        is_in_doubt = is_log_acceptable(state, message)
+    else:
+        is_in_doubt = doubt.is_bystander(state)
     reply = VoteReply(state.term, message.term, message.is_pre_vote, granted, is_in_doubt)
     state.send(sender, reply)

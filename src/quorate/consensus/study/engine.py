@@ -274,7 +274,7 @@ class StudyEngine(ABC):
         elif isinstance(message, Canvass):
             self._on_canvass(sender, message)
         elif isinstance(message, Abstain):
-            self._on_abstain(sender)
+            self._on_abstain(sender, message)
         elif isinstance(message, Fetch):
             self._on_fetch(sender, message)
         elif isinstance(message, Fetched):
@@ -324,7 +324,7 @@ class StudyEngine(ABC):
         state = self.state
         if state.repair is not None:
             state.ignore("vote refused: the disk lost something")
-            state.send(candidate, Abstain(state.term))
+            state.send(candidate, Abstain(state.log.last_index, state.log.last_epoch))
         elif not is_forced and state.promise.is_kept(state.now_ms):
             state.ignore("vote refused: a lease may run")
         elif not is_forced and timers.has_live_leader(state, candidate):
@@ -419,8 +419,10 @@ class StudyEngine(ABC):
                 self.state.campaign.in_doubt.add(sender)
             self._advance_campaign()
 
-    def _on_abstain(self, sender: int) -> None:
-        if self.state.role is Role.CANDIDATE:
+    def _on_abstain(self, sender: int, message: Abstain) -> None:
+        log = self.state.log
+        is_better = (message.last_epoch, message.last_index) > (log.last_epoch, log.last_index)
+        if self.state.role is Role.CANDIDATE and not is_better:
             self.state.campaign.in_doubt.add(sender)
             self._advance_campaign()
 

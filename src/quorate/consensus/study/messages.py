@@ -23,9 +23,10 @@ class Canvass:
 
 @dataclass(slots=True)
 class Abstain:
-    """The sender is under repair, so no candidate need wait for its promise."""
+    """The sender is under repair, so a candidate with no worse log need not wait for it."""
 
-    epoch: int
+    last_index: int
+    last_epoch: int
 
 
 @dataclass(slots=True)
