@@ -754,7 +754,8 @@ DIRECTORY_REVERTED = Event(
     "directory_reverted",
     ERROR,
     "{reason}. This node restarts, and neither votes nor serves until a leader has repaired it. "
-    "That needs all other voters: start them, or remove those that are gone",
+    "That needs all other voters: start them. If one is gone for good, remove it, or, if there "
+    "is no leader, use `quorate cluster recover`",
     "a peer has shown that this node has forgotten what it acknowledged",
 )
 FOLLOWER_FORGOT = Event(
@@ -824,7 +825,7 @@ DISK_UNREAD = Event(
 DISK_REPAIRED = Event(
     "disk_repaired",
     WARNING,
-    "repaired: all lost data is restored",
+    "repaired: this node has caught up with the leader",
     "the node votes again",
 )
 SNAPSHOT_STARTED = Event(

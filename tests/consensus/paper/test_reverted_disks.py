@@ -6,9 +6,10 @@ import pytest
 
 from quorate.consensus.engine import Mark, Marks, Received
 from quorate.consensus.entry import Damage
-from quorate.consensus.raft import codec, forgetting
+from quorate.consensus.raft import codec, forgetting, timers
 from quorate.consensus.raft.follower_state import Doubt, Repair
 from quorate.consensus.raft.messages import AppendRejected, Reminder, VoteRequest
+from quorate.consensus.settings import EngineSettings
 from quorate.errors import RemoteProtocolError
 from support.mutants import catches
 from support.raft_cluster import ClusterHistory, RaftCluster
@@ -159,3 +160,28 @@ def test_a_request_without_a_mark_keeps_its_released_bytes():
     for bad in (marked[:17], marked[:17] + marked, marked[:17] + codec.encode(Reminder(1, 1, 1))):
         with pytest.raises(RemoteProtocolError):
             codec.decode(bad)
+
+
+def leads_alone_at_once(patches):
+    original = timers.on_timeout
+
+    def on_timeout(state, *, may_campaign):
+        state.timer.wait_ms = 0
+        return original(state, may_campaign=may_campaign)
+
+    patches.put(timers, "on_timeout", on_timeout)
+
+
+@catches(leads_alone_at_once)
+def test_a_sole_voter_that_starts_again_waits_to_be_told_of_a_revert():
+    """Its copy may be from before the cluster grew. A new node does not wait."""
+    cluster = RaftCluster(1, settings=EngineSettings(alone_wait_ms=1_000))
+    cluster.run(20)
+    assert cluster.leader() == 1
+    cluster.crash(1)
+    cluster.start(1)
+    cluster.run(990)
+    assert cluster.leader() == 0
+    assert told(cluster, 1, 2, Reminder(1, 1, 9)).denial is not None
+    cluster.run(50)
+    assert cluster.leader() == 1

@@ -46,7 +46,7 @@ def test_a_reverted_node_waits_for_the_node_that_has_the_writes(tmp_path: Path) 
         wait_until(lambda: field(reverted, "role") == "repairing", PATIENCE, "it still is")
         assert not behind.is_serving()
         intact.start()
-        reverted.wait_logged("repaired: all lost data is restored")
+        reverted.wait_logged("repaired: this node has caught up")
         assert "quorate_started_under_repair 1" in str(reverted.page("/metrics"))
         with client(reverted.server) as kazoo:
             kazoo.sync("/")

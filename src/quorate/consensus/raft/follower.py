@@ -35,7 +35,8 @@ def hear_leader(state: RaftState, sender: int) -> None:
     """A message of this term's leader arrived: follow it and wait a full timeout again."""
     if state.role is Role.LEADER:
         raise InvariantBroken(
-            f"nodes {state.node_id} and {sender} both lead in term {state.term} (Election Safety)"
+            f"nodes {state.node_id} and {sender} both lead in term {state.term} (Election Safety). "
+            "A data directory that was reverted to an old copy can cause that too"
         )
     if state.role is not Role.FOLLOWER or state.leader != sender:
         if state.leader not in (0, sender):

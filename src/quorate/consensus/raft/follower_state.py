@@ -29,6 +29,7 @@ class ElectionTimer:
     deadline_ms: int = 0
     fast_retries_left: int = 0  # rounds left with short timeouts
     fast_retry_ms: int = 0  # minimum timeout of the next such round
+    wait_ms: int = 0  # postpones the first campaign, from when it is due
     cause: str = ""
 
 

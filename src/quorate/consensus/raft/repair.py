@@ -45,7 +45,7 @@ def begin(state: RaftState, damage: Damage) -> None:
     voters = {node for _, each in state.configurations for node in each.voters + each.outgoing}
     if state.configuration.is_voter(state.node_id) and len(voters) == 1:
         if damage.is_reverted:  # a peer has found that out, so the cluster has grown since
-            advice = "remove this node from its cluster, and add it again with an empty directory"
+            advice = "remove this node from its cluster, and let it join with a new id and no data"
             raise CorruptData("log", 0, f"{damage.reason}. It knows no other voter: {advice}")
         raise CorruptData(
             "log",
