@@ -10,7 +10,7 @@ from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.mutants import catches
 
 SEEDS_MAX = 200
-RARE_SEEDS = [189, 69]
+RARE_SEEDS = {"identity": [189, 69], "repair": [150]}
 """Tried first, which shortens the search for as long as they reach a rare outcome."""
 
 OUTCOMES = {
@@ -50,7 +50,7 @@ def test_seeds_reach_every_outcome_of_start_up(faults):
     """A path that no seed takes is not tested, however many seeds pass."""
     options = ScenarioOptions(duration_us=20_000_000, faults=(faults,), workload="cells")
     missing = set(OUTCOMES[faults])
-    for seed in [*RARE_SEEDS, *range(SEEDS_MAX)]:
+    for seed in [*RARE_SEEDS[faults], *range(SEEDS_MAX)]:
         if missing:
             story = story_of(Run(draw_scenario(seed, options, workload_named)))
             missing = {outcome for outcome in missing if outcome not in story}
