@@ -84,7 +84,8 @@ def test_4_4_a_new_node_starts_empty_and_silent() -> None:
     cluster.run(3000)
     assert cluster.nodes[4].state.term == 0
     cluster.step(4, Received(2, VoteRequest(5, 9, 4, is_pre_vote=False, is_forced=False)))
-    assert sent(cluster, 4) == [VoteReply(0, 5, is_pre_vote=False, is_granted=False)]
+    refusal = VoteReply(0, 5, is_pre_vote=False, is_granted=False, is_in_doubt=True)
+    assert sent(cluster, 4) == [refusal]  # nobody need wait for it
     assert membership.standing(cluster.nodes[4].state) == "joining"
 
 
