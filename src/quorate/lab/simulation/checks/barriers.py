@@ -67,6 +67,7 @@ class BarrierChecker:
         parties: by user.
         znodes: the parties' znodes that exist, oldest first.
         is_deaf: the nodes replay the log of a lost cluster, which may end in entries of no effect.
+            Only the counting of a party that still waits is noted then.
     """
 
     def __init__(self) -> None:
@@ -81,7 +82,11 @@ class BarrierChecker:
         watches.arm(Kind.RECURSIVE, b"/", Listener(partial(self._on_change, tree)))
 
     def _on_change(self, tree: Tree, event_type: int, path: bytes, zxid: int) -> None:
-        if self.is_deaf or (event_type, path, zxid) in self._heard:
+        if (event_type, path, zxid) in self._heard:
+            return
+        if self.is_deaf:
+            if event_type == EventType.DATA_CHANGED and path in self.znodes:
+                self.znodes[path].counted_zxid = zxid  # a recovery commits what was in flight
             return
         self._heard.add((event_type, path, zxid))
         if event_type == EventType.CREATED:
