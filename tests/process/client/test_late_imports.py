@@ -1,5 +1,7 @@
 """A child that is forked while another thread makes one of quorate's imports does not hang."""
 
+import signal
+
 import pytest
 
 from process.client.test_client_in_programs import run
@@ -20,15 +22,29 @@ USES = {
 @pytest.mark.parametrize("module", USES)
 def test_a_fork_waits_for_the_import(server, module):
     """Although the import needs the lock of ``logging``, whose hook was registered later."""
+    assert fork_during_import(server, module) == ["0"]
+
+
+def test_the_child_of_a_fork_that_does_not_wait_hangs(server):
+    """The mutant of the rule: only the alarm ends that child."""
+    mutant = "quorate.late_imports._WAIT_SECONDS = 0"
+    status = fork_during_import(
+        server, "cronsim/cronsim.py", mutant, import_seconds=5, alarm_seconds=1
+    )
+    assert status == [str(signal.SIGALRM.value)]
+
+
+def fork_during_import(server, module, mutant="", import_seconds=0.3, alarm_seconds=15):
     program = f"""
-        import logging, threading
+        import logging, threading, quorate.late_imports
+        {mutant}
         is_importing = threading.Event()
         def client():
             return quorate.connect_sync(HOSTS, lazy=True)
         def linger(event, arguments):
             if event == "exec" and getattr(arguments[0], "co_filename", "").endswith({module!r}):
                 is_importing.set()
-                time.sleep(0.3)
+                time.sleep({import_seconds})
                 logging.getLogger("imported")
         def use():
             {USES[module]}
@@ -39,11 +55,11 @@ def test_a_fork_waits_for_the_import(server, module):
         if os.fork():
             print(os.wait()[1])
         else:
-            signal.alarm(15)
+            signal.alarm({alarm_seconds})
             use()
             os._exit(0)
     """
-    assert run(server, program) == ["0"]
+    return run(server, program)
 
 
 # Reports each module that Python looks for while no ``late_import`` is open in that thread.

@@ -1,13 +1,18 @@
 """Calls that start again when another client was faster end, even if that always happens."""
 
+import asyncio
+from contextlib import suppress
+
 import pytest
 
 import quorate
 from quorate.client.core.routing import roster
+from quorate.client.races import Races
 from quorate.protocol.directory import Servers
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree import requests, writes
 from quorate.tree.refused import Refused
+from support.mutants import catches
 from support.virtual_time import in_virtual_time
 
 TIMEOUT_MS = 300
@@ -46,14 +51,20 @@ async def test_an_update_gives_up_after_the_request_timeout(cluster, refuse):
         assert await counter.get() == 1
 
 
+def races_for_ever(patches):
+    patches.put(Races, "is_over", lambda _self: False)
+
+
+@catches(races_for_ever)
 @in_virtual_time()
 async def test_a_recursive_delete_gives_up_if_children_keep_coming(cluster, refuse):
     """Its error says that it has deleted some."""
     async with cluster.connect(request_timeout_ms=TIMEOUT_MS) as client:
         await client.ensure("/a/b")
         refuse(requests, "delete", ErrorCode.NOT_EMPTY, lambda path: path == b"/a")
-        with pytest.raises(quorate.NotEmpty, match="a part of /a may have been deleted"):
-            await client.delete("/a", recursive=True)
+        deleting = asyncio.wait_for(client.delete("/a", recursive=True), 1)
+        with pytest.raises(quorate.NotEmpty, match="a part of /a may have"), suppress(TimeoutError):
+            await deleting
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,8 @@ from functools import partial
 
 import pytest
 
-from quorate.client.statements import entering, watched_exit
+from quorate.client.statements import Statement, entering, watched_exit
+from support.mutants import catches
 
 
 class Alarm(Exception):
@@ -49,6 +50,11 @@ def test_an_exit_that_returns_cancels_the_action():
     assert manager.events == ["exit", "exit"]
 
 
+def relies_on_the_exit(patches):
+    patches.put(Statement, "on_end", lambda _self, _release: None)
+
+
+@catches(relies_on_the_exit)
 def test_the_action_runs_at_once_although_the_traceback_is_kept():
     """Programs keep exceptions, and with them every frame of the exit."""
     manager = Manager(is_interrupted=True)
@@ -57,7 +63,12 @@ def test_the_action_runs_at_once_although_the_traceback_is_kept():
     assert (manager.events, kept.tb is not None) == (["body", "ended"], True)
 
 
+def ends_before_the_exit_is_awaited(patches):
+    patches.put(Statement, "outlast", lambda _self, _awaited: None)
+
+
 @pytest.mark.parametrize("is_interrupted", [False, True])
+@catches(ends_before_the_exit_is_awaited)
 def test_an_async_statement_lasts_until_its_exit_was_awaited(is_interrupted):
     """The exit may wait for threads that still work under the hold."""
     manager = Manager(is_interrupted=is_interrupted)

@@ -15,6 +15,7 @@ from quorate.storage import held_disk
 from quorate.storage.code_folder import CodeFolder
 from quorate.storage.held_disk import HeldDisk
 from quorate.storage.real_disk import RealDisk
+from support.mutants import must_fail
 from support.store_story import Node
 
 
@@ -37,6 +38,11 @@ class Running:
         index = self.node.state.next_index - 10
         self.node.snapshot(index)
         self.node.compact(index)
+
+    def save(self) -> None:
+        """Put back what has vanished, and start again."""
+        self.files.check_finally()
+        self.restart()
 
     def restart(self) -> None:
         """The story checks that all that was acknowledged is there."""
@@ -87,6 +93,12 @@ def test_nothing_is_lost_before_or_after_the_loss_is_noticed(running, harm, writ
     running.node.append(1, 1)
     assert not running.disk.vanished()
     running.restart()
+
+
+def test_a_node_that_does_not_put_its_files_back_loses_them(running):
+    """The mutant of the rule."""
+    delete("wal-*")(running.path)
+    must_fail(lambda patches: patches.put(HeldDisk, "put_back", lambda *_: None), running.save)
 
 
 def test_a_file_in_the_way_is_kept(running):
