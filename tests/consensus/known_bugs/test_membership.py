@@ -83,7 +83,8 @@ def test_kb_33_a_learner_votes_when_asked() -> None:
         cluster.network.clear()
         request = VoteRequest(1, 0, 0, is_pre_vote=False, is_forced=False)
         cluster.step(3, Received(candidate, request))
-        assert [(each.request_term, each.is_granted) for each in sent(cluster, 3)] == [(1, granted)]
+        reply = VoteReply(1, 1, is_pre_vote=False, is_granted=granted, is_in_doubt=not granted)
+        assert sent(cluster, 3) == [reply]
 
 
 def loses_the_outgoing_half_on_disk(patches: Patches) -> None:

@@ -63,7 +63,8 @@ async def test_a_recursive_delete_gives_up_if_children_keep_coming(cluster, refu
         await client.ensure("/a/b")
         refuse(requests, "delete", ErrorCode.NOT_EMPTY, lambda path: path == b"/a")
         deleting = asyncio.wait_for(client.delete("/a", recursive=True), 1)
-        with pytest.raises(quorate.NotEmpty, match="a part of /a may have"), suppress(TimeoutError):
+        message = "a part of /a may have been deleted"
+        with pytest.raises(quorate.NotEmpty, match=message), suppress(TimeoutError):
             await deleting
 
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.raft import codec, doubt, voting
+from quorate.consensus.raft import codec, doubt, election, voting
 from quorate.consensus.raft.messages import RepairAnswer, VoteReply
-from quorate.consensus.raft.state import RaftState
 from quorate.consensus.study.engine import StudyEngine
 from quorate.consensus.study.messages import Abstain
 from quorate.lab.mutants.mutant import Patches
@@ -188,11 +187,13 @@ def test_nobody_is_elected_past_the_only_copy_on_a_node_under_repair(engine) -> 
 
 
 def forgets_that_it_was_a_voter(patches) -> None:
-    original = RaftState.possible_configurations
-    patches.put(
-        RaftState, "possible_configurations", lambda it: [original(it)[0], it.configuration]
-    )
-    patches.put(doubt, "is_bystander", lambda _state: False)
+    original = election.may_campaign
+
+    def may_campaign(state):
+        known = state.configuration, state.configuration_at(state.commit_index)
+        return original(state) and any(each.may_lead(state.node_id) for each in known)
+
+    patches.put(election, "may_campaign", may_campaign)
 
 
 @catches(forgets_that_it_was_a_voter)
