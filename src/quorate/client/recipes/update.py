@@ -46,10 +46,7 @@ class Updater:
         due_ms: int | None,
     ) -> Znode:
         """Read, apply ``change`` and write conditionally; retry if another client wrote first."""
-        backoff_ms, races = (
-            1,
-            Races(self._engine, due_ms),
-        )
+        backoff_ms, races = 1, Races(self._engine, due_ms)
         while True:
             old = await get_or_none(client, path, self._engine.left(due_ms))
             data = change(None if old is None else old.data)

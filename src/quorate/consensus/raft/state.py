@@ -152,7 +152,7 @@ class RaftState:
         self.reset_election_timer()
         is_alone = self.configuration.voters == (node_id,) and not self.configuration.outgoing
         if is_alone:
-            self.timer.deadline_ms = now_ms  # a sole voter campaigns at once
+            self.timer.deadline_ms = now_ms  # a sole voter waits for no leader
             self.timer.wait_ms = settings.alone_wait_ms if self.log.last_index else 0
         if (
             not is_alone
