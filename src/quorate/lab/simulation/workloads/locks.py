@@ -74,11 +74,11 @@ class LocksWorkload(ProgramWorkload):
         super().on_turn(host, turn)
 
     def _on_disaster(self) -> None:
-        self._barriers.is_deaf = True
+        self._barriers.is_replay = True
         super()._on_disaster()
 
     def _on_restored(self, tree: Tree) -> None:
-        self._barriers.is_deaf = False
+        self._barriers.is_replay = False
         self._barriers.znodes.clear()  # no party arrives until those of the old cluster have gone
         self._counts["old-holder-sure"] += self._locks.has_sure_holder()
         super()._on_restored(tree)
