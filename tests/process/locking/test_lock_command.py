@@ -90,7 +90,8 @@ def test_all_processes_are_dead_before_the_next_holder(start, server, client, fa
         assert (out, "is in doubt" in err) == ("term\n", True)
 
 
-def test_a_reset_stops_the_command_of_a_frozen_wrapper(start, client):
+@pytest.mark.parametrize("is_watched", [True, False], ids=["as it is", "mutant"])
+def test_a_reset_stops_the_command_of_a_frozen_wrapper(start, client, is_watched):
     """The watchdog sees it on its copy of the socket, long before the last deadline."""
     resetter = """if True:
         import os, runpy, signal, sys
@@ -103,13 +104,23 @@ def test_a_reset_stops_the_command_of_a_frozen_wrapper(start, client):
             os.kill(os.getpid(), signal.SIGSTOP)
             return await renew(self, hold, channel)
         job.Job._renew = renew
+        def blind(*given, words=job.watchdog.command_line, **named):
+            change = "w._Watchdog._heed_resets = lambda self, *_: self._watch([]); w.main()"
+            return [word.replace("w.main()", change) for word in words(*given, **named)]
+        if sys.argv[2] == "False":
+            job.watchdog.command_line = blind
         del sys.argv[: sys.argv.index("lock") - 1]
         runpy.run_module("quorate", run_name="__main__")
     """
-    before = sys.executable, "-c", resetter, str(Path(__file__).parents[2])
+    before = sys.executable, "-c", resetter, str(Path(__file__).parents[2]), str(is_watched)
     process = start("lock --session-timeout 40s /a", "echo $$; exec sleep 60", before)
     pid = int(line(process))
     process.stdin.write(b"\n")
+    if not is_watched:  # the next holder and the command run at once
+        with client.lock("/a", timeout_ms=20_000):
+            assert is_alive(pid)
+        process.kill()
+        return
     wait_until(lambda: not is_alive(pid), 20, "the watchdog stops the command")
     assert processes.state(process.pid) == b"T"
     process.send_signal(signal.SIGCONT)

@@ -174,3 +174,12 @@ def test_a_good_copy_keeps_its_name_until_it_is_replaced(running, monkeypatch):
         patch.setattr(RealDisk, "rename", watched)
         running.files.check_finally()
     running.restart()
+
+
+def moves_a_good_copy_away(patches):
+    patches.put(HeldDisk, "_keep_aside", lambda disk, name: RealDisk.rename(disk, name, "aside"))
+
+
+def test_a_good_copy_that_loses_its_name_is_missed(running, monkeypatch):
+    scenario = test_a_good_copy_keeps_its_name_until_it_is_replaced
+    must_fail(moves_a_good_copy_away, lambda: scenario(running, monkeypatch), match="wal-")

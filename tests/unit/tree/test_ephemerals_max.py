@@ -6,6 +6,7 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree import writes
 from quorate.tree.tree import Tree
+from support.mutants import must_fail
 
 EPHEMERAL = 1
 
@@ -21,6 +22,15 @@ def test_a_session_has_a_limited_number_of_ephemerals(client, monkeypatch, level
     assert client.error(wire.create(b"/lasting")) == 0
     assert client.error(wire.delete(b"/a")) == 0
     assert client.error(wire.create(b"/d", b"", EPHEMERAL)) == 0
+
+
+def admits_any_number(patches):
+    patches.put(writes, "_admit_ephemeral", lambda *_: None)
+
+
+def test_the_limit_is_missed_if_it_is_removed(client, monkeypatch):
+    scenario = test_a_session_has_a_limited_number_of_ephemerals
+    must_fail(admits_any_number, lambda: scenario(client, monkeypatch, 3, ErrorCode.QUOTA_EXCEEDED))
 
 
 def test_a_restored_replica_counts_alike(client):
