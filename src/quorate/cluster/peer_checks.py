@@ -10,7 +10,8 @@ lose acknowledged entries.
 
 Addresses get reused, so the dialler first validates the node that answered. If it would refuse that
 node (another cluster, an old copy of a directory), it ignores the verdict and tries the next
-address.
+address. If that node has welcomed it but runs on a wrong directory, the dialler first sends a
+verdict of its own: an old copy may know none of the current members, and so never dial one.
 
 A node outside the local configuration may connect if it belongs to this cluster and announces an
 address: a lagging member learns of membership changes from nodes it does not know yet (Raft
@@ -59,6 +60,7 @@ class DialOutcome(Enum):
     LINKED = "linked"
     REFUSED = "refused"  # the expected node, but no link is possible now
     ANOTHER = "another"  # not the expected node; try another address
+    COPY = "copy"  # the expected id on a wrong directory; send it ``verdict_on``, then as ANOTHER
     STOP = "stop"  # this node's data directory is the wrong one
 
 
@@ -80,6 +82,11 @@ def encode_verdict(refusal: Refusal | None) -> bytes:
         return bytes((_WELCOME,))
     kind = _WRONG_DIRECTORY if refusal.is_final else _REFUSED
     return bytes((kind,)) + refusal.reason.encode()[:_REASON_BYTES_MAX]
+
+
+def verdict_on(reason: str) -> Refusal:
+    """What the dialler tells a node, given the reason for the outcome COPY."""
+    return Refusal(reason.removeprefix(f"{_WRONG_NODE}: "), is_final=True)
 
 
 def decode_verdict(payload: bytes) -> Refusal | None:
@@ -196,7 +203,9 @@ class PeerChecks:
         if objection is not None and (
             objection.is_final or hello.cluster_id != self.own.cluster_id
         ):
-            return DialOutcome.ANOTHER, f"{_WRONG_NODE}: {objection.reason}"
+            is_told = objection.is_final and refusal is None and hello.reports
+            answered = DialOutcome.COPY if is_told else DialOutcome.ANOTHER
+            return answered, f"{_WRONG_NODE}: {objection.reason}"
         if refusal is not None:
             is_believed = refusal.is_final and objection is None
             answered = DialOutcome.STOP if is_believed else DialOutcome.REFUSED

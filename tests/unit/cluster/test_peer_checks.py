@@ -2,10 +2,11 @@
 
 import pytest
 
-from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
+from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal, verdict_on
 from quorate.errors import WrongDirectory
 from quorate.protocol.peer import Hello
 from quorate.replication.incarnations import closing_incarnation
+from support.mutants import catches
 
 OWN = Hello("cluster", 1, "11" * 16, incarnation=5, boot_nonce=1)
 TWO = Hello("cluster", 2, "22" * 16, incarnation=9, boot_nonce=2)
@@ -56,6 +57,28 @@ def test_words_of_a_node_that_is_refused_itself_stop_nobody(hello: Hello) -> Non
         assert checks().check_answer(2, hello, refusal, None)[0] is DialOutcome.ANOTHER
     if hello.cluster_id:
         assert checks().check_answer(2, hello, None, None)[0] is DialOutcome.ANOTHER
+
+
+def only_hangs_up(patches):
+    check_answer = PeerChecks.check_answer
+
+    def silent(self, node_id, hello, *more):
+        return check_answer(self, node_id, hello._replace(reports=False), *more)
+
+    patches.put(PeerChecks, "check_answer", silent)
+
+
+@catches(only_hangs_up)
+@pytest.mark.parametrize(
+    "change", [{"directory_id": "77" * 16}, {"incarnation": 8}, {"boot_nonce": 3}]
+)
+def test_a_copy_that_is_dialled_gets_the_verdict_that_it_would_get_if_it_dialled(change) -> None:
+    """It may know no current member. An earlier release would not understand it."""
+    hello = TWO._replace(reports=True, **change)
+    answered, reason = checks().check_answer(2, hello, None, None)
+    assert answered is DialOutcome.COPY
+    assert verdict_on(reason) == checks().check(hello, None)
+    assert checks().check_answer(2, hello, LATER, None)[0] is DialOutcome.ANOTHER
 
 
 def test_who_cannot_be_linked_for_now_is_at_the_right_address() -> None:

@@ -31,6 +31,8 @@ from quorate.cluster.peer_checks import (
     PeerChecks,
     Refusal,
     decode_verdict,
+    encode_verdict,
+    verdict_on,
 )
 from quorate.cluster.steps import CONNECT_SECONDS
 from quorate.errors import RemoteProtocolError
@@ -273,11 +275,16 @@ class OutgoingConnection(asyncio.Protocol):
             self.transport.abort()
             return
         answered, reason = link.context.check_answer(link.node_id, hello, refusal)
-        self.is_right = answered is not DialOutcome.ANOTHER
+        self.is_right = answered not in (DialOutcome.ANOTHER, DialOutcome.COPY)
         if answered is DialOutcome.LINKED:
             link.establish(hello)
             return
         link.log(reason)
+        if answered is DialOutcome.COPY:
+            verdict = encode_verdict(verdict_on(reason))
+            self.transport.writelines(encode_frame(CONTROL_CHANNEL, verdict))
+            self.transport.close()
+            return
         if answered is DialOutcome.STOP:
             link.context.wrong_directory(f"node {link.node_id} {reason}")
         self.transport.abort()

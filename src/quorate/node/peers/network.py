@@ -23,7 +23,14 @@ from typing import cast
 
 from quorate.cluster.addresses import Address, AddressBook
 from quorate.cluster.link_table import LinkTable, announced
-from quorate.cluster.peer_checks import CONTROL_CHANNEL, PeerChecks, Refusal, encode_verdict
+from quorate.cluster.peer_checks import (
+    CONTROL_CHANNEL,
+    REFUSES,
+    PeerChecks,
+    Refusal,
+    decode_verdict,
+    encode_verdict,
+)
 from quorate.errors import RemoteProtocolError
 from quorate.events import LINK_DROPPED, PEER_REFUSED
 from quorate.node.peers.link import (
@@ -190,6 +197,16 @@ class PeerNetwork:
             return None
         return AnsweringSide(connection.transport, self.checks.own, self._answer)
 
+    def obey(self, node_id: int, verdict: Refusal | None) -> None:
+        """Stop, because a peer that was let in has found this node's directory to be wrong.
+
+        Raises:
+            RemoteProtocolError: it is any other verdict.
+        """
+        if verdict is None or not verdict.is_final:
+            raise RemoteProtocolError("a verdict from the side that dialled")
+        self._wrong_directory(f"node {node_id} {REFUSES}: {verdict.reason}")
+
     def forget(self, connection: IncomingConnection, node_id: int) -> None:
         """An incoming connection is gone."""
         self._unidentified.pop(connection, None)
@@ -248,7 +265,8 @@ class IncomingConnection(asyncio.Protocol):
             server, node_id = self._network.server, self._node_id
             for channel, payload in frames:
                 if channel == CONTROL_CHANNEL:
-                    raise RemoteProtocolError("a verdict from the side that dialled")
+                    self._network.obey(node_id, decode_verdict(payload))
+                    return
                 server.peer_received(node_id, channel, payload)
         except RemoteProtocolError as error:
             who = f"node {self._node_id}" if self._node_id else "an unidentified peer"

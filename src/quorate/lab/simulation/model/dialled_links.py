@@ -27,7 +27,7 @@ from quorate.cluster.addresses import (
 )
 from quorate.cluster.link_table import UNACKNOWLEDGED_MS_MAX, LinkTable
 from quorate.cluster.node_ids import MemberRows
-from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
+from quorate.cluster.peer_checks import REFUSES, DialOutcome, PeerChecks, Refusal, verdict_on
 from quorate.cluster.steps import Message
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
@@ -227,6 +227,7 @@ class Process:
             engine=host.replica.engine.statistics().engine,
             more_addresses=(listed,) if listed != host.address else (),
             began_with=fingerprint(configuration.address(host.node_id) or ""),
+            reports=True,
         )
 
     # ---- handshake -------------------------------------------------------------------------------
@@ -364,7 +365,7 @@ class Link:
     def _go_on(self, answered: DialOutcome) -> None:
         if self._process.is_gone:
             return
-        if answered is DialOutcome.ANOTHER:
+        if answered in (DialOutcome.ANOTHER, DialOutcome.COPY):
             if self.book.failed(str(self.address)):
                 self._dial_later()
             else:
@@ -389,6 +390,9 @@ class Link:
             return answered
         if refusal is None and isinstance(listener, Process):
             listener.forget(process)  # it had accepted us
+            if answered is DialOutcome.COPY:
+                told = verdict_on(reason).reason
+                listener.host.obey(f"node {process.hello.node_id} {REFUSES}: {told}")
         if answered is DialOutcome.STOP:
             process.host.obey(f"node {self.node_id} {reason}")
         return answered
