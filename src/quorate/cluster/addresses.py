@@ -50,6 +50,11 @@ _PORT_MAX = 65535
 _HOST_BYTES_MAX = 253  # of a name in the DNS
 
 
+def start_wait_ms(election_timeout_ms: int) -> int:
+    """How soon every running peer has dialled a node that starts: one pause and one handshake."""
+    return BACKOFF_MS_MAX + election_timeout_ms
+
+
 class Address(NamedTuple):
     """A host and a TCP port."""
 

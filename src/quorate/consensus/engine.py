@@ -142,9 +142,13 @@ class ReadBarrier(NamedTuple):
 
 
 class PeerOpened(NamedTuple):
-    """A connection to this peer was established: a hint to probe it now, not at the next timer."""
+    """A connection to this peer was established: a hint to probe it now, not at the next timer.
+
+    ``has_marks``: whether its release knows marks.
+    """
 
     peer: int
+    has_marks: bool = True
 
 
 class PeerClosed(NamedTuple):

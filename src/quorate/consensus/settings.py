@@ -52,8 +52,8 @@ class EngineSettings:
             (docs/reads.md).
         catch_up_patience_ms: a membership change is aborted if a new member makes no progress for
             this long; nor is the log kept any longer for a member that was catching up.
-        alone_wait_ms: how long a sole voter that starts again waits before it campaigns. Its
-            directory may be an old copy, and the members that have joined since can tell it so.
+        start_wait_ms: how long a node that starts again waits for running peers to tell it that
+            its directory is an old copy (``raft/start_wait.py``). 0: no peer can reach it.
     """
 
     election_timeout_ms: int = 500
@@ -69,7 +69,7 @@ class EngineSettings:
     log_keep_entries: int = 1000
     log_keep_bytes: int = 16 << 20
     catch_up_patience_ms: int = 30_000
-    alone_wait_ms: int = 0
+    start_wait_ms: int = 0
     lease_reads: bool = False
     clock_drift_percent: int = 110
 

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from quorate import __version__
-from quorate.cluster.addresses import BACKOFF_MS_MAX, fingerprint
+from quorate.cluster.addresses import fingerprint, start_wait_ms
 from quorate.cluster.joining import JoinSettings
 from quorate.compiling.build_info import short_commit
 from quorate.consensus.entry import Recovered
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from quorate.node.classes.kept_code import KeptCode
 
 _BOOT_NONCE_BITS = 63
-_ALONE_WAIT_MS = BACKOFF_MS_MAX + 300  # a running peer has dialled by then, and said its mark
 _FIRST_LEVEL_WAIT_MS = 3_000
 
 
@@ -166,7 +165,8 @@ def make_server(
         recovered=recovered,
         restore=lambda meta: read_ahead(store.open_snapshot(meta)),
         settings=replace(
-            _server_settings(settings, code), skips_restore_wait=store.identity.skips_wait
+            _server_settings(settings, code, has_peer_port=bootstrap.peer_listen is not None),
+            skips_restore_wait=store.identity.skips_wait,
         ),
         draw=secrets.randbelow,
         random_bytes=secrets.token_bytes,
@@ -187,9 +187,10 @@ def _identity(text: str) -> tuple[str, str]:
     return scheme, id_
 
 
-def _server_settings(settings: NodeSettings, code: KeptCode | None) -> ServerSettings:
+def _server_settings(
+    settings: NodeSettings, code: KeptCode | None, *, has_peer_port: bool
+) -> ServerSettings:
     limits, secret = settings.limits, settings.groups_secret_file
-    has_peer_port = settings.is_peer_listen_given or settings.is_cluster_given
     return ServerSettings(
         engine_name=settings.engine,
         first_level_wait_ms=_FIRST_LEVEL_WAIT_MS,
@@ -198,7 +199,7 @@ def _server_settings(settings: NodeSettings, code: KeptCode | None) -> ServerSet
             heartbeat_ms=settings.heartbeat_ms,
             log_memory_bytes=settings.log_memory_bytes,
             snapshot_send_bytes_per_second=settings.snapshot_bytes_per_second,
-            alone_wait_ms=_ALONE_WAIT_MS if has_peer_port else 0,
+            start_wait_ms=start_wait_ms(settings.election_timeout_ms) if has_peer_port else 0,
             lease_reads=settings.reads == "lease",
             clock_drift_percent=settings.clock_drift_percent,
         ),

@@ -6,10 +6,9 @@ import pytest
 
 from quorate.consensus.engine import Mark, Marks, Received
 from quorate.consensus.entry import Damage
-from quorate.consensus.raft import codec, forgetting, timers
+from quorate.consensus.raft import codec, forgetting
 from quorate.consensus.raft.follower_state import Doubt, Repair
 from quorate.consensus.raft.messages import AppendRejected, Reminder, VoteRequest
-from quorate.consensus.settings import EngineSettings
 from quorate.errors import RemoteProtocolError
 from support.mutants import catches
 from support.raft_cluster import ClusterHistory, RaftCluster
@@ -76,7 +75,8 @@ def test_a_leader_sends_nothing_to_a_member_that_denies_an_acknowledgement():
     cluster.network.clear()
     rejection = AppendRejected(mark.epoch, mark.last + 1, 0, mark.last + 1)
     effects = told(cluster, 1, 2, rejection)
-    assert effects.messages == [(2, Reminder(mark.epoch, mark.epoch, mark.last + 1))]
+    setup = forgetting.setup_of(cluster.nodes[1].state)
+    assert effects.messages == [(2, Reminder(mark.epoch, mark.epoch, mark.last + 1, setup))]
     assert effects.denial == (2, 1, mark.last + 1, mark.last)
     assert told(cluster, 1, 2, rejection).denial is None
     assert told(cluster, 2, 1, effects.messages[0][1]).denial.node == 2
@@ -92,7 +92,7 @@ def test_a_damaged_log_below_its_mark_is_repaired_as_before():
     cluster.crash(2)
     cluster.nodes[2].disk.lose(1)
     cluster.start(2)
-    assert told(cluster, 2, 1, Reminder(mark.epoch, *mark)).denial is None
+    assert told(cluster, 2, 1, Reminder(mark.epoch, *mark, 0)).denial is None
     cluster.tell_opened(1, 2)
     cluster.run(500)
     assert cluster.nodes[2].disk.damage is None
@@ -157,31 +157,10 @@ def test_a_request_without_a_mark_keeps_its_released_bytes():
     plain = codec.encode(VoteRequest(2, 5, 1, False, False))
     marked = codec.encode(VoteRequest(2, 5, 1, False, False, Mark(1, 4)))
     assert (len(plain), plain[0]) == (27, 1)
-    for bad in (marked[:17], marked[:17] + marked, marked[:17] + codec.encode(Reminder(1, 1, 1))):
+    for bad in (
+        marked[:17],
+        marked[:17] + marked,
+        marked[:17] + codec.encode(Reminder(1, 1, 1, 0)),
+    ):
         with pytest.raises(RemoteProtocolError):
             codec.decode(bad)
-
-
-def leads_alone_at_once(patches):
-    original = timers.on_timeout
-
-    def on_timeout(state, *, may_campaign):
-        state.timer.wait_ms = 0
-        return original(state, may_campaign=may_campaign)
-
-    patches.put(timers, "on_timeout", on_timeout)
-
-
-@catches(leads_alone_at_once)
-def test_a_sole_voter_that_starts_again_waits_to_be_told_of_a_revert():
-    """Its copy may be from before the cluster grew. A new node does not wait."""
-    cluster = RaftCluster(1, settings=EngineSettings(alone_wait_ms=1_000))
-    cluster.run(20)
-    assert cluster.leader() == 1
-    cluster.crash(1)
-    cluster.start(1)
-    cluster.run(990)
-    assert cluster.leader() == 0
-    assert told(cluster, 1, 2, Reminder(1, 1, 9)).denial is not None
-    cluster.run(50)
-    assert cluster.leader() == 1

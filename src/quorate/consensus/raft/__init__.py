@@ -77,7 +77,7 @@ The dissertation
 
 In neither
     damaged disks                                ``repair.begin``
-    reverted disks                               ``forgetting.has_forgotten``
+    reverted disks                               ``forgetting.has_forgotten``, ``start_wait.begin``
     full disks                                   ``space.on_disk_space``
     a log that is larger than memory             ``log_paging.evict``
     catching up while writes go on               ``catch_up.compact``

@@ -60,6 +60,7 @@ from quorate.consensus.raft import (
     sending,
     snapshots,
     space,
+    start_wait,
     status,
     timers,
     transfer,
@@ -115,6 +116,7 @@ class RaftEngine(Engine):
         )
         if recovered.damage is not None:
             repair.begin(self.state, recovered.damage)
+        start_wait.begin(self.state)
 
     def step(self, event: Event) -> None:
         """Process one event."""
@@ -204,6 +206,8 @@ class RaftEngine(Engine):
         lines = [head, f"  log {state.log.describe()}"]
         if configuration != state.configurations[0][1] or configuration.is_changing:
             lines.append(f"  members at {index}: {configuration.describe()}")
+        if state.start_wait is not None:
+            lines.append(f"  waits {state.start_wait.left_ms} ms for its peers to tell its mark")
         if state.is_told_removed:
             lines.append(f"  was told that it was removed at {state.removed_index}")
         leading = state.leading
@@ -229,6 +233,9 @@ def _on_tick(state: RaftState, event: Tick) -> None:
     if leading is not None:
         leader.on_tick(state, leading)
         return
+    if state.start_wait is not None:
+        start_wait.on_tick(state, state.start_wait)
+        return
     if state.forwarded.waiting:
         reads.on_tick(state)
     if state.repair is not None:
@@ -244,6 +251,9 @@ def _on_received(state: RaftState, event: Received) -> None:
     kind = type(message)
     if event.sender == state.node_id:
         state.ignore("message from ourselves")
+        return
+    if state.start_wait is not None:
+        start_wait.on_message(state, state.start_wait, event.sender, message)
         return
     if message.term != state.term and kind not in _WITHOUT_TERM:
         if message.term < state.term:
@@ -301,6 +311,10 @@ def _on_clock(state: RaftState, event: Clock) -> None:
 
 def _on_peer_opened(state: RaftState, event: PeerOpened) -> None:
     state.unlinked.discard(event.peer)
+    if event.has_marks:
+        forgetting.greet(state, event.peer)
+    elif state.start_wait is not None:
+        start_wait.on_heard(state, state.start_wait, event.peer)
     leading = state.leading
     if leading is not None:
         sending.on_peer_opened(state, leading, event.peer)

@@ -29,8 +29,17 @@ class ElectionTimer:
     deadline_ms: int = 0
     fast_retries_left: int = 0  # rounds left with short timeouts
     fast_retry_ms: int = 0  # minimum timeout of the next such round
-    wait_ms: int = 0  # postpones the first campaign, from when it is due
     cause: str = ""
+
+
+@dataclass(slots=True)
+class StartWait:
+    """What a node still waits for before it takes part (``start_wait.py``)."""
+
+    left_ms: int
+    unheard: set[int]  # members that have not told it its mark
+    ticked_ms: int | None = None
+    has_leader: bool = False  # a heartbeat was dropped
 
 
 @dataclass(slots=True)

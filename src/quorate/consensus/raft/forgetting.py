@@ -6,6 +6,8 @@ that entry, so a log that ends before its mark has forgotten. The member itself 
 
 Who tells it:
 
+* Any node, when its link to the member opens. A node that starts waits for that
+  (``start_wait.py``).
 * A candidate, in its request for a vote. That is enough for elections: a voter that knows a later
   mark has the longer log, and refuses the candidate anyway.
 * A leader, which also knows its own match index. It sends no entries to a member that denies an
@@ -25,6 +27,8 @@ The leader asks, because the member may have forgotten who the voters are.
 """
 
 from __future__ import annotations
+
+from zlib import crc32
 
 from quorate.consensus.engine import NO_MARK, Denial, Mark, Marks
 from quorate.consensus.progress import Progress
@@ -71,7 +75,7 @@ def is_found_out(state: RaftState, sender: int, mark: Mark) -> bool:
 
 
 def on_reminder(state: RaftState, sender: int, message: Reminder) -> None:
-    """Compare with a leader's mark, unless a later leader may have replaced that entry."""
+    """Compare with a mark, unless a later leader may have replaced that entry."""
     if message.term >= state.term:
         is_found_out(state, sender, Mark(message.epoch, message.index))
 
@@ -95,6 +99,29 @@ def on_term_answer(state: RaftState, _sender: int, message: TermAnswer) -> None:
     repair.is_term_lost = False
 
 
+# ---- any node ------------------------------------------------------------------------------------
+
+
+def greet(state: RaftState, node: int) -> None:
+    """Tell a peer whose link has opened its mark, or that there is none: it may be waiting."""
+    leading = state.leading
+    peer = leading.progress.get(node) if leading is not None else None
+    mark = state.marks.get(node, NO_MARK)
+    if leading is not None and peer is not None:
+        mark = mark_of(state, leading, peer)
+    if mark.last or (state.term and state.settings.start_wait_ms):
+        _tell(state, node, mark)
+
+
+def setup_of(state: RaftState) -> int:
+    """The checksum of this node's configuration, and of the length of its lease promises."""
+    return crc32(b"%d " % state.promise.length_ms + state.configuration.encode())
+
+
+def _tell(state: RaftState, node: int, mark: Mark) -> None:
+    state.send(node, Reminder(state.term, mark.epoch, mark.last, setup_of(state)))
+
+
 # ---- the leader ----------------------------------------------------------------------------------
 
 
@@ -111,7 +138,7 @@ def remind(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Tell a member its mark, if it has one."""
     mark = mark_of(state, leading, peer)
     if mark.last:
-        state.send(peer.node_id, Reminder(state.term, mark.epoch, mark.last))
+        _tell(state, peer.node_id, mark)
 
 
 def is_denial(

@@ -209,11 +209,12 @@ class RepairAnswer:
 
 @dataclass(slots=True)
 class Reminder:
-    """A leader tells a member its mark (``forgetting.py``)."""
+    """A node tells a peer its mark, and the checksum of its own ``setup`` (``forgetting.py``)."""
 
     term: int
     epoch: int
     index: int
+    setup: int
 
 
 @dataclass(slots=True)

@@ -311,5 +311,4 @@ def on_peer_opened(state: RaftState, leading: LeaderState, member: int) -> None:
     peer = leading.progress.get(member)
     if peer is not None:
         peer.reconnected(state.log.last_index)
-        forgetting.remind(state, leading, peer)
         leading.is_heartbeat_due = True  # assert leadership there before it campaigns

@@ -50,6 +50,7 @@ from quorate.consensus.raft.follower_state import (
     IncomingSnapshot,
     Installing,
     Repair,
+    StartWait,
 )
 from quorate.consensus.raft.leader_state import LeaderState, Reader
 from quorate.consensus.raft.lease_restart import may_have_promised
@@ -125,6 +126,7 @@ class RaftState:
         self.repair: Repair | None = None  # set while the disk is missing acknowledged data
         self.doubt: Doubt | None = None  # set while it may be; ``doubt.py``
         self.marks: dict[int, Mark] = {}  # by member; see ``forgetting.py``
+        self.start_wait: StartWait | None = None  # set until it takes part; ``start_wait.py``
 
         # Configurations in the log: (index, configuration), the first one is the base.
         self.configurations: Configurations = [(0, configuration)]
@@ -153,7 +155,6 @@ class RaftState:
         is_alone = self.configuration.voters == (node_id,) and not self.configuration.outgoing
         if is_alone:
             self.timer.deadline_ms = now_ms  # a sole voter waits for no leader
-            self.timer.wait_ms = settings.alone_wait_ms if self.log.last_index else 0
         if (
             not is_alone
             or recovered.damage is not None

@@ -43,9 +43,6 @@ def on_timeout(state: RaftState, *, may_campaign: bool) -> bool:
         state.reset_election_timer()
         state.ignore("election timeout of a node that may not campaign")
         return False
-    if state.timer.wait_ms:
-        state.timer.deadline_ms, state.timer.wait_ms = state.now_ms + state.timer.wait_ms, 0
-        return False
     if state.promise.is_kept(state.now_ms):  # our own vote is promised like any other
         _arm_after_promise(state)
         return False

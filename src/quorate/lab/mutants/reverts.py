@@ -8,7 +8,8 @@ from typing import Any
 
 from quorate.consensus.engine import NO_MARK, Mark
 from quorate.consensus.entry import Entry
-from quorate.consensus.raft import engine, forgetting
+from quorate.consensus.raft import engine, forgetting, start_wait
+from quorate.consensus.raft.follower_state import StartWait
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import VoteRequest
 from quorate.consensus.raft.state import RaftState
@@ -26,6 +27,18 @@ def votes_below_its_mark(
 ) -> None:
     """A node whose log ends before the mark in a candidate's request does not vote."""
     original(state, sender, replace(message, mark=NO_MARK))
+
+
+@GROUP.mutant(start_wait, "begin", _SOURCE)
+def takes_part_at_once(_state: RaftState) -> None:
+    """A node that starts again waits until running peers have had time to tell it its mark."""
+
+
+@GROUP.mutant(start_wait, "on_heard", _SOURCE)
+def trusts_the_first_peer(original: Any, state: RaftState, wait: StartWait, peer: int) -> None:
+    """The wait after a start ends early only when every other member has been heard."""
+    wait.unheard.clear()
+    original(state, wait, peer)
 
 
 @GROUP.mutant(forgetting, "mark_of", "etcd #13509")

@@ -24,7 +24,9 @@ class Exemption(Enum):
         "a disk that loses its last confirmed write, or its header, is spared or retired"
     )
     TORN_WITHOUT_VOTER = "an operator ends the wait of a torn node for a voter that is gone"
-    UNSEEN_REVERT = "a reverted node hears no peer that has no record of what it has forgotten"
+    UNSEEN_REVERT = (
+        "a reverted node that no peer tells so at its start hears only peers that have a record"
+    )
     REVERTED_CLUSTER = "no volume is reverted if the others could not repair its node"
     DELETED_HOLDER = "a holder whose znode another client deletes may overlap with the next"
     DRIFTING_CLOCKS = "a duration on the log's time may be short by the drift of a clock"

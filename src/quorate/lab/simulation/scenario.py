@@ -83,6 +83,8 @@ class RunSettings:
             other at addresses; 0: they know each other from the beginning.
         auto_ids: 1: with ``founding``, nodes run with ``--id auto``; new ids need spares.
         log_memory_bytes: see EngineSettings; 0: its default, which no run exceeds.
+        start_wait_ms: see EngineSettings. Runs with reverted volumes have a node's; the others have
+            none, which leaves them more time for elections.
     """
 
     election_timeout_ms: int = 150
@@ -102,6 +104,7 @@ class RunSettings:
     founding: int = 0
     auto_ids: int = 0
     log_memory_bytes: int = 0
+    start_wait_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

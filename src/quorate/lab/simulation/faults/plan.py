@@ -568,7 +568,9 @@ def _draw_actions(
         add_damage_plots(draft, Rng(scenario.seed, REPAIR), certain=not ordinary)
     if REVERT in allowed and scenario.engine == DEFAULT_ENGINE:
         is_named = len(allowed) < len(_KINDS)
-        add_reverts(draft, Rng(scenario.seed, REVERT), certain=is_named)
+        rng = Rng(scenario.seed, REVERT)
+        settings = add_reverts(draft, rng, scenario.settings, certain=is_named)
+        scenario = replace(scenario, settings=settings)
     if WALL_CLOCKS in allowed:
         add_wrong_clocks(draft, Rng(scenario.seed, WALL_CLOCKS), certain=not ordinary)
     if LOAD in allowed:

@@ -5,21 +5,26 @@ The plan uses its own random stream, so the seed's other faults are the same wit
 
 from __future__ import annotations
 
+from dataclasses import replace
+
+from quorate.cluster.addresses import start_wait_ms
 from quorate.lab.simulation.faults.draft import MS, SECOND, Draft
+from quorate.lab.simulation.scenario import RunSettings
 from quorate.lab.simulation.world import Rng
 
 REVERTS_SHARE = 0.4
 """Share of the runs with other kinds of fault that also get reverted volumes."""
 
 
-def add_reverts(draft: Draft, rng: Rng, *, certain: bool) -> None:
-    """Add stories of reverted volumes to some runs, or to this one if ``certain``."""
+def add_reverts(draft: Draft, rng: Rng, settings: RunSettings, *, certain: bool) -> RunSettings:
+    """Add stories of reverts to some runs, or to this one if ``certain``; return its settings."""
     if len(draft.nodes) < 3 or not (certain or rng.chance(REVERTS_SHARE)):
-        return
+        return settings
     draft.rng = rng
     at_us = rng.between(300 * MS, 2 * SECOND)
     while at_us < draft.duration_us:
         at_us = _revert(draft, at_us) + draft.span(100 * MS, 4 * SECOND)
+    return replace(settings, start_wait_ms=start_wait_ms(settings.election_timeout_ms))
 
 
 def _revert(draft: Draft, at_us: int) -> int:

@@ -758,6 +758,7 @@ class VirtualCluster:
 
     def _host_up(self, host: Host) -> None:
         self._starts += 1
+        self.reverts.on_started(host)
         self.links.started(host)
         self.operator.on_started()
 

@@ -161,6 +161,7 @@ class Host:
         outsider: its description if it is not part of the cluster (``outsiders.py``), else empty.
         doubted_index: how far the group that it cut at the start may have reached.
         marks_at_start: the last note with marks that its log held at the start.
+        start_wait_ms: that setting of its engine.
         is_foreign: this outsider runs on the directory of a single node of another cluster.
         is_leaving: the operator asked for its removal.
         is_removed: the node was removed from its cluster.
@@ -189,7 +190,7 @@ class Host:
         self.outsider = ""
         self.is_foreign = False
         self.marks_at_start = b""
-        self.doubted_index = 0
+        self.doubted_index = self.start_wait_ms = 0
         self.is_leaving = False
         self.is_removed = False
         self.joins_as: MemberRole | None = MemberRole.VOTER
@@ -380,6 +381,7 @@ class Host:
 
         def make_engine(name: str, **arguments: Any) -> Engine:
             engine = create_engine(name, **arguments)
+            self.start_wait_ms = arguments["settings"].start_wait_ms
             if self._wrap_engine is not None:
                 engine = self._wrap_engine(engine)
             for observer in self._world.observers:

@@ -1,9 +1,10 @@
 """Reverted volumes: a member's data directory goes back to an earlier state.
 
-The node stays a member, with its clients, and all checks apply to it. One case is left out, because
-nothing could make it safe: until it is under repair, the node gets no message from a peer that has
-no record of anything that it has forgotten (``has_record``). If no peer ever tells it, its own
-directory returns when the faults end.
+The node stays a member, with its clients, and all checks apply to it. During the wait after its
+start it hears everybody. One case is left out, because nothing could make it safe: if the wait ends
+and no peer has told it of the revert, it gets no message from a peer that has no record of anything
+that it has forgotten (``has_record``). If no peer ever tells it, its own directory returns when the
+faults end.
 
 Invariant: a copy holds what a directory held at one instant, settled as after a loss of power.
 """
@@ -37,11 +38,15 @@ class _Unaware:
         original: its own directory.
         last: the end of the copy's log, once it has started.
         admitted: the messages on their way from peers that have a record, with their senders.
+        open_until_ms: the wait after its start lasts at least until then, on its clock.
+        unheard: the other members that it has not heard since that start; the last ends the wait.
     """
 
     original: VirtualDisk
     last: int | None = None
     admitted: set[tuple[int, bytes]] = field(default_factory=set)
+    open_until_ms: int = 0
+    unheard: set[int] = field(default_factory=set)
 
 
 class Reverts:
@@ -145,12 +150,29 @@ class Reverts:
 
     # ---- what an unaware node hears ------------------------------------------------------------
 
+    def on_started(self, host: Host) -> None:
+        """A node runs; an unaware one hears everybody for a while."""
+        unaware = self.unaware.get(host.number)
+        if unaware is None or self._hosts[host.number] is not host:
+            return
+        has_term = host.replica.engine.statistics().epoch > 0
+        open_ms = host.start_wait_ms * 2 // 3 if has_term else 0  # messages may queue for the rest
+        unaware.open_until_ms = host.clock.now_ms() + open_ms
+        unaware.unheard = set(host.configuration().members) - {host.node_id}
+
     def may_deliver(self, sender: int, receiver: int, payload: bytes) -> bool:
         """Whether a message reaches a machine."""
         if receiver not in self.unaware or not self.is_unaware(self._hosts[receiver]):
             return True
-        is_admitted = (sender, payload) in self.unaware[receiver].admitted
-        return not Exemption.UNSEEN_REVERT.excuses(not is_admitted)
+        unaware, peer = self.unaware[receiver], self._hosts.get(sender)
+        unheard = unaware.unheard - {peer.node_id if peer is not None else sender}
+        is_waiting = bool(unheard) and self._hosts[receiver].clock.now_ms() < unaware.open_until_ms
+        if Exemption.UNSEEN_REVERT.excuses(
+            not is_waiting and (sender, payload) not in unaware.admitted
+        ):
+            return False
+        unaware.unheard = unheard
+        return True
 
     def has_record(self, peer: Host, host: Host) -> bool:
         """Whether a peer has a record that this node once held more than it holds now."""

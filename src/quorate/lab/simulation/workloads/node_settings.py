@@ -34,6 +34,7 @@ def engine_settings(
         log_keep_entries=settings.log_keep_entries,
         log_memory_bytes=settings.log_memory_bytes or EngineSettings().log_memory_bytes,
         catch_up_patience_ms=4_000,
+        start_wait_ms=settings.start_wait_ms,
         lease_reads=bool(settings.lease_percent),
         clock_drift_percent=settings.lease_percent or 100,
     )
