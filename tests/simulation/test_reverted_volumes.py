@@ -45,9 +45,10 @@ def test_a_reverted_node_elects_nobody_with_a_node_that_is_behind(copy):
     run = run_of(*copy, *AWAY)
     hosts = run.cluster.hosts
     seen = look(run, 9.9, lambda: (role_of(hosts[2]), hosts[3].replica.leadership.leader))
+    later = look(run, 11.9, lambda: role_of(hosts[2]))  # an election may follow the faults
     run.run()
     assert seen == [("repairing", 0)]
-    assert role_of(hosts[2]) == "follower"
+    assert later == ["follower"]
 
 
 @catches("reuses-a-reverted-incarnation")

@@ -84,7 +84,8 @@ def test_a_reverted_node_elects_nobody_with_a_removed_node():
 
 
 @catches("takes-part-at-once")
-def test_a_reverted_node_does_not_follow_a_leader_that_it_has_deposed_while_it_waits():
+def test_a_waiting_node_acknowledges_nothing():
+    """The leader that it reaches first may be one that it has helped to depose."""
     cluster = led()
     copy = deepcopy(cluster.nodes[2].disk)
     restart(cluster, 2, disk=copy)
@@ -114,6 +115,7 @@ def test_the_wait_ends_when_every_other_member_has_spoken():
 
 
 def test_a_majority_elects_a_leader_as_soon_as_the_wait_is_over():
+    """A member that is down costs the wait, and no election timeout after it."""
     cluster = led()
     cluster.crash(3)
     restart(cluster, 1, 2)
@@ -125,6 +127,7 @@ def test_a_majority_elects_a_leader_as_soon_as_the_wait_is_over():
 
 
 def test_a_member_of_an_earlier_release_is_neither_told_nor_awaited():
+    """It would drop the link at a message that it does not know."""
     cluster = led()
     restart(cluster, 2)
     for other in (1, 3):

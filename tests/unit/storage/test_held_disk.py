@@ -181,5 +181,6 @@ def moves_a_good_copy_away(patches):
 
 
 def test_a_good_copy_that_loses_its_name_is_missed(running, monkeypatch):
+    """The test above fails without its rule."""
     scenario = test_a_good_copy_keeps_its_name_until_it_is_replaced
     must_fail(moves_a_good_copy_away, lambda: scenario(running, monkeypatch), match="wal-")

@@ -29,6 +29,7 @@ def admits_any_number(patches):
 
 
 def test_the_limit_is_missed_if_it_is_removed(client, monkeypatch):
+    """The test above fails without its rule."""
     scenario = test_a_session_has_a_limited_number_of_ephemerals
     must_fail(admits_any_number, lambda: scenario(client, monkeypatch, 3, ErrorCode.QUOTA_EXCEEDED))
 

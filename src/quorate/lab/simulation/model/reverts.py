@@ -155,8 +155,8 @@ class Reverts:
         unaware = self.unaware.get(host.number)
         if unaware is None or self._hosts[host.number] is not host:
             return
-        has_term = host.replica.engine.statistics().epoch > 0
-        open_ms = host.start_wait_ms * 2 // 3 if has_term else 0  # messages may queue for the rest
+        is_new = host.replica.engine.statistics().epoch == 0
+        open_ms = 0 if is_new else host.start_wait_ms * 2 // 3  # messages may queue for the rest
         unaware.open_until_ms = host.clock.now_ms() + open_ms
         unaware.unheard = set(host.configuration().members) - {host.node_id}
 
