@@ -17,6 +17,8 @@ The caller must not use ``next`` while a link is up, or it could flap between tw
 
 Invariants:
     * every known address is dialled once before any is retried; a pause separates the rounds
+    * an address that refuses is dialled once a second, also beside one that is silent: a node that
+      starts there waits no longer than that for its peers (``start_wait_ms``)
     * a new address from the peer itself comes first, then the one that worked last
     * an address that an operator puts in the log ahead of a move stays while the node runs at the
       old one. A node counts as moved only if it started with that address in its log and is found
@@ -44,6 +46,8 @@ WORKED_MS_MIN = 10_000
 
 BACKOFF_MS_MIN, BACKOFF_MS_MAX = 20, 1_000
 """The pause between two rounds of dialling doubles from the first to the second."""
+
+_SILENT_MS_MIN = 900  # an attempt that took this long has timed out
 
 _URL = re.compile(r"\s*(?P<scheme>[A-Za-z][\w+.-]*)://(?:[^/?#]*@)?(?P<address>[^/?#\s]*)")
 _PORT_MAX = 65535
@@ -164,7 +168,9 @@ class AddressBook:
         self._known: dict[Source, tuple[str, ...]] = dict.fromkeys(Source, ())
         self._worked = ""
         self._tried: list[str] = []  # failed since the last pause
+        self._silent: set[str] = set()  # the last attempt there timed out
         self._backoff_ms = BACKOFF_MS_MIN
+        self._spent_ms = 0  # in attempts since the last pause
 
     def know(self, source: Source, addresses: Iterable[str]) -> None:
         """Update the addresses from one source."""
@@ -177,6 +183,7 @@ class AddressBook:
             known = tuple(dict.fromkeys((*known, *former)))[:ADDRESSES_MAX]
         if source is Source.HELLO:
             self._tried.clear()  # the peer is up, so retry every address
+            self._silent.clear()
             if known != former:
                 self._worked = ""
         self._known[source] = known
@@ -199,10 +206,17 @@ class AddressBook:
         untried = [address for address in addresses if address not in self._tried]
         return (untried or addresses or ("",))[0]
 
+    def patience_ms(self, address: str, usual_ms: int) -> int:
+        """How long to wait for a connection to this address, and then for its answer."""
+        is_in_the_way = address in self._silent and not self._silent.issuperset(self.addresses)
+        return min(usual_ms, BACKOFF_MS_MAX) if is_in_the_way else usual_ms
+
     def worked(self, address: str) -> None:
         """Record that the right node answered at this address."""
         self._worked = address
         self._tried.clear()
+        self._silent.clear()
+        self._spent_ms = 0
         self.reset_backoff()
 
     def reset_backoff(self) -> None:
@@ -210,12 +224,17 @@ class AddressBook:
         self._backoff_ms = BACKOFF_MS_MIN
 
     def take_backoff_ms(self) -> int:
-        """The pause before the next round; the one after it is longer."""
+        """The pause before the next round, less the time of the last; the next pause is longer."""
         pause_ms, self._backoff_ms = self._backoff_ms, min(2 * self._backoff_ms, BACKOFF_MS_MAX)
-        return pause_ms
+        spent_ms, self._spent_ms = self._spent_ms, 0
+        return max(BACKOFF_MS_MIN, pause_ms - spent_ms)
 
-    def failed(self, address: str) -> bool:
-        """Record a failed dial; return True if all addresses have failed, so a pause is due."""
+    def failed(self, address: str, spent_ms: int = 0) -> bool:
+        """Record a failed dial and its duration; return True if all addresses have failed."""
+        self._spent_ms += spent_ms
+        self._silent = {each for each in self.addresses if each in self._silent and each != address}
+        if spent_ms >= _SILENT_MS_MIN:
+            self._silent.add(address)
         if address == self._worked:
             self._worked = ""
         self._tried.append(address)

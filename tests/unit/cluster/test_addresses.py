@@ -1,11 +1,14 @@
 """Which address of a node is dialled next, and when the log is told of another one."""
 
+from itertools import pairwise
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.cluster.addresses import (
     ADDRESSES_MAX,
+    BACKOFF_MS_MAX,
     WORKED_MS_MIN,
     AddressBook,
     Found,
@@ -14,6 +17,7 @@ from quorate.cluster.addresses import (
     is_loopback,
     outdated,
 )
+from support.mutants import catches
 
 ADDRESSES = st.sampled_from([f"{host}:1" for host in "abcdef"])
 KNOWN = st.dictionaries(st.sampled_from(Source), st.lists(ADDRESSES, max_size=4))
@@ -164,3 +168,35 @@ def test_an_address_is_replaced_at_most_once_for_each_start(moves: list[tuple[st
         if moved:
             logged, writes = moved[1], writes + 1
         assert writes <= 1
+
+
+def is_always_patient(patches):
+    patches.put(AddressBook, "patience_ms", lambda _book, _address, usual_ms: usual_ms)
+
+
+def pauses_after_a_silence(patches):
+    patches.put(AddressBook, "take_backoff_ms", lambda _book: BACKOFF_MS_MAX)
+
+
+@catches(is_always_patient, pauses_after_a_silence)
+def test_a_silent_address_does_not_keep_a_peer_from_dialling_every_second() -> None:
+    """A node that starts at the address that refuses waits no longer for its peers."""
+    made, now_ms, dials_ms = book(settings="stale:1", log="refuses:1"), 0, []
+    while now_ms < 20_000:
+        address = made.next
+        dials_ms += [now_ms] if address == "refuses:1" else []
+        spent_ms = made.patience_ms(address, 2_000) if address == "stale:1" else 1
+        now_ms += spent_ms + (made.take_backoff_ms() if made.failed(address, spent_ms) else 0)
+    gaps_ms = [later - earlier for earlier, later in pairwise(dials_ms)]
+    assert 1_000 <= min(gaps_ms) <= max(gaps_ms) <= 1_050
+
+
+def test_an_address_that_is_slow_gets_all_its_time_if_it_may_be_the_right_one() -> None:
+    """If no other address answers, or the peer has just shown that it runs."""
+    made = book(log="slow:1")
+    made.failed("slow:1", 2_000)
+    assert made.patience_ms("slow:1", 2_000) == 2_000
+    made.know(Source.SETTINGS, ["refuses:1"])
+    assert made.patience_ms("slow:1", 2_000) == 1_000
+    made.know(Source.HELLO, ["slow:1"])
+    assert made.patience_ms("slow:1", 2_000) == 2_000
