@@ -54,7 +54,9 @@ def greets_only_as_leader(patches):
     patches.put(forgetting, "greet", lambda state, node: state.leading and greet(state, node))
 
 
-@catches("takes-part-at-once", "trusts-the-first-peer", greets_only_as_leader)
+@catches(
+    "takes-part-at-once", "trusts-the-first-peer", "waits-without-listening", greets_only_as_leader
+)
 def test_a_reverted_node_elects_nobody_with_a_removed_node():
     """The current members dial it late, are unknown to it, and have no leader."""
     cluster = led()
@@ -205,3 +207,14 @@ def test_a_sole_voter_that_starts_again_waits():
     assert cluster.leader() == 0
     cluster.run(50)
     assert cluster.leader() == 1
+
+
+def test_a_leader_names_the_mark_of_a_member_that_it_has_repaired_before():
+    """While that repair lasted, it expected nothing of the member."""
+    cluster = led()
+    mark = Mark(cluster.nodes[1].state.term, cluster.nodes[1].state.commit_index)
+    cluster.step(1, Marks(((2, mark),)))
+    cluster.nodes[1].state.leading.progress[2].is_repairing = True
+    cluster.step(1, PeerOpened(2))
+    [reminder] = [each.message for each in cluster.network if isinstance(each.message, Reminder)]
+    assert (reminder.epoch, reminder.index) == mark

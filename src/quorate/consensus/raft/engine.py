@@ -311,10 +311,6 @@ def _on_clock(state: RaftState, event: Clock) -> None:
 
 def _on_peer_opened(state: RaftState, event: PeerOpened) -> None:
     state.unlinked.discard(event.peer)
-    if event.has_marks:
-        forgetting.greet(state, event.peer)
-    elif state.start_wait is not None:
-        start_wait.on_heard(state, state.start_wait, event.peer)
     leading = state.leading
     if leading is not None:
         sending.on_peer_opened(state, leading, event.peer)
@@ -322,6 +318,10 @@ def _on_peer_opened(state: RaftState, event: PeerOpened) -> None:
         if event.peer == state.leader:
             state.fail_forwarded_reads()  # they may be lost with the old connection: ask again
         election.on_voter_opened(state, event.peer)
+    if event.has_marks:  # last: a leader has only now forgotten an earlier repair of this peer
+        forgetting.greet(state, event.peer)
+    elif state.start_wait is not None:
+        start_wait.on_heard(state, state.start_wait, event.peer)
 
 
 def _on_peer_closed(state: RaftState, event: PeerClosed) -> None:

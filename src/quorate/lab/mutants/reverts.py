@@ -11,7 +11,7 @@ from quorate.consensus.entry import Entry
 from quorate.consensus.raft import engine, forgetting, start_wait
 from quorate.consensus.raft.follower_state import StartWait
 from quorate.consensus.raft.leader_state import LeaderState
-from quorate.consensus.raft.messages import VoteRequest
+from quorate.consensus.raft.messages import Reminder, VoteRequest
 from quorate.consensus.raft.state import RaftState
 from quorate.lab.mutants.mutant import Group
 from quorate.replication import replica
@@ -39,6 +39,15 @@ def trusts_the_first_peer(original: Any, state: RaftState, wait: StartWait, peer
     """The wait after a start ends early only when every other member has been heard."""
     wait.unheard.clear()
     original(state, wait, peer)
+
+
+@GROUP.mutant(start_wait, "on_message", _SOURCE)
+def waits_without_listening(
+    original: Any, state: RaftState, wait: StartWait, sender: int, message: Any
+) -> None:
+    """A node compares its log with each mark that it is told during the wait after its start."""
+    is_mark = isinstance(message, Reminder)
+    original(state, wait, sender, replace(message, epoch=0, index=0) if is_mark else message)
 
 
 @GROUP.mutant(forgetting, "mark_of", "etcd #13509")

@@ -751,7 +751,8 @@ class VirtualCluster:
 
     def _deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         self.world.mark(payload)
-        if self.reverts.unaware and not self.reverts.may_deliver(sender, receiver, payload):
+        reverts = self.reverts
+        if reverts.unaware and not reverts.may_deliver(sender, receiver, channel, payload):
             self.network.note_lost()
             return
         self.links.deliver(sender, receiver, channel, payload)

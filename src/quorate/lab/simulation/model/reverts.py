@@ -17,6 +17,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from quorate.consensus.engine import NO_MARK
+from quorate.consensus.raft.codec import decode
+from quorate.consensus.raft.messages import Reminder
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.disk import VirtualDisk
@@ -24,6 +26,7 @@ from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.world import World
 from quorate.replication.incarnations import era_of
 from quorate.replication.marks import decode_marks
+from quorate.replication.turn import Channel
 from quorate.storage.identity import load_identity, save_identity
 
 STARTS_KEPT = 3
@@ -40,6 +43,7 @@ class _Unaware:
         admitted: the messages on their way from peers that have a record, with their senders.
         open_until_ms: the wait after its start lasts at least until then, on its clock.
         unheard: the other members that it has not heard since that start; the last ends the wait.
+        is_told: a peer with a record has greeted it in that wait, so nothing is excused any more.
     """
 
     original: VirtualDisk
@@ -47,6 +51,7 @@ class _Unaware:
     admitted: set[tuple[int, bytes]] = field(default_factory=set)
     open_until_ms: int = 0
     unheard: set[int] = field(default_factory=set)
+    is_told: bool = False
 
 
 class Reverts:
@@ -90,7 +95,7 @@ class Reverts:
             self._starts[host.number].append(self._copy(host))
 
     def _may_copy(self, host: Host) -> bool:
-        """A copy of the only voter asks nobody."""
+        """A copy of the only voter needs no peer to go on, so hiding peers would not hold it."""
         if host.number in self.unaware or host.disk.is_dead or host.may_stop:
             return False
         if host.node_id not in self._checkers.engine.logs:
@@ -159,17 +164,18 @@ class Reverts:
         open_ms = 0 if is_new else host.start_wait_ms * 2 // 3  # messages may queue for the rest
         unaware.open_until_ms = host.clock.now_ms() + open_ms
         unaware.unheard = set(host.configuration().members) - {host.node_id}
+        unaware.is_told = False
 
-    def may_deliver(self, sender: int, receiver: int, payload: bytes) -> bool:
+    def may_deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> bool:
         """Whether a message reaches a machine."""
         if receiver not in self.unaware or not self.is_unaware(self._hosts[receiver]):
             return True
-        unaware, peer = self.unaware[receiver], self._hosts.get(sender)
+        unaware, host, peer = self.unaware[receiver], self._hosts[receiver], self._hosts.get(sender)
         unheard = unaware.unheard - {peer.node_id if peer is not None else sender}
-        is_waiting = bool(unheard) and self._hosts[receiver].clock.now_ms() < unaware.open_until_ms
-        if Exemption.UNSEEN_REVERT.excuses(
-            not is_waiting and (sender, payload) not in unaware.admitted
-        ):
+        is_in_time = host.alive and host.clock.now_ms() < unaware.open_until_ms
+        if (sender, payload) in unaware.admitted:
+            unaware.is_told |= is_in_time and channel == Channel.ENGINE and _names_a_mark(payload)
+        elif Exemption.UNSEEN_REVERT.excuses(not (unaware.is_told or (is_in_time and unheard))):
             return False
         unaware.unheard = unheard
         return True
@@ -204,3 +210,8 @@ class Reverts:
         if unaware is not None and host is not None and host.alive and self.has_record(peer, host):
             unaware.admitted.add((sender, payload))
         send(sender, receiver, channel, payload)
+
+
+def _names_a_mark(payload: bytes) -> bool:
+    message = decode(payload)
+    return isinstance(message, Reminder) and message.index > 0
