@@ -31,6 +31,7 @@ from quorate.cluster.steps import Task, random_bytes
 from quorate.errors import DiskFull, RemoteProtocolError, WrongDirectory
 from quorate.protocol.peer import Hello, common_version
 from quorate.replication.incarnations import are_of_one_directory, start_of
+from quorate.replication.log_state import LEVEL_WITH_MARKS
 from quorate.storage.identity import Identity
 
 CONTROL_CHANNEL = 255
@@ -74,6 +75,11 @@ def early_hello(identity: Identity, address: str) -> Task[Hello]:
         boot_nonce=int.from_bytes((yield from random_bytes(8))) >> 1,
         address=address,
     )
+
+
+def has_marks(hello: Hello) -> bool:
+    """Whether a peer's release knows marks, and the verdict of a dialler."""
+    return hello.level >= LEVEL_WITH_MARKS
 
 
 def encode_verdict(refusal: Refusal | None) -> bytes:
@@ -203,7 +209,7 @@ class PeerChecks:
         if objection is not None and (
             objection.is_final or hello.cluster_id != self.own.cluster_id
         ):
-            is_told = objection.is_final and refusal is None and hello.reports
+            is_told = objection.is_final and refusal is None and has_marks(hello)
             answered = DialOutcome.COPY if is_told else DialOutcome.ANOTHER
             return answered, f"{_WRONG_NODE}: {objection.reason}"
         if refusal is not None:

@@ -19,10 +19,11 @@ from quorate.consensus.engine import (
 
 
 class LinkOpened(NamedTuple):
-    """A peer's link is up; earlier messages may have been lost. ``reports`` is from its hello."""
+    """A peer's link is up; earlier messages may have been lost. The flags are from its hello."""
 
     peer: int
     reports: bool = True
+    has_marks: bool = True
 
 
 class LinkClosed(NamedTuple):

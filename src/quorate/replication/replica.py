@@ -250,7 +250,7 @@ class Replica(Replicated):
         match event:
             case LinkOpened():
                 self.reporter.opened(event.peer, reports=event.reports)
-                self.engine.step(PeerOpened(event.peer, has_marks=event.reports))
+                self.engine.step(PeerOpened(event.peer, event.has_marks))
                 self.timekeeper.forget(event.peer)
                 if event.peer == self.leadership.leader:
                     self._outbox.resend()

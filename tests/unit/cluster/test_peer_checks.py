@@ -63,7 +63,7 @@ def only_hangs_up(patches):
     check_answer = PeerChecks.check_answer
 
     def silent(self, node_id, hello, *more):
-        return check_answer(self, node_id, hello._replace(reports=False), *more)
+        return check_answer(self, node_id, hello._replace(level=2), *more)
 
     patches.put(PeerChecks, "check_answer", silent)
 
@@ -74,7 +74,7 @@ def only_hangs_up(patches):
 )
 def test_a_copy_that_is_dialled_gets_the_verdict_that_it_would_get_if_it_dialled(change) -> None:
     """It may know no current member. An earlier release would not understand it."""
-    hello = TWO._replace(reports=True, **change)
+    hello = TWO._replace(level=3, **change)
     answered, reason = checks().check_answer(2, hello, None, None)
     assert answered is DialOutcome.COPY
     assert verdict_on(reason) == checks().check(hello, None)

@@ -32,6 +32,7 @@ from quorate.cluster.peer_checks import (
     Refusal,
     decode_verdict,
     encode_verdict,
+    has_marks,
     verdict_on,
 )
 from quorate.cluster.steps import CONNECT_SECONDS
@@ -85,6 +86,7 @@ class PeerLink:
         self._connection: OutgoingConnection | None = None
         self._retry: asyncio.Handle | None = None
         self._dialling: asyncio.Task[None] | None = None
+        self._dialled_seconds = 0.0
         self._logged: dict[Address, str] = {}  # last message per address since the link was up
 
     def start(self) -> None:
@@ -138,7 +140,7 @@ class PeerLink:
         self.book.worked(str(self.address))
         self._logged.clear()
         LINK_STANDS.log(peer=self.node_id, address=self.address)
-        self.context.server.control(LinkOpened(self.node_id, hello.reports))
+        self.context.server.control(LinkOpened(self.node_id, hello.reports, has_marks(hello)))
         self.context.wake()
 
     def lost(self, connection: OutgoingConnection) -> None:
@@ -155,6 +157,10 @@ class PeerLink:
             self._retry_later()
         else:
             self._failed()
+
+    def patience_seconds(self, usual_seconds: float) -> float:
+        """How long to wait for one step of the current attempt."""
+        return self.book.patience_ms(str(self.address), int(usual_seconds * 1000)) / 1000
 
     def log(self, message: str) -> None:
         """Log a problem with this peer, unless it repeats the last one for this address."""
@@ -191,8 +197,9 @@ class PeerLink:
     async def _connect(self) -> None:
         loop = asyncio.get_running_loop()
         host, port = self.address
+        self._dialled_seconds = loop.time()
         try:
-            async with asyncio.timeout(CONNECT_SECONDS):
+            async with asyncio.timeout(self.patience_seconds(CONNECT_SECONDS)):
                 await loop.create_connection(self._secured, host, port)
         except (OSError, ValueError) as error:  # a timeout; a name that cannot be looked up
             self.log(f"cannot be reached ({str(error) or 'timeout'}); retrying")
@@ -202,10 +209,11 @@ class PeerLink:
 
     def _failed(self) -> None:
         """The node is not where it was dialled: try its next address, or wait after the last."""
-        if self.book.failed(str(self.address)):
+        loop = asyncio.get_running_loop()
+        if self.book.failed(str(self.address), int(1000 * (loop.time() - self._dialled_seconds))):
             self._retry_later()
         elif not self.is_closed and self._retry is None:
-            self._retry = asyncio.get_running_loop().call_soon(self._dial)
+            self._retry = loop.call_soon(self._dial)
 
     def _secured(self) -> asyncio.Protocol:
         security, connection = self.context.security, OutgoingConnection(self)
@@ -244,8 +252,8 @@ class OutgoingConnection(asyncio.Protocol):
         enable_keepalive(self.transport)
         hello = self._link.context.checks.own._replace(meant=self._link.node_id)
         self.transport.writelines(encode_frame(HELLO_CHANNEL, hello.encode()))
-        loop = asyncio.get_running_loop()
-        self._timeout = loop.call_later(HANDSHAKE_SECONDS, self._answer_is_late)
+        seconds = self._link.patience_seconds(HANDSHAKE_SECONDS)
+        self._timeout = asyncio.get_running_loop().call_later(seconds, self._answer_is_late)
 
     def data_received(self, data: bytes) -> None:
         """The hello of the other side and its verdict; nothing else ever comes."""

@@ -40,6 +40,7 @@ from quorate.lab.simulation.world import World
 from quorate.protocol.peer import Hello
 from quorate.replication.controls import LinkClosed, LinkOpened
 from quorate.replication.incarnations import era_of
+from quorate.replication.log_state import LEVEL_MAX
 from quorate.replication.stored_incarnations import known_incarnations
 
 PROBES_US = (5_000_000, 7_000_000, 9_000_000, 11_000_000)
@@ -227,7 +228,7 @@ class Process:
             engine=host.replica.engine.statistics().engine,
             more_addresses=(listed,) if listed != host.address else (),
             began_with=fingerprint(configuration.address(host.node_id) or ""),
-            reports=True,
+            level=LEVEL_MAX,
         )
 
     # ---- handshake -------------------------------------------------------------------------------
@@ -298,6 +299,7 @@ class Link:
         self._process = process
         self._exchange = process.exchange
         self._attempt = 0  # the current or scheduled attempt
+        self._spent_ms = 0  # how long it takes
         self._is_dialling = self._is_closed = False
 
     def start(self) -> None:
@@ -330,6 +332,8 @@ class Link:
         self.address, self._is_dialling = parse_address(address), True
         self._attempt += 1
         answer_us = self._exchange.answer_us(self._process.host, address)
+        answer_us = min(answer_us, 1_000 * self.book.patience_ms(address, CONNECT_US // 1_000))
+        self._spent_ms = answer_us // 1_000
         self._exchange.world.after(answer_us, partial(self._greet, self._attempt))
 
     def _dial_later(self) -> None:
@@ -366,7 +370,7 @@ class Link:
         if self._process.is_gone:
             return
         if answered in (DialOutcome.ANOTHER, DialOutcome.COPY):
-            if self.book.failed(str(self.address)):
+            if self.book.failed(str(self.address), self._spent_ms):
                 self._dial_later()
             else:
                 self._dial()
