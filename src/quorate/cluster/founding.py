@@ -4,7 +4,7 @@
 
     several founders    all nodes in ``--cluster`` must answer
     a single founder    listens briefly first: if a cluster dials this address, the node was a
-                        member of it and has lost its data
+                        member of it and has lost its data, or runs on an old copy of a restore
 
 An initialised node that is its own majority probes the peer addresses in its settings before
 serving: with the wrong volume mounted, it would answer another cluster's clients.
@@ -21,6 +21,7 @@ from quorate.cluster.steps import Message, Signal, Task, at_once, log, now
 from quorate.errors import QuorateError, WrongDirectory
 from quorate.events import ALONE_UNCHECKED, FOUNDED, FOUNDING_WAITS
 from quorate.protocol.peer import Hello
+from quorate.replication.incarnations import era_of
 from quorate.storage.disk import Disk
 from quorate.storage.identity import VOTES_NAME, Identity, save_identity
 from quorate.storage.whole_file import read_whole, replace_whole
@@ -63,8 +64,8 @@ def found(
     if len(founders) > 1:
         refusal = "waits until its cluster is founded"
         return (yield from steps.listening(own, founder.answer, refusal, founder.run()))
-    if listen and not identity.is_restored:
-        yield from _listen_for_cluster(own, address or listen)
+    if listen:
+        yield from _listen_for_cluster(own, address or listen, is_restored=identity.is_restored)
     return (yield from founder.run())
 
 
@@ -179,8 +180,10 @@ class _Founder:
             self._votes = votes
 
 
-def _listen_for_cluster(own: Hello, address: str) -> Task[None]:
+def _listen_for_cluster(own: Hello, address: str, *, is_restored: bool) -> Task[None]:
     """Refuse to found a cluster where members of another one expect a member.
+
+    A restored node ignores the nodes of the cluster that it replaces, which have an earlier era.
 
     Raises:
         WrongDirectory: they do.
@@ -189,7 +192,8 @@ def _listen_for_cluster(own: Hello, address: str) -> Task[None]:
     called = Signal()
 
     def dialled(hello: Hello) -> None:
-        if hello.cluster_id and hello.node_id != own.node_id:
+        is_replaced = is_restored and era_of(hello.incarnation) < era_of(own.incarnation)
+        if hello.cluster_id and hello.node_id != own.node_id and not is_replaced:
             callers.append(hello)
             called.set()
 
@@ -197,7 +201,15 @@ def _listen_for_cluster(own: Hello, address: str) -> Task[None]:
         return at_once({"code": 503, "words": "this node starts"})
 
     waiting = steps.wait(called, LISTEN_SECONDS)
-    yield from steps.listening(own, answer, EMPTY_DIRECTORY, waiting, dialled)
+    refusal = "starts a restored cluster" if is_restored else EMPTY_DIRECTORY
+    yield from steps.listening(own, answer, refusal, waiting, dialled)
+    if callers and is_restored:
+        raise WrongDirectory(
+            f"the data directory is as a restore left it, but node {callers[0].node_id} of the "
+            f"restored cluster {callers[0].cluster_id[:8]} looks for a member at {address}. If "
+            "this is an old copy, remove the member there (`quorate cluster remove`) and let a new "
+            "node join; to replace that cluster, stop all its nodes first"
+        )
     if callers:
         raise WrongDirectory(
             f"the data directory is empty, but node {callers[0].node_id} of cluster "

@@ -1,5 +1,7 @@
 """What a founder does around the protocol: pauses, listening, and checking the listed peers."""
 
+from dataclasses import replace
+
 import pytest
 
 from quorate.cluster.addresses import BACKOFF_MS_MAX
@@ -7,6 +9,7 @@ from quorate.cluster.founding import LISTEN_SECONDS, _Founder, check_peer_cluste
 from quorate.cluster.founding_paxos import Founding
 from quorate.errors import WrongDirectory
 from quorate.lab.simulation.model.disk import VirtualDisk
+from quorate.replication.incarnations import before_era_after
 from quorate.storage.identity import NOT_FOUNDED, Identity
 from support.mutants import catches
 from support.tasks import PEER, Script
@@ -35,6 +38,18 @@ def test_a_single_founder_listens_longer_than_members_pause_between_dials():
     assert script.seconds == LISTEN_SECONDS > BACKOFF_MS_MAX / 1000
     with pytest.raises(WrongDirectory, match="looks for a member at b:1"):
         Script(caller=PEER).run(found(VirtualDisk(), NEW, {2: "b:1"}, "b:1", "b:1"))
+
+
+@catches("founds-alone-without-listening")
+def test_a_restored_founder_gives_way_only_to_a_cluster_that_was_restored_too():
+    """Its directory may be a copy from before its first start. The old cluster's nodes may run."""
+    restored = replace(NEW, files_id=b"f" * 16, incarnation=before_era_after(PEER.incarnation))
+    script = Script(caller=PEER)
+    assert script.run(found(VirtualDisk(), restored, {2: "b:1"}, "b:1", "b:1")).is_founded
+    assert script.seconds == LISTEN_SECONDS
+    script = Script(caller=PEER._replace(incarnation=restored.incarnation + 1))
+    with pytest.raises(WrongDirectory, match="as a restore left it"):
+        script.run(found(VirtualDisk(), restored, {2: "b:1"}, "b:1", "b:1"))
 
 
 def test_a_sole_voter_starts_unless_a_listed_node_belongs_to_another_cluster():
