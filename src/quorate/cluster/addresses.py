@@ -17,8 +17,8 @@ The caller must not use ``next`` while a link is up, or it could flap between tw
 
 Invariants:
     * every known address is dialled once before any is retried; a pause separates the rounds
-    * an address that refuses is dialled once a second, also beside one that is silent: a node that
-      starts there waits no longer than that for its peers (``start_wait_ms``)
+    * a missing node is dialled once a second, unless several of its addresses are silent: when it
+      starts, it waits no longer than that for its peers (``start_wait_ms``)
     * a new address from the peer itself comes first, then the one that worked last
     * an address that an operator puts in the log ahead of a move stays while the node runs at the
       old one. A node counts as moved only if it started with that address in its log and is found
@@ -183,7 +183,6 @@ class AddressBook:
             known = tuple(dict.fromkeys((*known, *former)))[:ADDRESSES_MAX]
         if source is Source.HELLO:
             self._tried.clear()  # the peer is up, so retry every address
-            self._silent.clear()
             if known != former:
                 self._worked = ""
         self._known[source] = known
@@ -206,21 +205,25 @@ class AddressBook:
         untried = [address for address in addresses if address not in self._tried]
         return (untried or addresses or ("",))[0]
 
-    def patience_ms(self, address: str, usual_ms: int) -> int:
-        """How long to wait for a connection to this address, and then for its answer."""
-        is_in_the_way = address in self._silent and not self._silent.issuperset(self.addresses)
-        return min(usual_ms, BACKOFF_MS_MAX) if is_in_the_way else usual_ms
+    def connect_ms(self, address: str, usual_ms: int) -> int:
+        """How long to wait for a connection; the kernel itself tries again after a second."""
+        is_in_the_way = not self._silent.issuperset(self.addresses)
+        return self.answer_ms(address, usual_ms) if is_in_the_way else usual_ms
+
+    def answer_ms(self, address: str, usual_ms: int) -> int:
+        """How long to wait for an answer: a proxy may hold connections for a node that is down."""
+        return min(usual_ms, BACKOFF_MS_MAX) if address in self._silent else usual_ms
 
     def worked(self, address: str) -> None:
         """Record that the right node answered at this address."""
         self._worked = address
         self._tried.clear()
-        self._silent.clear()
         self._spent_ms = 0
         self.reset_backoff()
 
     def reset_backoff(self) -> None:
-        """Make the next pause the shortest."""
+        """The peer may be up: make the next pause the shortest, and give each address its time."""
+        self._silent.clear()
         self._backoff_ms = BACKOFF_MS_MIN
 
     def take_backoff_ms(self) -> int:

@@ -171,7 +171,7 @@ def test_an_address_is_replaced_at_most_once_for_each_start(moves: list[tuple[st
 
 
 def is_always_patient(patches):
-    patches.put(AddressBook, "patience_ms", lambda _book, _address, usual_ms: usual_ms)
+    patches.put(AddressBook, "answer_ms", lambda _book, _address, usual_ms: usual_ms)
 
 
 def pauses_after_a_silence(patches):
@@ -185,18 +185,19 @@ def test_a_silent_address_does_not_keep_a_peer_from_dialling_every_second() -> N
     while now_ms < 20_000:
         address = made.next
         dials_ms += [now_ms] if address == "refuses:1" else []
-        spent_ms = made.patience_ms(address, 2_000) if address == "stale:1" else 1
+        spent_ms = made.connect_ms(address, 2_000) if address == "stale:1" else 1
         now_ms += spent_ms + (made.take_backoff_ms() if made.failed(address, spent_ms) else 0)
     gaps_ms = [later - earlier for earlier, later in pairwise(dials_ms)]
     assert 1_000 <= min(gaps_ms) <= max(gaps_ms) <= 1_050
 
 
 def test_an_address_that_is_slow_gets_all_its_time_if_it_may_be_the_right_one() -> None:
-    """If no other address answers, or the peer has just shown that it runs."""
+    """To connect, if no other address answers; and to answer, once the peer has dialled us."""
     made = book(log="slow:1")
     made.failed("slow:1", 2_000)
-    assert made.patience_ms("slow:1", 2_000) == 2_000
+    assert made.connect_ms("slow:1", 2_000) == 2_000
+    assert made.answer_ms("slow:1", 2_000) == 1_000
     made.know(Source.SETTINGS, ["refuses:1"])
-    assert made.patience_ms("slow:1", 2_000) == 1_000
-    made.know(Source.HELLO, ["slow:1"])
-    assert made.patience_ms("slow:1", 2_000) == 2_000
+    assert made.connect_ms("slow:1", 2_000) == 1_000
+    made.reset_backoff()
+    assert made.connect_ms("slow:1", 2_000) == made.answer_ms("slow:1", 2_000) == 2_000

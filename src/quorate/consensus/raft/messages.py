@@ -216,6 +216,11 @@ class Reminder:
     index: int
     setup: int
 
+    @property
+    def names_a_mark(self) -> bool:
+        """Whether the sender has a record of the receiver, for engine-neutral checkers."""
+        return self.index > 0
+
 
 @dataclass(slots=True)
 class TermQuery:

@@ -158,10 +158,6 @@ class PeerLink:
         else:
             self._failed()
 
-    def patience_seconds(self, usual_seconds: float) -> float:
-        """How long to wait for one step of the current attempt."""
-        return self.book.patience_ms(str(self.address), int(usual_seconds * 1000)) / 1000
-
     def log(self, message: str) -> None:
         """Log a problem with this peer, unless it repeats the last one for this address."""
         if message != self._logged.get(self.address):
@@ -198,8 +194,9 @@ class PeerLink:
         loop = asyncio.get_running_loop()
         host, port = self.address
         self._dialled_seconds = loop.time()
+        connect_ms = self.book.connect_ms(str(self.address), int(CONNECT_SECONDS * 1000))
         try:
-            async with asyncio.timeout(self.patience_seconds(CONNECT_SECONDS)):
+            async with asyncio.timeout(connect_ms / 1000):
                 await loop.create_connection(self._secured, host, port)
         except (OSError, ValueError) as error:  # a timeout; a name that cannot be looked up
             self.log(f"cannot be reached ({str(error) or 'timeout'}); retrying")
@@ -252,7 +249,8 @@ class OutgoingConnection(asyncio.Protocol):
         enable_keepalive(self.transport)
         hello = self._link.context.checks.own._replace(meant=self._link.node_id)
         self.transport.writelines(encode_frame(HELLO_CHANNEL, hello.encode()))
-        seconds = self._link.patience_seconds(HANDSHAKE_SECONDS)
+        link = self._link
+        seconds = link.book.answer_ms(str(link.address), int(HANDSHAKE_SECONDS * 1000)) / 1000
         self._timeout = asyncio.get_running_loop().call_later(seconds, self._answer_is_late)
 
     def data_received(self, data: bytes) -> None:

@@ -17,8 +17,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from quorate.consensus.engine import NO_MARK
-from quorate.consensus.raft.codec import decode
-from quorate.consensus.raft.messages import Reminder
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.disk import VirtualDisk
@@ -174,7 +172,9 @@ class Reverts:
         unheard = unaware.unheard - {peer.node_id if peer is not None else sender}
         is_in_time = host.alive and host.clock.now_ms() < unaware.open_until_ms
         if (sender, payload) in unaware.admitted:
-            unaware.is_told |= is_in_time and channel == Channel.ENGINE and _names_a_mark(payload)
+            if is_in_time and channel == Channel.ENGINE:
+                message = host.replica.engine.decode(payload)
+                unaware.is_told |= getattr(message, "names_a_mark", False)
         elif Exemption.UNSEEN_REVERT.excuses(not (unaware.is_told or (is_in_time and unheard))):
             return False
         unaware.unheard = unheard
@@ -210,8 +210,3 @@ class Reverts:
         if unaware is not None and host is not None and host.alive and self.has_record(peer, host):
             unaware.admitted.add((sender, payload))
         send(sender, receiver, channel, payload)
-
-
-def _names_a_mark(payload: bytes) -> bool:
-    message = decode(payload)
-    return isinstance(message, Reminder) and message.index > 0
