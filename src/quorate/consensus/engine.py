@@ -458,6 +458,7 @@ class EngineStatistics(NamedTuple):
     commit_heard: int  # the leader's commit index, as far as this node has heard
     lease_until_ms: int = 0  # lease expiry on this node's clock; 0: no lease
     membership: MembershipStatistics = NO_MEMBERSHIP
+    start_wait_ms: int = 0  # the longest that it still waits after its start, before it takes part
 
 
 class Engine(Protocol):

@@ -33,6 +33,9 @@ LAGGING: Final = "lagging"
 UNREPORTED: Final = "unreported"
 BLOCKED: Final = "blocked"
 
+JUST_STARTED: Final = "this node has just started"
+"""How a node begins to say that it waits for its peers (``consensus/raft/start_wait.py``)."""
+
 CONDITIONS: Final = {
     REPAIRING: "cannot vote until its damaged disk is repaired",
     FILES_LOST: "has lost files of its data directory, and has not written them again yet",

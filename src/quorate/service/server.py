@@ -29,7 +29,7 @@ from quorate.protocol.extensions import SocketAddress
 from quorate.protocol.groups import Pending
 from quorate.replication.batch import decode_entry
 from quorate.replication.controls import LinkClosed, LinkOpened, ReplicaControl
-from quorate.replication.health import describe
+from quorate.replication.health import JUST_STARTED, describe
 from quorate.replication.log_state import LEVEL_WITH_FLOORS, refuse_later_levels
 from quorate.replication.replica import Replica
 from quorate.replication.restore_wait import RestoreWait
@@ -613,6 +613,11 @@ class CoordinationServer:
         if role == "none":
             return "this node is not a member of its cluster, as far as it knows"
         engine = self.replica.engine.statistics()
+        if engine.start_wait_ms:
+            return (
+                f"{JUST_STARTED}, and waits up to {engine.start_wait_ms / 1000:.1f} s more for "
+                "peers that could tell that its data directory is an old copy"
+            )
         if engine.role == "repairing":
             return "the disk lost data: this node serves again once it has recovered it from peers"
         if leadership.leader != NO_LEADER and self._lags_on_full_disk():

@@ -86,6 +86,7 @@ def test_a_reverted_node_and_a_removed_one_elect_nobody(tmp_path: Path, is_cold:
         logged = len(removed.log)
         cluster.nodes[2] = removed
         removed.start()
+        wait_until(lambda: "just started" in str(removed.page("/ready")), PATIENCE, "it says why")
         wait_until(lambda: "campaigning" in removed.log[logged:], PATIENCE, "it campaigns")
         reverted.start()
         if is_cold:

@@ -14,6 +14,7 @@ from quorate.cli.messages import Leaderless, no_quorum
 from quorate.cli.options import EXIT_AT_RISK, json_option, print_json, strict_option
 from quorate.errors import NoQuorum
 from quorate.node.admin.explanations import missing_links, missing_voters
+from quorate.replication.health import JUST_STARTED
 
 _COLOURS = {
     **dict.fromkeys(("leads", "in step"), "green"),
@@ -121,10 +122,9 @@ def _summary(page: dict[str, Any] | None) -> dict[str, Any]:
         return {"words": "no answer"}
     known = f"epoch {page['epoch']}, {page['applied_index']:,} entries applied"
     name = f"node {page['node_id']}" if page["node_id"] else "a node without an id"
-    return {
-        "node_id": page["node_id"],
-        "missing": missing_voters(page),
-        "words": f"{name} is {page['role']} and knows no leader ({known})"
-        if not page["leader"]
-        else f"{name} follows node {page['leader']} ({known})",
-    }
+    words = f"{name} is {page['role']} and knows no leader ({known})"
+    if page["leader"]:
+        words = f"{name} follows node {page['leader']} ({known})"
+    elif (why := page.get("why_not_serving", "")).startswith(JUST_STARTED):
+        words = f"{why.replace('this node', name, 1)} ({known})"
+    return {"node_id": page["node_id"], "missing": missing_voters(page), "words": words}

@@ -30,6 +30,7 @@ def statistics(state: RaftState, engine: str, membership: MembershipStatistics) 
         commit_heard=_commit_heard(state),
         lease_until_ms=leading.lease.until_ms if leading is not None else 0,
         membership=membership,
+        start_wait_ms=state.start_wait.left_ms if state.start_wait is not None else 0,
     )
 
 
