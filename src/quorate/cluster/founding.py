@@ -2,7 +2,8 @@
 
 ``founding_paxos.py`` has the protocol; this module adds disk, requests and timeouts.
 
-    several founders    all nodes in ``--cluster`` must answer
+    several founders    all nodes in ``--cluster`` must answer. Of restored ones a majority is
+                        enough, unless a cluster that they may have founded already dials them
     a single founder    listens briefly first: if a cluster dials this address, the node was a
                         member of it and has lost its data, or runs on an old copy of a restore
 
@@ -38,6 +39,9 @@ _TURN_SECONDS = 3.0
 LISTEN_SECONDS = 1.1
 """How long a single founder listens; members dial a missing peer at least once a second."""
 
+RESTORED_LISTEN_SECONDS = 3.0
+"""The same for a restored one; it also covers a silent address and a distant peer."""
+
 _PEER_CHECK_SECONDS = 10.0
 EMPTY_DIRECTORY = "starts with an empty data directory"
 
@@ -63,7 +67,8 @@ def found(
     founder = _Founder(disk, identity, founders, own)
     if len(founders) > 1:
         refusal = "waits until its cluster is founded"
-        return (yield from steps.listening(own, founder.answer, refusal, founder.run()))
+        running = founder.run()
+        return (yield from steps.listening(own, founder.answer, refusal, running, founder.dialled))
     if listen:
         yield from _listen_for_cluster(own, address or listen, is_restored=identity.is_restored)
     return (yield from founder.run())
@@ -90,6 +95,13 @@ class _Founder:
         self._votes = self._founding.votes
         self._woken = Signal()
         self._heard: Mapping[int, Message] = {}
+        self._caller: Hello | None = None  # a member of a restored cluster that expects this node
+
+    def dialled(self, hello: Hello) -> None:
+        """Note a node that has tried to link to this one; a founder is asked anyway."""
+        is_unknown = self._identity.is_restored and hello.node_id not in self._founders
+        if is_unknown and _expects_member(hello, self._own, is_restored=True):
+            self._caller = hello
 
     def run(self) -> Task[Identity]:
         """Poll the other founders until the cluster is founded."""
@@ -113,6 +125,9 @@ class _Founder:
                     yield from self._ask(announcement)
                 return self._identity
             missing = founding.missing(self._heard)
+            if self._caller is not None:
+                why = _on_old_restore(self._caller, self._own.address)
+                missing = f"{missing or 'a founder that knows the cluster'}; {why}"
             if missing not in ("", logged) and (yield from now()) > started_at + _SILENT_SECONDS:
                 logged = missing
                 yield from log(FOUNDING_WAITS, words=missing)
@@ -136,6 +151,10 @@ class _Founder:
 
     def _may_propose(self, waited_seconds: float) -> bool:
         """The lowest id proposes; if not all founders are needed, the lowest reachable one."""
+        if self._identity.is_restored and len(self._founders) > 1:
+            are_all_here = not self._founding.missing(self._heard)
+            if self._caller or not (are_all_here or waited_seconds > RESTORED_LISTEN_SECONDS):
+                return False
         before = [node for node in self._founders if node < self._identity.node_id]
         if not before:
             return True
@@ -180,10 +199,23 @@ class _Founder:
             self._votes = votes
 
 
+def _expects_member(caller: Hello, own: Hello, *, is_restored: bool) -> bool:
+    """Whether a node that dials speaks for a cluster, other than one that a restore replaces."""
+    is_replaced = is_restored and era_of(caller.incarnation) < era_of(own.incarnation)
+    return bool(caller.cluster_id) and caller.node_id != own.node_id and not is_replaced
+
+
+def _on_old_restore(caller: Hello, address: str) -> str:
+    return (
+        f"the data directory is as a restore left it, but node {caller.node_id} of the restored "
+        f"cluster {caller.cluster_id[:8]} looks for a member at {address}. To replace that "
+        "cluster, stop all its nodes and start this one again. If this is an old copy, delete it, "
+        "remove the member (`quorate cluster remove`) and let a new node join"
+    )
+
+
 def _listen_for_cluster(own: Hello, address: str, *, is_restored: bool) -> Task[None]:
     """Refuse to found a cluster where members of another one expect a member.
-
-    A restored node ignores the nodes of the cluster that it replaces, which have an earlier era.
 
     Raises:
         WrongDirectory: they do.
@@ -192,24 +224,18 @@ def _listen_for_cluster(own: Hello, address: str, *, is_restored: bool) -> Task[
     called = Signal()
 
     def dialled(hello: Hello) -> None:
-        is_replaced = is_restored and era_of(hello.incarnation) < era_of(own.incarnation)
-        if hello.cluster_id and hello.node_id != own.node_id and not is_replaced:
+        if _expects_member(hello, own, is_restored=is_restored):
             callers.append(hello)
             called.set()
 
     def answer(_: Message) -> Task[Message]:
         return at_once({"code": 503, "words": "this node starts"})
 
-    waiting = steps.wait(called, LISTEN_SECONDS)
+    waiting = steps.wait(called, RESTORED_LISTEN_SECONDS if is_restored else LISTEN_SECONDS)
     refusal = "starts a restored cluster" if is_restored else EMPTY_DIRECTORY
     yield from steps.listening(own, answer, refusal, waiting, dialled)
     if callers and is_restored:
-        raise WrongDirectory(
-            f"the data directory is as a restore left it, but node {callers[0].node_id} of the "
-            f"restored cluster {callers[0].cluster_id[:8]} looks for a member at {address}. If "
-            "this is an old copy, remove the member there (`quorate cluster remove`) and let a new "
-            "node join; to replace that cluster, stop all its nodes first"
-        )
+        raise WrongDirectory(_on_old_restore(callers[0], address))
     if callers:
         raise WrongDirectory(
             f"the data directory is empty, but node {callers[0].node_id} of cluster "

@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.cluster.addresses import BACKOFF_MS_MAX
+from quorate.cluster import founding
+from quorate.cluster.addresses import BACKOFF_MS_MAX, start_wait_ms
 from quorate.cluster.founding import LISTEN_SECONDS, _Founder, check_peer_cluster, found
 from quorate.cluster.founding_paxos import Founding
 from quorate.errors import WrongDirectory
@@ -40,16 +41,46 @@ def test_a_single_founder_listens_longer_than_members_pause_between_dials():
         Script(caller=PEER).run(found(VirtualDisk(), NEW, {2: "b:1"}, "b:1", "b:1"))
 
 
-@catches("founds-alone-without-listening")
+def ignores_callers(patches):
+    patches.put(founding, "_expects_member", lambda *_, **__: False)
+
+
+def founds_at_once(patches):
+    patches.put(founding, "RESTORED_LISTEN_SECONDS", -1.0)
+
+
+RESTORED = replace(NEW, files_id=b"f" * 16, incarnation=before_era_after(PEER.incarnation))
+MEMBER = PEER._replace(node_id=4, incarnation=RESTORED.incarnation + 1)
+
+
+@catches(ignores_callers, founds_at_once)
+def test_a_majority_of_restored_founders_listens_before_it_founds():
+    """They may be copies from before their first start, and know none of the later members."""
+    founders = {node: f"node-{node}:2281" for node in (2, 3, 5)}
+
+    def start(caller):
+        other = Founding(node_id=3, directory_id=b"3" * 16, founders=founders, source=b"f" * 16)
+        task = found(VirtualDisk(), RESTORED, founders, founders[2], founders[2])
+        return Script({founders[3]: other.answer}, caller), task
+
+    script, task = start(PEER)  # of the old cluster
+    assert script.run(task).is_founded
+    assert script.seconds * 1000 >= start_wait_ms(500)
+    script, task = start(MEMBER)
+    with pytest.raises(AssertionError, match="waits for ever"):
+        script.run(task)
+    assert "as a restore left it" in script.events[0][1]["words"]
+
+
+@catches(ignores_callers, founds_at_once)
 def test_a_restored_founder_gives_way_only_to_a_cluster_that_was_restored_too():
     """Its directory may be a copy from before its first start. The old cluster's nodes may run."""
-    restored = replace(NEW, files_id=b"f" * 16, incarnation=before_era_after(PEER.incarnation))
     script = Script(caller=PEER)
-    assert script.run(found(VirtualDisk(), restored, {2: "b:1"}, "b:1", "b:1")).is_founded
-    assert script.seconds == LISTEN_SECONDS
-    script = Script(caller=PEER._replace(incarnation=restored.incarnation + 1))
+    assert script.run(found(VirtualDisk(), RESTORED, {2: "b:1"}, "b:1", "b:1")).is_founded
+    assert script.seconds * 1000 >= start_wait_ms(500)
+    script = Script(caller=MEMBER)
     with pytest.raises(WrongDirectory, match="as a restore left it"):
-        script.run(found(VirtualDisk(), restored, {2: "b:1"}, "b:1", "b:1"))
+        script.run(found(VirtualDisk(), RESTORED, {2: "b:1"}, "b:1", "b:1"))
 
 
 def test_a_sole_voter_starts_unless_a_listed_node_belongs_to_another_cluster():
