@@ -17,8 +17,8 @@ The caller must not use ``next`` while a link is up, or it could flap between tw
 
 Invariants:
     * every known address is dialled once before any is retried; a pause separates the rounds
-    * a missing node is dialled once a second, unless several of its addresses are silent: when it
-      starts, it waits no longer than that for its peers (``start_wait_ms``)
+    * the time of a round counts towards its pause, because a node that starts waits only so long
+      for its peers (``start_wait_ms``)
     * a new address from the peer itself comes first, then the one that worked last
     * an address that an operator puts in the log ahead of a move stays while the node runs at the
       old one. A node counts as moved only if it started with that address in its log and is found
@@ -47,7 +47,8 @@ WORKED_MS_MIN = 10_000
 BACKOFF_MS_MIN, BACKOFF_MS_MAX = 20, 1_000
 """The pause between two rounds of dialling doubles from the first to the second."""
 
-_SILENT_MS_MIN = 900  # an attempt that took this long has timed out
+DIAL_GAP_MS_MAX = 2_000
+"""From one dial of a missing node to the next, if one of its addresses is silent and times out."""
 
 _URL = re.compile(r"\s*(?P<scheme>[A-Za-z][\w+.-]*)://(?:[^/?#]*@)?(?P<address>[^/?#\s]*)")
 _PORT_MAX = 65535
@@ -55,8 +56,8 @@ _HOST_BYTES_MAX = 253  # of a name in the DNS
 
 
 def start_wait_ms(election_timeout_ms: int) -> int:
-    """How soon every running peer has dialled a node that starts: one pause and one handshake."""
-    return BACKOFF_MS_MAX + election_timeout_ms
+    """How soon every running peer has dialled a node that starts: one gap and one handshake."""
+    return DIAL_GAP_MS_MAX + election_timeout_ms
 
 
 class Address(NamedTuple):
@@ -168,7 +169,6 @@ class AddressBook:
         self._known: dict[Source, tuple[str, ...]] = dict.fromkeys(Source, ())
         self._worked = ""
         self._tried: list[str] = []  # failed since the last pause
-        self._silent: set[str] = set()  # the last attempt there timed out
         self._backoff_ms = BACKOFF_MS_MIN
         self._spent_ms = 0  # in attempts since the last pause
 
@@ -205,15 +205,6 @@ class AddressBook:
         untried = [address for address in addresses if address not in self._tried]
         return (untried or addresses or ("",))[0]
 
-    def connect_ms(self, address: str, usual_ms: int) -> int:
-        """How long to wait for a connection; the kernel itself tries again after a second."""
-        is_in_the_way = not self._silent.issuperset(self.addresses)
-        return self.answer_ms(address, usual_ms) if is_in_the_way else usual_ms
-
-    def answer_ms(self, address: str, usual_ms: int) -> int:
-        """How long to wait for an answer: a proxy may hold connections for a node that is down."""
-        return min(usual_ms, BACKOFF_MS_MAX) if address in self._silent else usual_ms
-
     def worked(self, address: str) -> None:
         """Record that the right node answered at this address."""
         self._worked = address
@@ -222,8 +213,7 @@ class AddressBook:
         self.reset_backoff()
 
     def reset_backoff(self) -> None:
-        """The peer may be up: make the next pause the shortest, and give each address its time."""
-        self._silent.clear()
+        """Make the next pause the shortest."""
         self._backoff_ms = BACKOFF_MS_MIN
 
     def take_backoff_ms(self) -> int:
@@ -235,9 +225,6 @@ class AddressBook:
     def failed(self, address: str, spent_ms: int = 0) -> bool:
         """Record a failed dial and its duration; return True if all addresses have failed."""
         self._spent_ms += spent_ms
-        self._silent = {each for each in self.addresses if each in self._silent and each != address}
-        if spent_ms >= _SILENT_MS_MIN:
-            self._silent.add(address)
         if address == self._worked:
             self._worked = ""
         self._tried.append(address)

@@ -16,7 +16,10 @@ from quorate.cluster.addresses import (
     fingerprint,
     is_loopback,
     outdated,
+    start_wait_ms,
 )
+from quorate.cluster.steps import CONNECT_SECONDS
+from quorate.node.peers.link import HANDSHAKE_SECONDS
 from support.mutants import catches
 
 ADDRESSES = st.sampled_from([f"{host}:1" for host in "abcdef"])
@@ -170,34 +173,21 @@ def test_an_address_is_replaced_at_most_once_for_each_start(moves: list[tuple[st
         assert writes <= 1
 
 
-def is_always_patient(patches):
-    patches.put(AddressBook, "answer_ms", lambda _book, _address, usual_ms: usual_ms)
-
-
 def pauses_after_a_silence(patches):
     patches.put(AddressBook, "take_backoff_ms", lambda _book: BACKOFF_MS_MAX)
 
 
-@catches(is_always_patient, pauses_after_a_silence)
-def test_a_silent_address_does_not_keep_a_peer_from_dialling_every_second() -> None:
-    """A node that starts at the address that refuses waits no longer for its peers."""
-    made, now_ms, dials_ms = book(settings="stale:1", log="refuses:1"), 0, []
-    while now_ms < 20_000:
-        address = made.next
-        dials_ms += [now_ms] if address == "refuses:1" else []
-        spent_ms = made.connect_ms(address, 2_000) if address == "stale:1" else 1
-        now_ms += spent_ms + (made.take_backoff_ms() if made.failed(address, spent_ms) else 0)
-    gaps_ms = [later - earlier for earlier, later in pairwise(dials_ms)]
-    assert 1_000 <= min(gaps_ms) <= max(gaps_ms) <= 1_050
-
-
-def test_an_address_that_is_slow_gets_all_its_time_if_it_may_be_the_right_one() -> None:
-    """To connect, if no other address answers; and to answer, once the peer has dialled us."""
-    made = book(log="slow:1")
-    made.failed("slow:1", 2_000)
-    assert made.connect_ms("slow:1", 2_000) == 2_000
-    assert made.answer_ms("slow:1", 2_000) == 1_000
-    made.know(Source.SETTINGS, ["refuses:1"])
-    assert made.connect_ms("slow:1", 2_000) == 1_000
-    made.reset_backoff()
-    assert made.connect_ms("slow:1", 2_000) == made.answer_ms("slow:1", 2_000) == 2_000
+@catches(pauses_after_a_silence)
+@pytest.mark.parametrize("known", ["silent:1", "silent:1 refuses:1"])
+def test_a_silent_address_does_not_make_a_peer_miss_the_wait_after_a_start(known: str) -> None:
+    """Rounds begin so often that most of an election timeout is left for the handshake."""
+    made, now_ms, rounds_ms = book(log=known), 0, []
+    timeout_ms = int(1_000 * max(CONNECT_SECONDS, HANDSHAKE_SECONDS))
+    while now_ms < 30_000:
+        spent_ms = timeout_ms if made.next == "silent:1" else 1
+        now_ms += spent_ms
+        if made.failed(made.next, spent_ms):
+            now_ms += made.take_backoff_ms()
+            rounds_ms.append(now_ms)
+    gap_ms = max(later - earlier for earlier, later in pairwise(rounds_ms))
+    assert gap_ms + 450 <= start_wait_ms(500)

@@ -314,14 +314,16 @@ def _on_peer_opened(state: RaftState, event: PeerOpened) -> None:
     leading = state.leading
     if leading is not None:
         sending.on_peer_opened(state, leading, event.peer)
-    else:
-        if event.peer == state.leader:
-            state.fail_forwarded_reads()  # they may be lost with the old connection: ask again
-        election.on_voter_opened(state, event.peer)
-    if event.has_marks:  # last: a leader has only now forgotten an earlier repair of this peer
+    # The order matters: a leader has only now forgotten an earlier repair of this peer, and a peer
+    # that waits for the greeting would drop a request for its vote.
+    if event.has_marks:
         forgetting.greet(state, event.peer)
     elif state.start_wait is not None:
         start_wait.on_heard(state, state.start_wait, event.peer)
+    if leading is None:
+        if event.peer == state.leader:
+            state.fail_forwarded_reads()  # they may be lost with the old connection: ask again
+        election.on_voter_opened(state, event.peer)
 
 
 def _on_peer_closed(state: RaftState, event: PeerClosed) -> None:

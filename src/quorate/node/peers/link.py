@@ -194,9 +194,8 @@ class PeerLink:
         loop = asyncio.get_running_loop()
         host, port = self.address
         self._dialled_seconds = loop.time()
-        connect_ms = self.book.connect_ms(str(self.address), int(CONNECT_SECONDS * 1000))
         try:
-            async with asyncio.timeout(connect_ms / 1000):
+            async with asyncio.timeout(CONNECT_SECONDS):
                 await loop.create_connection(self._secured, host, port)
         except (OSError, ValueError) as error:  # a timeout; a name that cannot be looked up
             self.log(f"cannot be reached ({str(error) or 'timeout'}); retrying")
@@ -249,9 +248,8 @@ class OutgoingConnection(asyncio.Protocol):
         enable_keepalive(self.transport)
         hello = self._link.context.checks.own._replace(meant=self._link.node_id)
         self.transport.writelines(encode_frame(HELLO_CHANNEL, hello.encode()))
-        link = self._link
-        seconds = link.book.answer_ms(str(link.address), int(HANDSHAKE_SECONDS * 1000)) / 1000
-        self._timeout = asyncio.get_running_loop().call_later(seconds, self._answer_is_late)
+        loop = asyncio.get_running_loop()
+        self._timeout = loop.call_later(HANDSHAKE_SECONDS, self._answer_is_late)
 
     def data_received(self, data: bytes) -> None:
         """The hello of the other side and its verdict; nothing else ever comes."""

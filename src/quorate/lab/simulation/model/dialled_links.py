@@ -332,7 +332,6 @@ class Link:
         self.address, self._is_dialling = parse_address(address), True
         self._attempt += 1
         answer_us = self._exchange.answer_us(self._process.host, address)
-        answer_us = min(answer_us, 1_000 * self.book.connect_ms(address, CONNECT_US // 1_000))
         self._spent_ms = answer_us // 1_000
         self._exchange.world.after(answer_us, partial(self._greet, self._attempt))
 
