@@ -13,7 +13,7 @@ import pytest
 
 import quorate
 from quorate import CREATOR_ACL
-from quorate.client.core.cache import LOCKS
+from quorate.client.core.cache import LOCKS, lock_of
 from support.harness import PATIENCE, environment, wait_until
 
 pytestmark = pytest.mark.process
@@ -73,6 +73,10 @@ def test_a_blocked_loop_holds_writes_up_and_a_polling_one_does_not(hosts, bob, p
         async with quorate.connect(hosts, session_timeout_ms=20_000) as ann:
             cache, other = ann.cache(path), bob.cache(path)
             assert await asyncio.gather(*(cache.get() for _ in range(500))) == [None] * 500
+            lock = lock_of(path.encode())
+            async with asyncio.timeout(PATIENCE):  # a read waits only briefly for its hold
+                while not (await ann.exists(lock) and await ann.children(lock)):
+                    await cache.get()
             with pytest.raises(quorate.TimedOutBefore, match=r"the cache in '.*:\d+'"):
                 other.set(b"never", timeout_ms=2_000)
             assert (other.get(), await cache.get()) == (None, None)
