@@ -136,9 +136,10 @@ SCRIPTS = {
         f"{_FOUNDED}spares 1; duration 16s; at 2s add-member 4; at 6s remove-member 4; "
         "at 9s reinstall 4"
     ),
-    "obeys-another-cluster": (
-        f"{_FOUNDED}duration 4s; at 1s prefer 1 2; at 3s recover 2 1; "
-        + "; ".join(f"at {3_000 + 20 * n}ms prefer 1 1" for n in range(1, 10))
+    "obeys-another-cluster": (  # the others follow node 1 until its successor has listened
+        f"{_FOUNDED}set election_timeout_ms 4000; duration 17s; at 1s prefer 1 2; "
+        "at 13s crash 1; at 13s recover 2 1; "
+        + "; ".join(f"at {16_100 + 20 * n}ms prefer 1 1" for n in range(1, 10))
     ),
     "replaces-a-running-member": (
         f"{_FOUNDED}spares 1; duration 10s; at 1s move 2 4; at 7s heal; at 8s add-member 4"
