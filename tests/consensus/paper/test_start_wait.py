@@ -205,6 +205,9 @@ def test_a_sole_voter_that_starts_again_waits():
     link(cluster, 1, 2)
     cluster.run(WAIT_MS)
     assert cluster.leader() == 0
+    engine = cluster.nodes[1].engine
+    engine.step(Received(3, Reminder(1, 1, 9, 0)))  # from a member that it does not know
+    assert engine.take().denial is not None
     cluster.run(50)
     assert cluster.leader() == 1
 
