@@ -37,7 +37,7 @@ _TURN_SECONDS = 3.0
 """Head start in proposing that a founder gives each founder with a lower id."""
 
 LISTEN_SECONDS = 1.1
-"""How long a single founder listens; members dial a missing peer at least once a second."""
+"""How long a single founder listens; members dial an address that refuses once a second."""
 
 RESTORED_LISTEN_SECONDS = 3.0
 """The same for a restored one; it also covers a silent address and a distant peer."""

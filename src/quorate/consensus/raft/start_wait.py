@@ -29,6 +29,7 @@ def begin(state: RaftState) -> None:
     configuration, own = state.configuration, state.node_id
     if state.term and state.settings.start_wait_ms:
         has_voters = any(configuration.is_voter(n) for n in configuration.members if n != own)
+        # A sole voter also waits for itself, whom it never hears, so only the time ends its wait.
         unheard = {node for node in configuration.members if node != own or not has_voters}
         state.start_wait = StartWait(state.settings.start_wait_ms, unheard)
 
