@@ -48,7 +48,7 @@ class Program:
     def ends_with(self, code: int) -> None:
         """It exits with this code, and has printed no traceback."""
         assert self.process.wait(PATIENCE) == code, self.out + self.err
-        assert "Traceback" not in self.out + self.err
+        assert "Traceback" not in self.out + self.err, self.out + self.err
 
     def descendants(self) -> list[int]:
         """The processes below it, parents first."""

@@ -84,7 +84,9 @@ class Workers:
 
     def close(self) -> None:
         """Shut the executor down; for its owner."""
-        self.executor.shutdown(wait=False)
+        # Python waits for a process pool at exit anyway. If the pool is just ending by then,
+        # Python 3.11 writes to its closed pipe, and prints a traceback.
+        self.executor.shutdown(wait=isinstance(self.executor, ProcessPoolExecutor))
 
 
 class _Seeds:
