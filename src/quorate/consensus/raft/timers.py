@@ -10,8 +10,11 @@ from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.raft import catch_up, log_paging
 from quorate.consensus.raft.state import NEWER_EPOCH, RaftState, Role
 
-HINT_STAGGER_MS = 25
-"""Maximum delay from a hint to the pre-vote: longer than a round trip, short for a user."""
+HINT_STAGGER_MS = 18
+"""Maximum delay from a hint to the pre-vote. Of two nodes that start at once, one yields."""
+
+FAST_RETRY_MS = 25
+"""Minimum length of the first round: longer than a round trip, short for a user."""
 
 FAST_RETRIES = 6
 """Number of fast retries after a hint. After a timeout, ``election_retries`` applies instead."""
@@ -50,14 +53,14 @@ def on_timeout(state: RaftState, *, may_campaign: bool) -> bool:
         state.timer.cause = "election timeout"
         if state.leader != NO_LEADER:  # the first timeout since the leader was last heard
             state.timer.fast_retries_left = state.settings.election_retries
-            state.timer.fast_retry_ms = HINT_STAGGER_MS
+            state.timer.fast_retry_ms = FAST_RETRY_MS
     return True
 
 
 def begin_fast_retries(state: RaftState, cause: str) -> None:
     """Let the timer expire within milliseconds, and early for the next few rounds."""
     state.timer.fast_retries_left = FAST_RETRIES
-    state.timer.fast_retry_ms = HINT_STAGGER_MS
+    state.timer.fast_retry_ms = FAST_RETRY_MS
     state.timer.cause = cause
     soon = state.promise.until_ms(state.now_ms) + state.draw(HINT_STAGGER_MS)
     state.timer.deadline_ms = min(state.timer.deadline_ms, soon)
