@@ -68,7 +68,7 @@ RAFT: dict[str, Any] = {
     ),
     "raft install reply": raft.InstallReply(9, 70, 4101, False),
     "raft timeout now": raft.TimeoutNow(9),
-    "raft reminder": raft.Reminder(9, 8, 77, 5),
+    "raft reminder": raft.Reminder(9, 8, 77, 5, True),
     "raft term query": raft.TermQuery(9, 5, 12),
     "raft term answer": raft.TermAnswer(9, 5),
     "raft removal notice": raft.RemovalNotice(9, 77),

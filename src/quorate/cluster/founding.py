@@ -5,7 +5,10 @@
     several founders    all nodes in ``--cluster`` must answer. Of restored ones a majority is
                         enough, unless a cluster that they may have founded already dials them
     a single founder    listens briefly first: if a cluster dials this address, the node was a
-                        member of it and has lost its data, or runs on an old copy of a restore
+                        member of it and has lost its data
+
+Restored founders listen as long as a node that starts again, even if all are there: they may run on
+copies from before their first start, while members that joined later still run.
 
 An initialised node that is its own majority probes the peer addresses in its settings before
 serving: with the wrong volume mounted, it would answer another cluster's clients.
@@ -16,9 +19,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from quorate.cluster import steps
+from quorate.cluster.addresses import start_wait_ms
 from quorate.cluster.founding_paxos import Founding, Votes
 from quorate.cluster.peer_checks import early_hello
 from quorate.cluster.steps import Message, Signal, Task, at_once, log, now
+from quorate.consensus.settings import EngineSettings
 from quorate.errors import QuorateError, WrongDirectory
 from quorate.events import ALONE_UNCHECKED, FOUNDED, FOUNDING_WAITS
 from quorate.protocol.peer import Hello
@@ -39,15 +44,18 @@ _TURN_SECONDS = 3.0
 LISTEN_SECONDS = 1.1
 """How long a single founder listens; members dial an address that refuses once a second."""
 
-RESTORED_LISTEN_SECONDS = 3.0
-"""The same for a restored one; it also covers a silent address and a distant peer."""
-
 _PEER_CHECK_SECONDS = 10.0
 EMPTY_DIRECTORY = "starts with an empty data directory"
 
 
 def found(
-    disk: Disk, identity: Identity, founders: Mapping[int, str], address: str, listen: str
+    disk: Disk,
+    identity: Identity,
+    founders: Mapping[int, str],
+    address: str,
+    listen: str,
+    *,
+    election_timeout_ms: int = EngineSettings().election_timeout_ms,
 ) -> Task[Identity]:
     """Found the cluster with the other founders; return the identity with the cluster id.
 
@@ -57,6 +65,7 @@ def found(
         founders: their peer addresses.
         address: where others dial this node; may be empty.
         listen: where it listens for them; empty if it does not.
+        election_timeout_ms: the node's; on a slower network, restored founders listen longer.
 
     Raises:
         WrongDirectory: this directory must not take part; the message says why.
@@ -65,13 +74,15 @@ def found(
     """
     own = yield from early_hello(identity, address)
     founder = _Founder(disk, identity, founders, own)
+    restored_seconds = start_wait_ms(election_timeout_ms) / 1000 if identity.is_restored else 0
     if len(founders) > 1:
         refusal = "waits until its cluster is founded"
-        running = founder.run()
+        running = founder.run(restored_seconds)
         return (yield from steps.listening(own, founder.answer, refusal, running, founder.dialled))
     if listen:
-        yield from _listen_for_cluster(own, address or listen, is_restored=identity.is_restored)
-    return (yield from founder.run())
+        seconds, is_restored = restored_seconds or LISTEN_SECONDS, identity.is_restored
+        yield from _listen_for_cluster(own, address or listen, seconds, is_restored=is_restored)
+    return (yield from founder.run(0))
 
 
 class _Founder:
@@ -103,14 +114,14 @@ class _Founder:
         if is_unknown and _expects_member(hello, self._own, is_restored=True):
             self._caller = hello
 
-    def run(self) -> Task[Identity]:
-        """Poll the other founders until the cluster is founded."""
+    def run(self, listen_seconds: float) -> Task[Identity]:
+        """Poll the other founders until the cluster is founded; propose only after listening."""
         founding, logged, pause_seconds = self._founding, "", _PAUSE_SECONDS_MIN
         started_at = yield from now()
         while True:
             self._woken.clear()
             announcement = None
-            if self._may_propose((yield from now()) - started_at):
+            if self._may_propose((yield from now()) - started_at - listen_seconds):
                 announcement = yield from self._propose()
             else:
                 self._heard = yield from self._ask(founding.probe())
@@ -151,10 +162,8 @@ class _Founder:
 
     def _may_propose(self, waited_seconds: float) -> bool:
         """The lowest id proposes; if not all founders are needed, the lowest reachable one."""
-        if self._identity.is_restored and len(self._founders) > 1:
-            are_all_here = not self._founding.missing(self._heard)
-            if self._caller or not (are_all_here or waited_seconds > RESTORED_LISTEN_SECONDS):
-                return False
+        if waited_seconds < 0 or self._caller:
+            return False
         before = [node for node in self._founders if node < self._identity.node_id]
         if not before:
             return True
@@ -214,7 +223,9 @@ def _on_old_restore(caller: Hello, address: str) -> str:
     )
 
 
-def _listen_for_cluster(own: Hello, address: str, *, is_restored: bool) -> Task[None]:
+def _listen_for_cluster(
+    own: Hello, address: str, seconds: float, *, is_restored: bool
+) -> Task[None]:
     """Refuse to found a cluster where members of another one expect a member.
 
     Raises:
@@ -231,7 +242,7 @@ def _listen_for_cluster(own: Hello, address: str, *, is_restored: bool) -> Task[
     def answer(_: Message) -> Task[Message]:
         return at_once({"code": 503, "words": "this node starts"})
 
-    waiting = steps.wait(called, RESTORED_LISTEN_SECONDS if is_restored else LISTEN_SECONDS)
+    waiting = steps.wait(called, seconds)
     refusal = "starts a restored cluster" if is_restored else EMPTY_DIRECTORY
     yield from steps.listening(own, answer, refusal, waiting, dialled)
     if callers and is_restored:

@@ -99,13 +99,24 @@ def test_a_waiting_node_acknowledges_nothing():
     assert cluster.nodes[1].state.commit_index == committed
 
 
-def test_the_wait_ends_when_every_other_member_has_spoken():
-    """So neither a cold start nor a rolling restart takes longer."""
+@catches("trusts-waiting-peers")
+def test_members_that_were_all_reverted_do_not_end_each_others_wait():
+    """They look like a cluster after a power failure, and know none of the later members."""
     cluster = led()
-    restart(cluster, 1, 2, 3)
+    copies = {node: deepcopy(cluster.nodes[node].disk) for node in (1, 2, 3)}
+    grow(cluster, 4, 3)
+    cluster.isolate([1, 2, 3], [4])
+    for node, copy in copies.items():
+        restart(cluster, node, disk=copy)
     link(cluster, 1, 2, 3)
     link(cluster, 2, 3)
-    cluster.run(100)
+    cluster.run(WAIT_MS - 100)
+    assert all(waits(cluster, node) for node in copies)
+
+
+def test_the_wait_ends_when_every_other_member_has_spoken():
+    """So a rolling restart takes no longer."""
+    cluster = led()
     leader = cluster.leader()
     follower = 1 + leader % 3
     restart(cluster, follower)
@@ -151,7 +162,8 @@ def test_a_member_with_another_configuration_does_not_end_the_wait():
     copy = deepcopy(cluster.nodes[2].disk)
     grow(cluster, 4, 3)
     cluster.isolate([1, 2, 3], [4])
-    restart(cluster, 1)
+    restart(cluster, 1, 3)
+    cluster.run(WAIT_MS + 100)
     restart(cluster, 2, disk=copy)
     link(cluster, 2, 1, 3)
     assert waits(cluster, 2)

@@ -96,3 +96,29 @@ def test_a_reverted_node_and_a_removed_one_elect_nobody(tmp_path: Path, is_cold:
         reverted.wait_logged("repaired: this node has caught up")
         assert removed.wait() == 7
         assert "leads epoch" not in removed.log[logged:]
+
+
+def test_founders_that_were_all_reverted_elect_nobody(tmp_path: Path) -> None:
+    """They link at once, and know nothing of the later members, which dial once a second."""
+    with SteadyCluster(tmp_path) as cluster:
+        cluster.start()
+        cluster.wait_quiet_log()
+        founders = list(cluster.nodes.values())
+        copies = [snapshot_of(node, tmp_path / str(n)) for n, node in enumerate(founders)]
+        for new in (4, 5):
+            node = cluster.newcomer(new)
+            node.start()
+            cluster.wait_member(node)
+        cluster.wait_quiet_log()
+        for node in founders:
+            node.kill()
+        for node, copy in zip(founders, copies, strict=True):
+            shutil.rmtree(node.data)
+            copy.rename(node.data)
+        logged = [len(node.log) for node in founders]
+        for node in founders:
+            node.start()
+        for node in founders:
+            node.wait_logged("the data directory was reverted")
+        for node, start in zip(founders, logged, strict=True):
+            assert "campaigning" not in node.log[start:]

@@ -46,7 +46,7 @@ def ignores_callers(patches):
 
 
 def founds_at_once(patches):
-    patches.put(founding, "RESTORED_LISTEN_SECONDS", -1.0)
+    patches.put(founding, "start_wait_ms", lambda _: 0)
 
 
 RESTORED = replace(NEW, files_id=b"f" * 16, incarnation=before_era_after(PEER.incarnation))
@@ -54,18 +54,25 @@ MEMBER = PEER._replace(node_id=4, incarnation=RESTORED.incarnation + 1)
 
 
 @catches(ignores_callers, founds_at_once)
-def test_a_majority_of_restored_founders_listens_before_it_founds():
+@pytest.mark.parametrize("running", [(3,), (3, 5)])
+def test_restored_founders_listen_before_they_found(running):
     """They may be copies from before their first start, and know none of the later members."""
     founders = {node: f"node-{node}:2281" for node in (2, 3, 5)}
 
     def start(caller):
-        other = Founding(node_id=3, directory_id=b"3" * 16, founders=founders, source=b"f" * 16)
-        task = found(VirtualDisk(), RESTORED, founders, founders[2], founders[2])
-        return Script({founders[3]: other.answer}, caller), task
+        others = {
+            founders[node]: Founding(
+                node_id=node, directory_id=b"%d" % node * 16, founders=founders, source=b"f" * 16
+            ).answer
+            for node in running
+        }
+        own = founders[2]
+        task = found(VirtualDisk(), RESTORED, founders, own, own, election_timeout_ms=3_000)
+        return Script(others, caller), task
 
     script, task = start(PEER)  # of the old cluster
     assert script.run(task).is_founded
-    assert script.seconds * 1000 >= start_wait_ms(500)
+    assert script.seconds * 1000 >= start_wait_ms(3_000)
     script, task = start(MEMBER)
     with pytest.raises(AssertionError, match="waits for ever"):
         script.run(task)

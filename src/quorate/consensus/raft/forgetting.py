@@ -119,7 +119,8 @@ def setup_of(state: RaftState) -> int:
 
 
 def _tell(state: RaftState, node: int, mark: Mark) -> None:
-    state.send(node, Reminder(state.term, mark.epoch, mark.last, setup_of(state)))
+    is_waiting = state.start_wait is not None
+    state.send(node, Reminder(state.term, mark.epoch, mark.last, setup_of(state), is_waiting))
 
 
 # ---- the leader ----------------------------------------------------------------------------------

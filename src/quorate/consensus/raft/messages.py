@@ -209,12 +209,17 @@ class RepairAnswer:
 
 @dataclass(slots=True)
 class Reminder:
-    """A node tells a peer its mark, and the checksum of its own ``setup`` (``forgetting.py``)."""
+    """A node tells a peer its mark (``forgetting.py``).
+
+    ``setup`` and ``is_waiting`` describe the sender, for a peer that has just started
+    (``start_wait.py``).
+    """
 
     term: int
     epoch: int
     index: int
     setup: int
+    is_waiting: bool = False
 
     @property
     def names_a_mark(self) -> bool:

@@ -7,7 +7,8 @@ neither campaigns, votes nor follows until
 * every other member has told it its mark, or
 * ``start_wait_ms`` have passed: by then each running peer has dialled it, even an unknown one.
 
-A member's word counts only if it has the same ``setup``. With another configuration, there may be
+A member's word counts only if its own wait is over: members that were reverted together would vouch
+for each other. It must also have the same ``setup``. With another configuration, there may be
 members that this node does not know. With another length of leases, this node may have promised one
 before it was restarted with other settings (``leases.py``); the whole wait outlasts that promise.
 
@@ -28,7 +29,7 @@ def begin(state: RaftState) -> None:
     """Start the wait, unless this is a new node."""
     configuration, own = state.configuration, state.node_id
     if state.term and state.settings.start_wait_ms:
-        has_voters = any(configuration.is_voter(n) for n in configuration.members if n != own)
+        has_voters = any(node != own for node in configuration.voters)
         # A sole voter also waits for itself, whom it never hears, so only the time ends its wait.
         unheard = {node for node in configuration.members if node != own or not has_voters}
         state.start_wait = StartWait(state.settings.start_wait_ms, unheard)
@@ -51,7 +52,8 @@ def on_message(state: RaftState, wait: StartWait, sender: int, message: RaftMess
         state.ignore("message during the wait after a start")
         return
     forgetting.on_reminder(state, sender, message)
-    if state.out.denial is None and message.setup == forgetting.setup_of(state):
+    is_alike = message.setup == forgetting.setup_of(state)
+    if state.out.denial is None and is_alike and not message.is_waiting:
         on_heard(state, wait, sender)
 
 

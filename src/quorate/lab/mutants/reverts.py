@@ -50,6 +50,15 @@ def waits_without_listening(
     original(state, wait, sender, replace(message, epoch=0, index=0) if is_mark else message)
 
 
+@GROUP.mutant(start_wait, "on_message", _SOURCE)
+def trusts_waiting_peers(
+    original: Any, state: RaftState, wait: StartWait, sender: int, message: Any
+) -> None:
+    """Only members whose own wait is over can end the wait after a start early."""
+    is_mark = isinstance(message, Reminder)
+    original(state, wait, sender, replace(message, is_waiting=False) if is_mark else message)
+
+
 @GROUP.mutant(forgetting, "mark_of", "etcd #13509")
 def believes_a_denial(*_: Any) -> Mark:
     """A leader tells a member that denies an acknowledgement, and sends it nothing."""

@@ -39,6 +39,7 @@ class _Unaware:
         original: its own directory.
         last: the end of the copy's log, once it has started.
         admitted: the messages on their way from peers that have a record, with their senders.
+        premature: the messages on their way from peers that were still waiting themselves.
         open_until_ms: the wait after its start lasts at least until then, on its clock.
         unheard: the other members that it has not heard since that start; the last ends the wait.
         is_told: a peer with a record has greeted it in that wait, so nothing is excused any more.
@@ -47,6 +48,7 @@ class _Unaware:
     original: VirtualDisk
     last: int | None = None
     admitted: set[tuple[int, bytes]] = field(default_factory=set)
+    premature: set[tuple[int, bytes]] = field(default_factory=set)
     open_until_ms: int = 0
     unheard: set[int] = field(default_factory=set)
     is_told: bool = False
@@ -169,7 +171,9 @@ class Reverts:
         if receiver not in self.unaware or not self.is_unaware(self._hosts[receiver]):
             return True
         unaware, host, peer = self.unaware[receiver], self._hosts[receiver], self._hosts.get(sender)
-        unheard = unaware.unheard - {peer.node_id if peer is not None else sender}
+        unheard = unaware.unheard
+        if (sender, payload) not in unaware.premature:
+            unheard = unheard - {peer.node_id if peer is not None else sender}
         is_in_time = host.alive and host.clock.now_ms() < unaware.open_until_ms
         if (sender, payload) in unaware.admitted:
             if is_in_time and channel == Channel.ENGINE:
@@ -207,6 +211,9 @@ class Reverts:
     ) -> None:
         unaware = self.unaware.get(receiver)
         host = self._hosts.get(receiver)
-        if unaware is not None and host is not None and host.alive and self.has_record(peer, host):
-            unaware.admitted.add((sender, payload))
+        if unaware is not None and host is not None and host.alive:
+            if self.has_record(peer, host):
+                unaware.admitted.add((sender, payload))
+            if peer.replica.engine.statistics().start_wait_ms:
+                unaware.premature.add((sender, payload))
         send(sender, receiver, channel, payload)
