@@ -42,9 +42,13 @@ def test_a_cluster_founds_itself_and_agrees_on_its_id(nodes):
 
 def test_who_founds_waits_for_the_last_founder():
     """Nobody serves before all have answered, and nobody needs to be told."""
-    run = run_of("at 0s kill 2", "at 4s restart 2", seconds=8)
+    run = run_of("at 0s kill 2", "at 3s restart 2", seconds=8)
+    elections = []  # the end of the faults may bring another one
+    engine = run.cluster.checkers.engine
+    for at_us in (3 * SECOND, 8 * SECOND - 1_000):
+        run.cluster.world.at(at_us, lambda: elections.append(engine.elections))
     outcome = run.run()
-    assert outcome.elections == 1
+    assert elections == [0, 1]
     assert 3 <= outcome.figures["acknowledged"] <= 5
 
 

@@ -2,13 +2,12 @@
 
 ``founding_paxos.py`` has the protocol; this module adds disk, requests and timeouts.
 
-    several founders    all nodes in ``--cluster`` must answer. Of restored ones a majority is
-                        enough, unless a cluster that they may have founded already dials them
-    a single founder    listens briefly first: if a cluster dials this address, the node was a
-                        member of it and has lost its data
+A founder first listens. If a member of a cluster dials its address, it has lost its data or runs on
+an old copy of a restore, and it neither proposes nor accepts a new cluster id.
 
-Restored founders listen as long as a node that starts again, even if all are there: they may run on
-copies from before their first start, while members that joined later still run.
+    several founders    all nodes in ``--cluster`` must answer; of restored ones, a majority. One
+                        that was dialled waits for a founder that knows the cluster
+    a single founder    exits if it was dialled
 
 An initialised node that is its own majority probes the peer addresses in its settings before
 serving: with the wrong volume mounted, it would answer another cluster's clients.
@@ -17,6 +16,7 @@ serving: with the wrong volume mounted, it would answer another cluster's client
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from math import inf
 
 from quorate.cluster import steps
 from quorate.cluster.addresses import start_wait_ms
@@ -35,16 +35,20 @@ from quorate.storage.whole_file import read_whole, replace_whole
 _ASK_SECONDS = 2.0
 _PAUSE_SECONDS_MIN = 0.1
 _PAUSE_SECONDS_MAX = 1.0
-_SILENT_SECONDS = 1.5
-"""Delay before logging missing founders, which rarely start at the same instant."""
+_SILENT_SECONDS = 0.5
+"""Delay between listening and logging missing founders, which rarely start at the same instant."""
 
 _TURN_SECONDS = 3.0
 """Head start in proposing that a founder gives each founder with a lower id."""
 
 LISTEN_SECONDS = 1.1
-"""How long a single founder listens; members dial an address that refuses once a second."""
+"""How long an empty founder listens; members dial an address that refuses once a second."""
 
 _PEER_CHECK_SECONDS = 10.0
+_REPLACE = (
+    "remove the member there (`quorate cluster remove`) and let a new node join; if that cluster "
+    "has no majority left, run `quorate cluster recover` on its newest directory"
+)
 EMPTY_DIRECTORY = "starts with an empty data directory"
 
 
@@ -74,14 +78,13 @@ def found(
     """
     own = yield from early_hello(identity, address)
     founder = _Founder(disk, identity, founders, own)
-    restored_seconds = start_wait_ms(election_timeout_ms) / 1000 if identity.is_restored else 0
+    seconds = start_wait_ms(election_timeout_ms) / 1000 if identity.is_restored else LISTEN_SECONDS
     if len(founders) > 1:
         refusal = "waits until its cluster is founded"
-        running = founder.run(restored_seconds)
+        running = founder.run(seconds)
         return (yield from steps.listening(own, founder.answer, refusal, running, founder.dialled))
     if listen:
-        seconds, is_restored = restored_seconds or LISTEN_SECONDS, identity.is_restored
-        yield from _listen_for_cluster(own, address or listen, seconds, is_restored=is_restored)
+        yield from _listen_alone(own, address or listen, seconds, is_restored=identity.is_restored)
     return (yield from founder.run(0))
 
 
@@ -106,22 +109,24 @@ class _Founder:
         self._votes = self._founding.votes
         self._woken = Signal()
         self._heard: Mapping[int, Message] = {}
-        self._caller: Hello | None = None  # a member of a restored cluster that expects this node
+        self._quiet_at = inf  # by then, members that expect this node have dialled it
+        self._objection = ""  # one has
 
     def dialled(self, hello: Hello) -> None:
-        """Note a node that has tried to link to this one; a founder is asked anyway."""
-        is_unknown = self._identity.is_restored and hello.node_id not in self._founders
-        if is_unknown and _expects_member(hello, self._own, is_restored=True):
-            self._caller = hello
+        """Note a node that has tried to link to this one."""
+        is_restored = self._identity.is_restored
+        if not self._objection and _expects_member(hello, self._own, is_restored=is_restored):
+            self._objection = _objection(hello, self._own.address, is_restored=is_restored)
+            self._woken.set()  # it may be a founder whose announcement was lost
 
     def run(self, listen_seconds: float) -> Task[Identity]:
-        """Poll the other founders until the cluster is founded; propose only after listening."""
+        """Poll the other founders until the cluster is founded."""
         founding, logged, pause_seconds = self._founding, "", _PAUSE_SECONDS_MIN
-        started_at = yield from now()
+        self._quiet_at = (yield from now()) + listen_seconds
         while True:
             self._woken.clear()
             announcement = None
-            if self._may_propose((yield from now()) - started_at - listen_seconds):
+            if self._may_propose((yield from now()) - self._quiet_at):
                 announcement = yield from self._propose()
             else:
                 self._heard = yield from self._ask(founding.probe())
@@ -136,19 +141,26 @@ class _Founder:
                     yield from self._ask(announcement)
                 return self._identity
             missing = founding.missing(self._heard)
-            if self._caller is not None:
-                why = _on_old_restore(self._caller, self._own.address)
-                missing = f"{missing or 'a founder that knows the cluster'}; {why}"
-            if missing not in ("", logged) and (yield from now()) > started_at + _SILENT_SECONDS:
+            if self._objection:
+                missing = f"{missing or 'a founder that knows the cluster'}; {self._objection}"
+            waited_seconds = (yield from now()) - self._quiet_at
+            if missing not in ("", logged) and waited_seconds > _SILENT_SECONDS:
                 logged = missing
                 yield from log(FOUNDING_WAITS, words=missing)
-            if not (yield from steps.wait(self._woken, pause_seconds)):
+            if waited_seconds < 0:
+                yield from steps.wait(self._woken, _PAUSE_SECONDS_MIN)
+            elif not (yield from steps.wait(self._woken, pause_seconds)):
                 pause_seconds = min(pause_seconds * 2, _PAUSE_SECONDS_MAX)
 
     def answer(self, request: Message) -> Task[Message]:
         """Answer another founder, after persisting any promise."""
         if request.get("ask") != "found":
             return {"code": 503, "words": "the cluster of this node is not founded yet"}
+        if request.get("step") in ("prepare", "accept") and self._founding.result is None:
+            if self._objection:
+                return {"code": 503, "words": "a running cluster has dialled it; see its log"}
+            if (yield from now()) < self._quiet_at:
+                return {"code": 503, "words": "it still listens for a running cluster"}
         try:
             answer = self._founding.answer(request)
         except QuorateError as error:
@@ -158,11 +170,11 @@ class _Founder:
         is_news = request.get("step") == "look" and request.get("node_id") not in heard
         if self._founding.result is not None or is_news:
             self._woken.set()  # that founder was missing until now
-        return (yield from at_once(answer))
+        return answer
 
     def _may_propose(self, waited_seconds: float) -> bool:
         """The lowest id proposes; if not all founders are needed, the lowest reachable one."""
-        if waited_seconds < 0 or self._caller:
+        if waited_seconds < 0 or self._objection:
             return False
         before = [node for node in self._founders if node < self._identity.node_id]
         if not before:
@@ -214,18 +226,24 @@ def _expects_member(caller: Hello, own: Hello, *, is_restored: bool) -> bool:
     return bool(caller.cluster_id) and caller.node_id != own.node_id and not is_replaced
 
 
-def _on_old_restore(caller: Hello, address: str) -> str:
+def _objection(caller: Hello, address: str, *, is_restored: bool) -> str:
+    """Why a node that was dialled founds nothing, and what its operator can do."""
+    if is_restored:
+        return (
+            f"the data directory is as a restore left it, but node {caller.node_id} of the "
+            f"restored cluster {caller.cluster_id[:8]} looks for a member at {address}. If this is "
+            f"an old copy, {_REPLACE}. Only to discard that cluster and its writes, stop all its "
+            "nodes and start this one again"
+        )
     return (
-        f"the data directory is as a restore left it, but node {caller.node_id} of the restored "
-        f"cluster {caller.cluster_id[:8]} looks for a member at {address}. To replace that "
-        "cluster, stop all its nodes and start this one again. If this is an old copy, delete it, "
-        "remove the member (`quorate cluster remove`) and let a new node join"
+        f"the data directory is empty, but node {caller.node_id} of cluster "
+        f"{caller.cluster_id[:8]} looks for a member at {address}: is the volume of this node "
+        f"mounted? If its disk was lost, {_REPLACE}. To found another cluster beside it, give this "
+        "node another --peer-listen"
     )
 
 
-def _listen_for_cluster(
-    own: Hello, address: str, seconds: float, *, is_restored: bool
-) -> Task[None]:
+def _listen_alone(own: Hello, address: str, seconds: float, *, is_restored: bool) -> Task[None]:
     """Refuse to found a cluster where members of another one expect a member.
 
     Raises:
@@ -242,19 +260,10 @@ def _listen_for_cluster(
     def answer(_: Message) -> Task[Message]:
         return at_once({"code": 503, "words": "this node starts"})
 
-    waiting = steps.wait(called, seconds)
     refusal = "starts a restored cluster" if is_restored else EMPTY_DIRECTORY
-    yield from steps.listening(own, answer, refusal, waiting, dialled)
-    if callers and is_restored:
-        raise WrongDirectory(_on_old_restore(callers[0], address))
+    yield from steps.listening(own, answer, refusal, steps.wait(called, seconds), dialled)
     if callers:
-        raise WrongDirectory(
-            f"the data directory is empty, but node {callers[0].node_id} of cluster "
-            f"{callers[0].cluster_id[:8]} looks for a member at {address}: is the volume "
-            "of this node mounted? If its disk was lost, remove the member there (`quorate cluster "
-            "remove`) and let a new node join; to found another cluster beside it give this node "
-            "another --peer-listen"
-        )
+        raise WrongDirectory(_objection(callers[0], address, is_restored=is_restored))
 
 
 def check_peer_cluster(identity: Identity, address: str, listed: Iterable[str]) -> Task[None]:

@@ -90,6 +90,54 @@ def test_a_restored_founder_gives_way_only_to_a_cluster_that_was_restored_too():
         script.run(found(VirtualDisk(), RESTORED, {2: "b:1"}, "b:1", "b:1"))
 
 
+def founder_with_peers(identity, caller):
+    source = identity.files_id if identity.is_restored else b""
+    peers = {
+        node: Founding(
+            node_id=node, directory_id=b"%d" % node * 16, founders=FOUNDERS, source=source
+        )
+        for node in (2, 3)
+    }
+    script = Script({FOUNDERS[node]: peers[node].answer for node in peers}, caller)
+    first = replace(identity, node_id=1)
+    return script, found(VirtualDisk(), first, FOUNDERS, FOUNDERS[1], FOUNDERS[1])
+
+
+@catches(ignores_callers, "founds-alone-without-listening")
+def test_founders_that_all_lost_their_disks_give_way_to_a_later_member():
+    """Their clients would otherwise see an empty tree."""
+    script, task = founder_with_peers(NEW, None)
+    assert script.run(task).is_founded
+    assert script.seconds > BACKOFF_MS_MAX / 1000
+    script, task = founder_with_peers(NEW, MEMBER)
+    with pytest.raises(AssertionError, match="waits for ever"):
+        script.run(task)
+    assert "is the volume of this node mounted" in script.events[0][1]["words"]
+
+
+@catches(ignores_callers)
+def test_restored_founders_give_way_to_a_founder_that_has_moved():
+    """They ask it only at its first address."""
+    script, task = founder_with_peers(RESTORED, MEMBER._replace(node_id=3))
+    del script.peers[FOUNDERS[3]]
+    with pytest.raises(AssertionError, match="waits for ever"):
+        script.run(task)
+
+
+@catches(ignores_callers)
+def test_a_founder_promises_nothing_while_it_listens_or_after_it_was_dialled():
+    """The proposer may be a founder that no member dials, because it was removed."""
+    own = MEMBER._replace(node_id=2, cluster_id="")
+    founder, script = _Founder(VirtualDisk(), RESTORED, FOUNDERS, own), Script()
+    other = Founding(node_id=1, directory_id=b"1" * 16, founders=FOUNDERS, source=b"f" * 16)
+    script.run_for(founder.run(2.5), 2)
+    assert script.run(founder.answer(other.prepare(b"n" * 16)))["code"] == 503
+    script.seconds = 3
+    assert script.run(founder.answer(other.prepare(b"n" * 16)))["state"] == "promised"
+    founder.dialled(MEMBER)
+    assert script.run(founder.answer(other.prepare(b"n" * 16)))["code"] == 503
+
+
 def test_a_sole_voter_starts_unless_a_listed_node_belongs_to_another_cluster():
     """Silent addresses delay it, and are logged."""
     identity, script = NEW.founded(b"c" * 16, ()), Script()

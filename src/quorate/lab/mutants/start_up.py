@@ -17,7 +17,7 @@ GROUP = Group("start-up", faults=("identity",))
 
 @GROUP.mutant(founding, "LISTEN_SECONDS", "documentation: a missing volume")
 def founds_alone_without_listening() -> float:
-    """A sole founder first listens for members of a cluster that expect it at its address."""
+    """A founder first listens for members of a cluster that expect it at its address."""
     return 0.0
 
 
