@@ -50,6 +50,7 @@ BACKOFF_MS_MIN, BACKOFF_MS_MAX = 20, 1_000
 DIAL_GAP_MS_MAX = 2_000
 """From one dial of a missing node to the next, if one of its addresses is silent and times out."""
 
+_LINK_MS_MAX = 4_000  # to connect and to shake hands; each times out after 2 s
 _URL = re.compile(r"\s*(?P<scheme>[A-Za-z][\w+.-]*)://(?:[^/?#]*@)?(?P<address>[^/?#\s]*)")
 _PORT_MAX = 65535
 _HOST_BYTES_MAX = 253  # of a name in the DNS
@@ -57,7 +58,7 @@ _HOST_BYTES_MAX = 253  # of a name in the DNS
 
 def start_wait_ms(election_timeout_ms: int) -> int:
     """How soon every running peer has dialled a node that starts: one gap and one handshake."""
-    return DIAL_GAP_MS_MAX + election_timeout_ms
+    return DIAL_GAP_MS_MAX + min(election_timeout_ms, _LINK_MS_MAX)
 
 
 class Address(NamedTuple):

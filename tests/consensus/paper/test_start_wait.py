@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from quorate.consensus.engine import Mark, Marks, PeerOpened, Received
+from quorate.consensus.entry import Damage
 from quorate.consensus.member_change import Change, MemberRole, NewMember
 from quorate.consensus.raft import forgetting, start_wait
 from quorate.consensus.raft.messages import Reminder
@@ -13,7 +14,7 @@ from quorate.consensus.settings import EngineSettings
 from support.mutants import catches
 from support.raft_cluster import ClusterHistory, RaftCluster
 
-WAIT_MS = 1_500
+WAIT_MS = 2_500
 
 
 def led(voters=3, **settings):
@@ -54,9 +55,7 @@ def greets_only_as_leader(patches):
     patches.put(forgetting, "greet", lambda state, node: state.leading and greet(state, node))
 
 
-@catches(
-    "takes-part-at-once", "trusts-the-first-peer", "waits-without-listening", greets_only_as_leader
-)
+@catches("takes-part-at-once", "waits-without-listening", greets_only_as_leader)
 def test_a_reverted_node_elects_nobody_with_a_removed_node():
     """The current members dial it late, are unknown to it, and have no leader."""
     cluster = led()
@@ -85,7 +84,7 @@ def test_a_reverted_node_elects_nobody_with_a_removed_node():
     assert engine.take().denial is not None
 
 
-@catches("takes-part-at-once")
+@catches("takes-part-at-once", "trusts-the-first-peer")
 def test_a_waiting_node_acknowledges_nothing():
     """The leader that it reaches first may be one that it has helped to depose."""
     cluster = led()
@@ -99,7 +98,7 @@ def test_a_waiting_node_acknowledges_nothing():
     assert cluster.nodes[1].state.commit_index == committed
 
 
-@catches("trusts-waiting-peers")
+@catches("trusts-peers-that-start-too")
 def test_members_that_were_all_reverted_do_not_end_each_others_wait():
     """They look like a cluster after a power failure, and know none of the later members."""
     cluster = led()
@@ -112,6 +111,42 @@ def test_members_that_were_all_reverted_do_not_end_each_others_wait():
     link(cluster, 2, 3)
     cluster.run(WAIT_MS - 100)
     assert all(waits(cluster, node) for node in copies)
+
+
+@catches("trusts-peers-that-start-too")
+@pytest.mark.parametrize("is_told", [False, True], ids=["unaware", "under repair"])
+def test_a_reverted_member_whose_wait_is_over_does_not_end_another_ones(is_told):
+    """The third is a removed node that has heard no leader since the copies were made."""
+    cluster = led()
+    copies = {node: deepcopy(cluster.nodes[node].disk) for node in (1, 2)}
+    cluster.isolate([3], [1, 2, 4])
+    grow(cluster, 4, 3)
+    cluster.crash(1)
+    if is_told:
+        copies[2].damage = Damage(is_hard_state_known=True, reason="told", is_reverted=True)
+    restart(cluster, 2, disk=copies[2])
+    cluster.isolate([1], [2], [3], [4])
+    cluster.run(2 * WAIT_MS)
+    cluster.nodes[2].state.timer.is_fresh = not is_told  # a node under repair may follow a leader
+    cluster.heal()
+    cluster.isolate([1, 2, 3], [4])
+    restart(cluster, 1, disk=copies[1])
+    link(cluster, 1, 2, 3)
+    assert waits(cluster, 1)
+
+
+@pytest.mark.parametrize(("running", "waited_ms"), [((1, 2, 3), WAIT_MS), ((1, 2), 12_000)])
+def test_a_long_election_timeout_counts_only_while_a_member_is_silent(running, waited_ms):
+    """That member may be a leader with a lease."""
+    cluster = led(election_timeout_ms=10_000)
+    cluster.crash(3)
+    restart(cluster, *running)
+    link(cluster, *running)
+    link(cluster, *running[1:])
+    cluster.run(waited_ms - 100)
+    assert waits(cluster, 1)
+    cluster.run(200)
+    assert cluster.leader() != 0
 
 
 def test_the_wait_ends_when_every_other_member_has_spoken():
@@ -162,10 +197,10 @@ def test_a_member_with_another_configuration_does_not_end_the_wait():
     copy = deepcopy(cluster.nodes[2].disk)
     grow(cluster, 4, 3)
     cluster.isolate([1, 2, 3], [4])
-    restart(cluster, 1, 3)
-    cluster.run(WAIT_MS + 100)
     restart(cluster, 2, disk=copy)
-    link(cluster, 2, 1, 3)
+    cluster.step(2, PeerOpened(3, has_marks=False))
+    cluster.nodes[1].state.leading.progress[2].match_index = 0
+    link(cluster, 2, 1)
     assert waits(cluster, 2)
 
 

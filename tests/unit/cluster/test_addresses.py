@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from quorate.cluster.addresses import (
     ADDRESSES_MAX,
     BACKOFF_MS_MAX,
+    DIAL_GAP_MS_MAX,
     WORKED_MS_MIN,
     AddressBook,
     Found,
@@ -191,3 +192,4 @@ def test_a_silent_address_does_not_make_a_peer_miss_the_wait_after_a_start(known
             rounds_ms.append(now_ms)
     gap_ms = max(later - earlier for earlier, later in pairwise(rounds_ms))
     assert gap_ms + 450 <= start_wait_ms(500)
+    assert start_wait_ms(60_000) == DIAL_GAP_MS_MAX + 1_000 * (CONNECT_SECONDS + HANDSHAKE_SECONDS)

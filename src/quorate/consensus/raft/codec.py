@@ -90,7 +90,7 @@ _FIXED: Final[tuple[tuple[int, type[Any], str, tuple[str, ...]], ...]] = (
     (15, LeasePromise, "QQI", ("term", "round", "length_ms")),
     (40, RepairQuery, "QQQ", ("term", "number", "last_index")),
     (41, RepairAnswer, "QQQ", ("term", "number", "end_index")),
-    (50, Reminder, "QQQI?", ("term", "epoch", "index", "setup", "is_waiting")),
+    (50, Reminder, "QQQI?", ("term", "epoch", "index", "setup", "is_current")),
     (51, TermQuery, "QQQ", ("term", "number", "round")),
     (52, TermAnswer, "QQ", ("term", "number")),
 )

@@ -38,6 +38,7 @@ class StartWait:
 
     left_ms: int
     unheard: set[int]  # members that have not told it its mark
+    is_vouched_for: bool  # there are other voters, and every member that has spoken was current
     ticked_ms: int | None = None
     has_leader: bool = False  # a heartbeat was dropped
 

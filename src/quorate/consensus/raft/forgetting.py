@@ -119,8 +119,8 @@ def setup_of(state: RaftState) -> int:
 
 
 def _tell(state: RaftState, node: int, mark: Mark) -> None:
-    is_waiting = state.start_wait is not None
-    state.send(node, Reminder(state.term, mark.epoch, mark.last, setup_of(state), is_waiting))
+    is_current = state.repair is None and (state.leading is not None or not state.timer.is_fresh)
+    state.send(node, Reminder(state.term, mark.epoch, mark.last, setup_of(state), is_current))
 
 
 # ---- the leader ----------------------------------------------------------------------------------

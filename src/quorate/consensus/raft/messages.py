@@ -211,7 +211,7 @@ class RepairAnswer:
 class Reminder:
     """A node tells a peer its mark (``forgetting.py``).
 
-    ``setup`` and ``is_waiting`` describe the sender, for a peer that has just started
+    ``setup`` and ``is_current`` describe the sender, for a peer that has just started
     (``start_wait.py``).
     """
 
@@ -219,7 +219,7 @@ class Reminder:
     epoch: int
     index: int
     setup: int
-    is_waiting: bool = False
+    is_current: bool = True
 
     @property
     def names_a_mark(self) -> bool:

@@ -51,12 +51,12 @@ def waits_without_listening(
 
 
 @GROUP.mutant(start_wait, "on_message", _SOURCE)
-def trusts_waiting_peers(
+def trusts_peers_that_start_too(
     original: Any, state: RaftState, wait: StartWait, sender: int, message: Any
 ) -> None:
-    """Only members whose own wait is over can end the wait after a start early."""
+    """Only members that have known a leader, and need no repair, end a wait early."""
     is_mark = isinstance(message, Reminder)
-    original(state, wait, sender, replace(message, is_waiting=False) if is_mark else message)
+    original(state, wait, sender, replace(message, is_current=True) if is_mark else message)
 
 
 @GROUP.mutant(forgetting, "mark_of", "etcd #13509")
