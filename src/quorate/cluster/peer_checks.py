@@ -253,7 +253,8 @@ class PeerChecks:
         if hello.incarnation == known_incarnation and hello.boot_nonce != known_nonce:
             return Refusal(
                 f"two processes say they are start {start} of node {hello.node_id}: "
-                "the data directory was copied; stop one of them permanently",
+                "the data directory was copied; stop one of them permanently. If only one runs, "
+                "its directory is an old copy: use the newest one, or replace the node",
                 is_final=True,
             )
         if linked is not None and linked.incarnation != hello.incarnation:

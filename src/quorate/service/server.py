@@ -619,7 +619,10 @@ class CoordinationServer:
                 "peers that could tell that its data directory is an old copy"
             )
         if engine.role == "repairing":
-            return "the disk lost data: this node serves again once it has recovered it from peers"
+            return (
+                "the disk lost data: this node serves again once it has recovered it from peers; "
+                "if no sound majority is left, see `quorate cluster recover`"
+            )
         if leadership.leader != NO_LEADER and self._lags_on_full_disk():
             behind = engine.commit_heard - self.replica.applied_index
             return f"the disk is full, and the others are {behind} entries ahead"

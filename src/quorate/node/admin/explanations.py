@@ -12,6 +12,7 @@ from typing import Any
 Status = dict[str, Any]
 STUCK_SECONDS = 5
 RESTORED = "the cluster was restored, and grants no lock, lease or ephemeral znode"
+_SILENT = "it is connected but does not answer, as when it is paused or under repair"
 
 
 def distinct(notes: Iterable[str]) -> list[str]:
@@ -33,11 +34,13 @@ def missing_voters(status: Status) -> list[dict[str, Any]]:
     voters = {*status.get("voters", []), *status.get("outgoing", [])}
     unlinked = voters - {status["node_id"], *status.get("linked", [])}
     addresses = status.get("cluster") or status.get("addresses", {})
+    silent = {str(node): _SILENT for node in status.get("linked", [])}
+    reasons = silent | status.get("missing_reasons", {})
     return [
         {
             "node_id": node,
             "address": addresses.get(str(node), ""),
-            "reason": status.get("missing_reasons", {}).get(str(node), ""),
+            "reason": reasons.get(str(node), ""),
         }
         for node in status.get("missing", sorted(unlinked))
     ]
