@@ -8,14 +8,14 @@ from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import FORMAT, parse_scenario
 from support.mutants import catches
 
-WRITES = [f"client 1 at {number}s write a {number}" for number in range(1, 40)]
+WRITES = [f"client 1 at {number}s write a {number}" for number in range(2, 40)]  # once founded
 
 
 def run_of(*lines, nodes=3, seconds=12, seed=5, **head):
     """A run with these actions in which a client writes once a second."""
     text = [FORMAT, f"seed {seed}", "workload cells", f"nodes {nodes}", f"duration {seconds}s"]
     text += [f"{name} {value}" for name, value in head.items()]
-    writes = WRITES[: seconds - 1]
+    writes = WRITES[: seconds - 2]
     return Run(parse_scenario("\n".join([*text, "set founding 1", *lines, *writes]), "story"))
 
 
@@ -66,7 +66,7 @@ def test_an_old_copy_is_refused_although_all_others_were_started_again():
 @pytest.mark.parametrize("seed", [2, 5, 7])
 def test_an_old_copy_that_deceives_a_damaged_peer_is_stopped_by_an_intact_one(seed):
     """Node 3 has lost the entries about node 2's later starts, so only node 1 can refuse it."""
-    starts = [f"at {at}s {word} 2" for at in (1, 2, 3, 4) for word in ("kill", "restart")]
+    starts = [f"at {at}s {word} 2" for at in (2, 3, 4, 5) for word in ("kill", "restart")]
     copy = ["at 6s partition 2 1,3", "at 7s old-copy 2"]
     damage = ["at 8s kill 3", *["at 8s rot 3 wal"] * 8, "at 8s partition 1 2,3", "at 9s restart 3"]
     run = run_of(*starts, *copy, *damage, "at 11s heal", "at 20s mount 2", seconds=22, seed=seed)
@@ -80,7 +80,7 @@ def test_a_clone_of_a_running_machine_waits_outside():
     """Whoever is linked to the original does not let it in, and the original runs on."""
     run = run_of("at 4s clone 2 5s")
     outcome = run.run()
-    assert outcome.figures["acknowledged"] == 11
+    assert outcome.figures["acknowledged"] == 10
 
 
 @pytest.mark.sampled
@@ -141,7 +141,7 @@ def test_nobody_can_take_a_removed_member_back():
 def test_no_disk_is_harmed_that_the_members_of_the_moment_cannot_do_without():
     """Of three founders one is removed: then two are left, and both are needed."""
     run = run_of("at 3s remove-member 1", "at 6s wipe 2", "at 7s restart 2", seconds=9)
-    assert run.run().figures["acknowledged"] == 8
+    assert run.run().figures["acknowledged"] == 7
 
 
 def test_a_single_founder_whom_nobody_expects_keeps_its_disk():

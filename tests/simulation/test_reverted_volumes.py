@@ -8,14 +8,14 @@ from quorate.replication.marks import decode_marks
 from quorate.replication.replica import Replica
 from support.mutants import catches
 
-WRITES = [f"client 3 at {number}00ms write a {number}" for number in range(10, 60, 4)]
+WRITES = [f"client 3 at {number}00ms write a {number}" for number in range(18, 60, 4)]
 AWAY = ["at 4s kill 3", "at 6s pause 1", "at 6s revert 2", "at 7s restart 3", "at 10s resume 1"]
 
 
 def run_of(*lines, seconds=12, writes=WRITES):
     """Node 1 leads, and has a client."""
     head = [FORMAT, "seed 5", "workload cells", "nodes 3", f"duration {seconds}s"]
-    lead = [f"at 900ms transfer {node}" for node in (2, 3)] + ["at 1s prefer 1 1"]
+    lead = [f"at 1500ms transfer {node}" for node in (2, 3)] + ["at 1600ms prefer 1 1"]
     return Run(parse_scenario("\n".join([*head, "set founding 1", *lead, *lines, *writes]), "it"))
 
 

@@ -3,7 +3,8 @@
 ``founding_paxos.py`` has the protocol; this module adds disk, requests and timeouts.
 
 A founder first listens. If a member of a cluster dials its address, it has lost its data or runs on
-an old copy of a restore, and it neither proposes nor accepts a new cluster id.
+an old copy of a restore, and it does not take part. Its answers carry a ``hold`` in both states, so
+that the others do not found a cluster without it.
 
     several founders    all nodes in ``--cluster`` must answer; of restored ones, a majority. One
                         that was dialled waits for a founder that knows the cluster
@@ -16,7 +17,7 @@ serving: with the wrong volume mounted, it would answer another cluster's client
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from math import inf
+from math import ceil
 
 from quorate.cluster import steps
 from quorate.cluster.addresses import start_wait_ms
@@ -38,6 +39,9 @@ _PAUSE_SECONDS_MAX = 1.0
 _SILENT_SECONDS = 0.5
 """Delay between listening and logging missing founders, which rarely start at the same instant."""
 
+_DOUBT_SECONDS = 30.0
+"""Delay before a founder's dial is logged as an alarm; usually, it has just founded the cluster."""
+
 _TURN_SECONDS = 3.0
 """Head start in proposing that a founder gives each founder with a lower id."""
 
@@ -45,10 +49,12 @@ LISTEN_SECONDS = 1.1
 """How long an empty founder listens; members dial an address that refuses once a second."""
 
 _PEER_CHECK_SECONDS = 10.0
+_LISTENS, _DIALLED = "listens", "dialled"
 _REPLACE = (
     "remove the member there (`quorate cluster remove`) and let a new node join; if that cluster "
     "has no majority left, run `quorate cluster recover` on its newest directory"
 )
+_DISCARD = "Only to discard that cluster and its writes, stop all its nodes and restart this one"
 EMPTY_DIRECTORY = "starts with an empty data directory"
 
 
@@ -84,12 +90,20 @@ def found(
         running = founder.run(seconds)
         return (yield from steps.listening(own, founder.answer, refusal, running, founder.dialled))
     if listen:
-        yield from _listen_alone(own, address or listen, seconds, is_restored=identity.is_restored)
+        refusal = "starts a restored cluster" if identity.is_restored else EMPTY_DIRECTORY
+        waiting = founder.listen(seconds)
+        yield from steps.listening(own, founder.answer, refusal, waiting, founder.dialled)
+    if founder.caller is not None:
+        raise WrongDirectory(_objection(founder.caller, address or listen, identity))
     return (yield from founder.run(0))
 
 
 class _Founder:
-    """Runs the founding protocol for one node and persists its votes."""
+    """Runs the founding protocol for one node and persists its votes.
+
+    Attributes:
+        caller: a member of a cluster that expects a node at this address.
+    """
 
     def __init__(
         self, disk: Disk, identity: Identity, founders: Mapping[int, str], own: Hello
@@ -109,24 +123,31 @@ class _Founder:
         self._votes = self._founding.votes
         self._woken = Signal()
         self._heard: Mapping[int, Message] = {}
-        self._quiet_at = inf  # by then, members that expect this node have dialled it
-        self._objection = ""  # one has
+        self._has_listened = False
+        self.caller: Hello | None = None
 
     def dialled(self, hello: Hello) -> None:
         """Note a node that has tried to link to this one."""
-        is_restored = self._identity.is_restored
-        if not self._objection and _expects_member(hello, self._own, is_restored=is_restored):
-            self._objection = _objection(hello, self._own.address, is_restored=is_restored)
+        if self.caller is None and _expects_member(hello, self._own, self._identity):
+            self.caller = hello
             self._woken.set()  # it may be a founder whose announcement was lost
 
+    def listen(self, seconds: float) -> Task[None]:
+        """Wait for a caller, in steps, so that a pause of this process cannot use up the time."""
+        for _ in range(ceil(seconds / _PAUSE_SECONDS_MIN)):
+            if self.caller is None:
+                yield from steps.sleep(_PAUSE_SECONDS_MIN)
+        self._has_listened = True
+
     def run(self, listen_seconds: float) -> Task[Identity]:
-        """Poll the other founders until the cluster is founded."""
+        """Listen, and then poll the other founders until the cluster is founded."""
         founding, logged, pause_seconds = self._founding, "", _PAUSE_SECONDS_MIN
-        self._quiet_at = (yield from now()) + listen_seconds
+        yield from self.listen(listen_seconds)
+        started_at = yield from now()
         while True:
             self._woken.clear()
             announcement = None
-            if self._may_propose((yield from now()) - self._quiet_at):
+            if self._may_propose((yield from now()) - started_at):
                 announcement = yield from self._propose()
             else:
                 self._heard = yield from self._ask(founding.probe())
@@ -134,47 +155,64 @@ class _Founder:
             if founding.refusal:
                 raise WrongDirectory(founding.refusal)
             if founding.result is not None:
+                self._check_caller(founding.result.cluster_id)
                 self._save()
                 cluster, names = self._identity.cluster_id.hex(), map(str, self._founders)
                 yield from log(FOUNDED, cluster=cluster[:8], founders=", ".join(names))
                 if announcement is not None:
                     yield from self._ask(announcement)
                 return self._identity
-            missing = founding.missing(self._heard)
-            if self._objection:
-                missing = f"{missing or 'a founder that knows the cluster'}; {self._objection}"
-            waited_seconds = (yield from now()) - self._quiet_at
+            waited_seconds = (yield from now()) - started_at
+            missing = self._missing(waited_seconds)
             if missing not in ("", logged) and waited_seconds > _SILENT_SECONDS:
                 logged = missing
                 yield from log(FOUNDING_WAITS, words=missing)
-            if waited_seconds < 0:
-                yield from steps.wait(self._woken, _PAUSE_SECONDS_MIN)
-            elif not (yield from steps.wait(self._woken, pause_seconds)):
+            if not (yield from steps.wait(self._woken, pause_seconds)):
                 pause_seconds = min(pause_seconds * 2, _PAUSE_SECONDS_MAX)
 
     def answer(self, request: Message) -> Task[Message]:
         """Answer another founder, after persisting any promise."""
         if request.get("ask") != "found":
             return {"code": 503, "words": "the cluster of this node is not founded yet"}
-        if request.get("step") in ("prepare", "accept") and self._founding.result is None:
-            if self._objection:
-                return {"code": 503, "words": "a running cluster has dialled it; see its log"}
-            if (yield from now()) < self._quiet_at:
-                return {"code": 503, "words": "it still listens for a running cluster"}
+        hold = _DIALLED if self.caller else "" if self._has_listened else _LISTENS
+        is_held = hold and request.get("step") in ("prepare", "accept")
         try:
-            answer = self._founding.answer(request)
+            answer = self._founding.answer({**request, "step": "look"} if is_held else request)
         except QuorateError as error:
             return {"code": 400, "words": str(error)}
         self._save()
-        heard = [node for node, answer in self._heard.items() if "state" in answer]
+        heard = {node for node, answer in self._heard.items() if "state" in answer}
+        heard -= set(self._holding(_LISTENS))
         is_news = request.get("step") == "look" and request.get("node_id") not in heard
         if self._founding.result is not None or is_news:
             self._woken.set()  # that founder was missing until now
-        return answer
+        return (yield from at_once({**answer, "hold": hold} if hold else answer))
+
+    def _check_caller(self, cluster_id: bytes) -> None:
+        """Refuse to join late where other old copies have founded a second cluster."""
+        caller, identity = self.caller, self._identity
+        is_late = identity.is_restored and not identity.is_founded
+        if is_late and caller is not None and caller.cluster_id != cluster_id.hex():
+            raise WrongDirectory(_objection(caller, self._own.address, identity))
+
+    def _holding(self, *holds: str) -> list[int]:
+        """The founders whose last answer had one of these holds."""
+        return [node for node, answer in self._heard.items() if answer.get("hold") in holds]
+
+    def _missing(self, waited_seconds: float) -> str:
+        """What this founder waits for; empty if there is nothing to tell yet."""
+        caller, missing = self.caller, [self._founding.missing(self._heard)]
+        if caller is None:
+            words = "a member of a running cluster has dialled it; see its log"
+            missing += [f"node {node}: {words}" for node in self._holding(_DIALLED)]
+        elif caller.node_id not in self._founders or waited_seconds > _DOUBT_SECONDS:
+            objection = _objection(caller, self._own.address, self._identity)
+            missing = [missing[0] or "a founder that knows the cluster", objection]
+        return "; ".join(filter(None, missing))
 
     def _may_propose(self, waited_seconds: float) -> bool:
         """The lowest id proposes; if not all founders are needed, the lowest reachable one."""
-        if waited_seconds < 0 or self._objection:
+        if self.caller or self._holding(_DIALLED):
             return False
         before = [node for node in self._founders if node < self._identity.node_id]
         if not before:
@@ -196,6 +234,9 @@ class _Founder:
             assert request is not None
             self._save()
             self._heard = yield from self._ask(request)
+            if request["step"] == "prepare" and self._holding(_LISTENS, _DIALLED):
+                founding.learn(self._heard)
+                return None
             request = phase(self._heard)
             if request is None:
                 break
@@ -220,50 +261,25 @@ class _Founder:
             self._votes = votes
 
 
-def _expects_member(caller: Hello, own: Hello, *, is_restored: bool) -> bool:
+def _expects_member(caller: Hello, own: Hello, identity: Identity) -> bool:
     """Whether a node that dials speaks for a cluster, other than one that a restore replaces."""
-    is_replaced = is_restored and era_of(caller.incarnation) < era_of(own.incarnation)
+    is_replaced = identity.is_restored and era_of(caller.incarnation) < era_of(own.incarnation)
     return bool(caller.cluster_id) and caller.node_id != own.node_id and not is_replaced
 
 
-def _objection(caller: Hello, address: str, *, is_restored: bool) -> str:
+def _objection(caller: Hello, address: str, identity: Identity) -> str:
     """Why a node that was dialled founds nothing, and what its operator can do."""
-    if is_restored:
+    dial = f"cluster {caller.cluster_id[:8]} looks for a member at {address}"
+    if identity.is_restored:
         return (
             f"the data directory is as a restore left it, but node {caller.node_id} of the "
-            f"restored cluster {caller.cluster_id[:8]} looks for a member at {address}. If this is "
-            f"an old copy, {_REPLACE}. Only to discard that cluster and its writes, stop all its "
-            "nodes and start this one again"
+            f"restored {dial}. If this is an old copy, {_REPLACE}. {_DISCARD}"
         )
     return (
-        f"the data directory is empty, but node {caller.node_id} of cluster "
-        f"{caller.cluster_id[:8]} looks for a member at {address}: is the volume of this node "
-        f"mounted? If its disk was lost, {_REPLACE}. To found another cluster beside it, give this "
-        "node another --peer-listen"
+        f"the data directory is empty, but node {caller.node_id} of {dial}: is the volume of this "
+        f"node mounted? If its disk was lost, {_REPLACE}. To found another cluster beside it, give "
+        f"this node another --peer-listen. {_DISCARD}"
     )
-
-
-def _listen_alone(own: Hello, address: str, seconds: float, *, is_restored: bool) -> Task[None]:
-    """Refuse to found a cluster where members of another one expect a member.
-
-    Raises:
-        WrongDirectory: they do.
-    """
-    callers: list[Hello] = []
-    called = Signal()
-
-    def dialled(hello: Hello) -> None:
-        if _expects_member(hello, own, is_restored=is_restored):
-            callers.append(hello)
-            called.set()
-
-    def answer(_: Message) -> Task[Message]:
-        return at_once({"code": 503, "words": "this node starts"})
-
-    refusal = "starts a restored cluster" if is_restored else EMPTY_DIRECTORY
-    yield from steps.listening(own, answer, refusal, steps.wait(called, seconds), dialled)
-    if callers:
-        raise WrongDirectory(_objection(callers[0], address, is_restored=is_restored))
 
 
 def check_peer_cluster(identity: Identity, address: str, listed: Iterable[str]) -> Task[None]:

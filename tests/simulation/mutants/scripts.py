@@ -12,7 +12,7 @@ _STALLED_MOVE = (
     "workload moving-locks; groups 2; duration 4s; 2 0s settings entry=1 timeout=1500ms; "
     "2 0s use permit 4s; 1 1s move 2 2500ms"
 )
-_FOUNDED = "workload cells; nodes 3; set founding 1; 1 1s write a 1; "
+_FOUNDED = "workload cells; nodes 3; set founding 1; 1 1.5s write a 1; "
 _LOGGED = "workload cells; nodes 3; duration 4s; set snapshot_bytes_min 30000; " + "".join(
     f"1 {1_000 + 100 * n}ms write a {n}; " for n in range(12)
 )
@@ -137,19 +137,19 @@ SCRIPTS = {
         "at 9s reinstall 4"
     ),
     "obeys-another-cluster": (  # the others follow node 1 until its successor has listened
-        f"{_FOUNDED}set election_timeout_ms 4000; duration 17s; at 1s prefer 1 2; "
+        f"{_FOUNDED}set election_timeout_ms 4000; duration 17s; at 2s prefer 1 2; "
         "at 13s crash 1; at 13s recover 2 1; "
         + "; ".join(f"at {16_100 + 20 * n}ms prefer 1 1" for n in range(1, 10))
     ),
     "replaces-a-running-member": (
-        f"{_FOUNDED}spares 1; duration 10s; at 1s move 2 4; at 7s heal; at 8s add-member 4"
+        f"{_FOUNDED}spares 1; duration 11s; at 2s move 2 4; at 8s heal; at 9s add-member 4"
     ),
     "takes-a-lost-answer-for-a-refusal": (
         f"{_FOUNDED}duration 4s; at 2s link-quality loss=0.2; "
         + "; ".join(f"at {2_000 + 50 * n}ms prefer 1 {n % 2}" for n in range(20))
     ),
     "leaves-before-its-removal-is-committed": (
-        f"{_FOUNDED}duration 8s; at 1s prefer 1 2; at 3s slow-disk 2 200; at 3s slow-disk 3 200; "
+        f"{_FOUNDED}duration 8s; at 2s prefer 1 2; at 3s slow-disk 2 200; at 3s slow-disk 3 200; "
         "at 3s remove-member 1"
     ),
     "founds-alone-without-listening": (

@@ -36,7 +36,8 @@ def test_a_single_founder_listens_longer_than_members_pause_between_dials():
     """Otherwise a wiped founder can miss its cluster, and found a second one beside it."""
     script = Script()
     assert script.run(found(VirtualDisk(), NEW, {2: "b:1"}, "b:1", "b:1")).is_founded
-    assert script.seconds == LISTEN_SECONDS > BACKOFF_MS_MAX / 1000
+    assert LISTEN_SECONDS > BACKOFF_MS_MAX / 1000
+    assert script.seconds == pytest.approx(LISTEN_SECONDS)
     with pytest.raises(WrongDirectory, match="looks for a member at b:1"):
         Script(caller=PEER).run(found(VirtualDisk(), NEW, {2: "b:1"}, "b:1", "b:1"))
 
@@ -72,7 +73,7 @@ def test_restored_founders_listen_before_they_found(running):
 
     script, task = start(PEER)  # of the old cluster
     assert script.run(task).is_founded
-    assert script.seconds * 1000 >= start_wait_ms(3_000)
+    assert round(script.seconds * 1000) >= start_wait_ms(3_000)
     script, task = start(MEMBER)
     with pytest.raises(AssertionError, match="waits for ever"):
         script.run(task)
@@ -122,6 +123,8 @@ def test_restored_founders_give_way_to_a_founder_that_has_moved():
     del script.peers[FOUNDERS[3]]
     with pytest.raises(AssertionError, match="waits for ever"):
         script.run(task)
+    alarms = ["old copy" in fields["words"] for _, fields in script.events]
+    assert alarms == [False, True], "at first, that founder may just have founded the cluster"
 
 
 @catches(ignores_callers)
@@ -130,12 +133,55 @@ def test_a_founder_promises_nothing_while_it_listens_or_after_it_was_dialled():
     own = MEMBER._replace(node_id=2, cluster_id="")
     founder, script = _Founder(VirtualDisk(), RESTORED, FOUNDERS, own), Script()
     other = Founding(node_id=1, directory_id=b"1" * 16, founders=FOUNDERS, source=b"f" * 16)
-    script.run_for(founder.run(2.5), 2)
-    assert script.run(founder.answer(other.prepare(b"n" * 16)))["code"] == 503
-    script.seconds = 3
-    assert script.run(founder.answer(other.prepare(b"n" * 16)))["state"] == "promised"
+
+    def answer():
+        return script.run(founder.answer(other.prepare(b"n" * 16)))["state"]
+
+    assert answer() == "new"
+    script.run(founder.listen(2.5))
+    assert answer() == "promised"
     founder.dialled(MEMBER)
-    assert script.run(founder.answer(other.prepare(b"n" * 16)))["code"] == 503
+    assert answer() == "new"
+
+
+def ignores_holds(patches):
+    patches.put(_Founder, "_holding", lambda *_: [])
+
+
+@catches(ignores_holds)
+@pytest.mark.parametrize("caller", [None, MEMBER], ids=["listens", "dialled"])
+def test_a_majority_does_not_found_past_a_founder_that_holds_back(caller):
+    """One that was left out could join only while all founders run; one that was dialled knows."""
+    script, task = founder_with_peers(RESTORED, None)
+    own = MEMBER._replace(node_id=3, cluster_id="")
+    third = _Founder(VirtualDisk(), replace(RESTORED, node_id=3), FOUNDERS, own)
+    if caller:
+        third.dialled(caller)
+    script.peers[FOUNDERS[3]] = lambda request: script.run(third.answer(request))
+    with pytest.raises(AssertionError, match="waits for ever"):
+        script.run(task)
+    assert len(script.events) == bool(caller)
+
+
+@catches(ignores_callers)
+def test_a_late_restored_founder_joins_only_the_cluster_that_has_dialled_it():
+    """The other founders may be old copies that nobody dialled."""
+
+    def join(cluster_id):
+        script, task = founder_with_peers(RESTORED, MEMBER)
+        begun = {"state": "begun", "cluster_id": cluster_id, "source": "66" * 16, "yours": ""}
+        script.peers = {FOUNDERS[n]: lambda _, n=n: {**begun, "node_id": n} for n in (2, 3)}
+        return script.run(task)
+
+    assert join(MEMBER.cluster_id).is_founded
+    with pytest.raises(WrongDirectory, match="as a restore left it"):
+        join("d2" * 16)
+
+
+def test_a_pause_of_the_process_does_not_use_up_the_listening():
+    """It heard nobody meanwhile."""
+    listening = _Founder(VirtualDisk(), NEW, FOUNDERS, PEER).listen(LISTEN_SECONDS)
+    assert max(step.timeout_seconds for step in listening) < LISTEN_SECONDS / 10
 
 
 def test_a_sole_voter_starts_unless_a_listed_node_belongs_to_another_cluster():
