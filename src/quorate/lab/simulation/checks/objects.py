@@ -216,7 +216,9 @@ class ObjectChecker:
         if was_parked:
             self._asleep.discard(path)
         if expected == WAITS and not was_parked:
-            self._parked.append(call)
+            # A node that differs can make a client repeat a call whose answer is still there.
+            if not (call.is_suspect and self._child_of(call) is not None):
+                self._parked.append(call)
             self._keep(path, self.plain.get(path) or self.text())
         elif expected != WAITS and was_parked:
             older = self._parked[: self._parked.index(call)]
@@ -247,10 +249,13 @@ class ObjectChecker:
             elif type(it) is not self.text:
                 self.plain[path] = self.current(path) or it
         for call in list(self._parked):
-            child = state.znodes.get(b"%s/call-%x-%d" % (call.path, call.session_id, call.token))
+            child = self._child_of(call)
             self.parked_calls_last_as_long_as_their_session(call, child is not None)
             if child is None or (data_of(child) == WITHDRAWN and call.path in self.unusable):
                 self._parked.remove(call)
+
+    def _child_of(self, call: Call) -> Any:
+        return self._state.znodes.get(b"%s/call-%x-%d" % (call.path, call.session_id, call.token))
 
     def compare(self) -> None:
         """Check the reference between two runs of the log."""
