@@ -80,7 +80,7 @@ def test_ordinary_writes_are_done_at_most_once_and_say_what_they_know(monkeypatc
 
     monkeypatch.setattr(in_doubt_writes, "has_not_happened", spy)
     unknown = 0
-    for seed in SEEDS:
+    for seed in range(3 * len(SEEDS)):  # few writes are in doubt
         ensemble, client, asked = writes_over_crashes(seed, exactly_once=False)
         times = Counter(numbers_below(ensemble, "/q"))
         for number, request in enumerate(asked):

@@ -156,6 +156,9 @@ SCRIPTS = {
         f"{_FOUNDED}nodes 1; spares 2; duration 12s; at 4s add-member 2; at 5s add-member 3; "
         "at 8s unmount 1"
     ),
+    "founds-with-a-majority": (  # a founder that runs would dial the others first
+        f"{_FOUNDED}duration 10s; at 3s kill 3; at 3s unmount 1; at 3s unmount 2; at 8s restart 3"
+    ),
     "believes-no-hello": (
         f"{_FOUNDED}duration 4s; at 2s move 1; at 2s move 2; at 2s move 3; "
         "at 2s settings 1 corrected; at 2.1s kill 1; at 2.2s restart 1"
@@ -185,6 +188,10 @@ SCRIPTS = {
     # disks
     "tries-a-failed-fsync-again": (
         f"{_LOGGED}at 1.45s fail-sync 2; at 3s crash 2; at 3.1s restart 2"
+    ),
+    "takes-a-wiped-node-back": (  # before the first marks, which would also give it away
+        "workload cells; nodes 3; duration 5s; at 0.5s isolate 3; 1 0.55s write a 1; "
+        "at 0.9s wipe 2; at 0.9s heal; at 0.9s partition 1 2,3; at 1s restart 2"
     ),
     "trusts-what-a-damaged-node-acknowledged": (
         f"{_LOGGED}at 3s kill 2; {'at 3s rot 2 wal; ' * 6}at 3.1s restart 2"
