@@ -160,7 +160,6 @@ def test_a_failure_leaves_its_logs_and_is_named_last(tmp_path):
     assert not kept.exists(), "the logs of a failure go when the test passes"
 
 
-@pytest.mark.short
 @pytest.mark.process
 def test_nodes_end_with_a_killed_test_run(tmp_path):
     """A node that outlived it would keep ports of a block that the next run claims."""

@@ -90,6 +90,7 @@ async def catches_up(cluster, per_second, latency_us=0):
         assert scene.kept_entries() == 0
 
 
+@pytest.mark.long
 @catches("drops-the-log-behind-a-snapshot-being-sent")
 @in_virtual_time(nodes=3, replica=SMALL)
 async def test_one_snapshot_is_enough_although_the_leader_takes_newer_ones(cluster):

@@ -67,6 +67,7 @@ def test_the_operator_asks_again_at_the_moment_of_an_election():
     assert run.checkers.membership.in_force(1).members == (1, 2, 3)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
 def test_rf_4_members_change_under_faults(first):
     """Every seed keeps all properties while members change, and the last change is completed."""

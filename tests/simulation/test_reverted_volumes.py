@@ -71,6 +71,7 @@ def takes_forgotten_batches_for_its_own(patches):
     patches.put(Replica, "_check_own_batches", lambda _self: True)
 
 
+@pytest.mark.long
 @catches(takes_forgotten_batches_for_its_own)
 def test_a_copy_from_during_a_repair_uses_no_incarnation_twice():
     """No peer tells it, since it knows that its log is short; it finds its lost batches there."""

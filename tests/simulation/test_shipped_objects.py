@@ -69,7 +69,7 @@ CHECKS = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.long
 @pytest.mark.parametrize("cls", CHECKS)
 def test_a_shipped_class_keeps_its_invariant_under_faults(quorate_cluster, cls):
     """Replicas agree, a restart loses nothing, and no call fails except by a refusal."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from quorate.consensus.engine import Received, TransferLeadership
 from quorate.consensus.raft import engine, voting
 from quorate.consensus.raft.messages import VoteReply, VoteRequest
@@ -153,6 +155,7 @@ def test_kb_65_a_forwarded_write_takes_effect_once() -> None:
     assert bench.state_machine.lines == [b"once", b"next"]
 
 
+@pytest.mark.long
 def test_kb_65_fail_over_under_faults_loses_and_repeats_nothing() -> None:
     """Drawn faults of all kinds: what was acknowledged is there, exactly once."""
     options = ScenarioOptions(duration_us=10_000_000)

@@ -93,7 +93,6 @@ def test_ra_5_a_node_joins_restarts_and_is_removed_while_it_is_dead(tmp_path: Pa
             assert cluster.nodes[node].is_running
 
 
-@pytest.mark.short
 def test_ra_5_a_dead_node_is_replaced_in_one_change(tmp_path: Path) -> None:
     """RA-5: the number of voters never moves, and a node that is expected needs no permission."""
     with SteadyCluster(tmp_path) as cluster:

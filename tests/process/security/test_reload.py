@@ -72,7 +72,6 @@ def test_a_signal_during_the_start_does_not_end_a_node(tmp_path: Path) -> None:
         assert node.terminate() == 0
 
 
-@pytest.mark.short
 def test_level_and_users_come_from_the_files_as_they_are_now(tmp_path: Path) -> None:
     """A new level counts at once; a broken file is named and changes nothing."""
     file = tmp_path / "quorate.toml"

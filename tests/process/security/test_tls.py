@@ -83,7 +83,6 @@ def new_client(ports: list[int], authority: DevAuthority, **changes: Any) -> Kaz
     return KazooClient(servers, **how | changes)
 
 
-@pytest.mark.short
 def test_kazoo_over_tls_on_three_nodes_with_mutual_tls(
     tmp_path: Path, authority: DevAuthority
 ) -> None:

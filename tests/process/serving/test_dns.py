@@ -54,7 +54,6 @@ def url(*ports):
     return f"quorate+srv://{NODES}?dns=" + ",".join(f"{HOST}:{port}" for port in ports)
 
 
-@pytest.mark.short
 def test_a_killed_member_leaves(tmp_path):
     """A member that connects by name is in the answers until it is killed."""
     with SteadyCluster(tmp_path, 1) as cluster:

@@ -18,7 +18,6 @@ def members_of(cluster: Cluster) -> list[str]:
     return ["--cluster", cluster.members]
 
 
-@pytest.mark.short
 def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None:
     """Everything written before is in it; all members of the new cluster begin with it."""
     backup = tmp_path / "backup.q"

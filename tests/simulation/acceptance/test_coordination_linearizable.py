@@ -228,6 +228,7 @@ class LocalReader(Worker):
             self.remember(key, argument[1], reply.stat().version)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(4))
 def test_zk_2_local_reads_never_go_back_for_one_client(seed: int) -> None:
     """ZK-2: local reads may be old, but never older than what the same client knows already."""

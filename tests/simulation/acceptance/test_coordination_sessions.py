@@ -198,6 +198,7 @@ def check_tenant(witness: Witness, tenant: Tenant) -> None:
         assert silence_ms >= TIMEOUT_MS, f"expired after a silence of only {silence_ms} ms"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
 def test_zk_6_ephemerals_vanish_once_and_only_with_their_session(block: int) -> None:
     """ZK-6: expiry races with returning, creating, closing, moving and clocks that jump."""
@@ -374,6 +375,7 @@ def watches_under_faults(seed: int) -> tuple[int, int]:
     return sum(w.heard for w in watchers), sum(w.moves for w in watchers)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
 def test_zk_7_watches_fire_once_in_order_and_survive_moves(block: int) -> None:
     """ZK-7: also when the change happened while the client was between two nodes."""

@@ -76,6 +76,7 @@ def test_rf_2_an_object_that_echoes_is_replicated(quorate_cluster: Any) -> None:
     quorate_cluster.check(Echo, commands=a_word, seeds=4, duration="4s")
 
 
+@pytest.mark.long
 def test_rf_2_an_object_that_keeps_tables_is_replicated(quorate_cluster: Any) -> None:
     """RF-2: the same for a small database."""
     quorate_cluster.check(Tables, commands=a_request, seeds=4, duration="4s")

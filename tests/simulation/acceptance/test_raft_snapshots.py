@@ -134,6 +134,7 @@ def test_ra_6_leader_change_in_the_middle_of_a_snapshot(seed: int, blow: str) ->
     story.end()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(6))
 def test_ra_6_two_snapshots_in_short_time(seed: int) -> None:
     """RA-6, etcd #18055: it falls behind again as soon as, or before, it has the first."""

@@ -119,6 +119,7 @@ def test_rf_6_new_clients_of_a_minority_are_refused_too() -> None:
 # ---- RF-7 --------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
 def test_rf_7_committed_entries_stay_and_one_leads_under_random_schedules_with_leases(
     block: int,

@@ -49,6 +49,7 @@ async def test_a_stray_child_does_not_change_a_contenders_name(client):
         assert "__lock__" in hold.path
 
 
+@pytest.mark.long
 @in_virtual_time(nodes=3)
 async def test_a_jump_of_the_date_shortens_no_lock_delay(cluster, ann, bob):
     """A caller that never waits gets the lock after the delay, on the log's time."""

@@ -317,6 +317,7 @@ def counts_from_one_in_new_objects(patches):
     patches.put(object_calls, "above_floor", lambda _state, instance, *_: instance)
 
 
+@pytest.mark.long
 @catches(keeps_the_counters_of_the_backup, counts_from_one_in_new_objects)
 @restored(nodes=3, objects=SHIPPED)
 async def test_the_numbers_of_shipped_classes_rise_across_two_restores(cluster, ann):

@@ -55,6 +55,7 @@ def races_for_ever(patches):
     patches.put(Races, "is_over", lambda _self: False)
 
 
+@pytest.mark.long
 @catches(races_for_ever)
 @in_virtual_time()
 async def test_a_recursive_delete_gives_up_if_children_keep_coming(cluster, refuse):

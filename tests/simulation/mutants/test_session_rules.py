@@ -82,6 +82,7 @@ def test_pl_11_the_property_of_a_rule_reports_its_mutant(mutant):
     must_report(mutant)
 
 
+@pytest.mark.long
 def test_pl_11_falling_sequence_numbers_are_seen_without_the_log(monkeypatch):
     """PL-11: the order of sequential names is checked even if replies are not."""
     monkeypatch.setattr(SessionChecker, "replies_are_what_the_log_says", lambda *_: None)

@@ -22,6 +22,7 @@ def spent_counter(monkeypatch):
     monkeypatch.setattr(requests, "create", create_late)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(1, 11))
 def test_recipes_keep_their_promises(seed):
     """Locks, delays, semaphores, elections and barriers pass the same checkers as ever."""

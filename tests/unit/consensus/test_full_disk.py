@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from quorate.consensus.engine import DiskSpace, HardStatePersisted, Received
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.raft import engine
@@ -103,6 +105,7 @@ def test_a_follower_with_space_again_has_everything_at_once() -> None:
     assert cluster.nodes[3].state.disk.durable_index == last
 
 
+@pytest.mark.long
 def test_a_full_follower_is_not_sent_the_same_entries_all_the_time() -> None:
     """Once in four election timeouts it asks; a leader's window is not sent with each heartbeat."""
     cluster = filled(3)

@@ -196,6 +196,7 @@ def forgets_that_it_was_a_voter(patches) -> None:
     patches.put(election, "may_campaign", may_campaign)
 
 
+@pytest.mark.long
 @catches(forgets_that_it_was_a_voter)
 def test_a_power_failure_while_the_leader_removes_itself_heals() -> None:
     """It joined after its snapshot, and it alone has the entry that the others were writing."""

@@ -1,10 +1,13 @@
 """Clients come and go for years: what they leave must not wait for the garbage collector."""
 
+import pytest
+
 from support.no_cycles import leaving_no_cycles
 
 from .conftest import Cluster, Frames
 
 
+@pytest.mark.long
 def test_sessions_and_znodes_that_end_leave_no_cycle() -> None:
     """Whichever way a session ends, with watches, ephemerals and requests under way."""
     cluster, frames = Cluster(), Frames()

@@ -152,6 +152,7 @@ def test_a_snapshot_that_forgets_is_found():
     assert "left out" in detail
 
 
+@pytest.mark.long
 def test_a_snapshot_that_goes_on_changing_is_found():
     """What is applied while a snapshot is written must not show in it."""
 
