@@ -283,7 +283,7 @@ def test_a_long_run_opens_and_plays(browser, show):
         metrics = browser.call("Performance.getMetrics")["metrics"]
         return next(each["value"] for each in metrics if each["name"] == "ThreadTime")
 
-    _, run = record(seeded(7, seconds=140, workload="cells", nodes=5))
+    _, run = record(seeded(7, seconds=200, workload="cells", nodes=5))
     assert len(run.events) >= 100_000
     del run.events[100_000:]
     browser.call("Performance.enable", timeDomain="threadTicks")
