@@ -18,7 +18,7 @@ def test_a_lost_request_or_answer_has_an_unknown_outcome():
 @pytest.mark.parametrize(("fault", "voters"), [("heal", (1, 2, 3)), ("kill 2", (1, 3, 4))])
 def test_a_node_at_the_logged_address_of_a_member_replaces_it_only_if_it_is_dead(fault, voters):
     """The member has moved, and the log does not have its new address yet."""
-    run = run_of("at 1s move 2 4", f"at 7s {fault}", "at 8s add-member 4", spares=1, seconds=10)
+    run = run_of("at 2s move 2 4", f"at 8s {fault}", "at 9s add-member 4", spares=1, seconds=11)
     run.run()
     assert run.cluster.hosts[1].configuration().voters == voters
 
