@@ -29,7 +29,7 @@ help:
 	@echo "make compiled      compile the request path: a third less CPU from the next start on"
 	@echo "make wheel         a wheel with compiled modules, in dist"
 	@echo "make quick         while editing: ruff, unit tests and the papers' rules, in a minute"
-	@echo "make test          before a commit: lint, types and every mechanism, in three minutes"
+	@echo "make test          before a commit: lint, types and every mechanism, in four minutes"
 	@echo "make test-long     the rest: all seeds, compiled nodes, faults, other people's clients"
 	@echo "make lint          ruff and the import contracts"
 	@echo "make types         mypy"
