@@ -54,6 +54,15 @@ RESTORED = replace(NEW, files_id=b"f" * 16, incarnation=before_era_after(PEER.in
 MEMBER = PEER._replace(node_id=4, incarnation=RESTORED.incarnation + 1)
 
 
+def new_peers(founders, nodes, source):
+    return {
+        founders[node]: Founding(
+            node_id=node, directory_id=b"%d" % node * 16, founders=founders, source=source
+        ).answer
+        for node in nodes
+    }
+
+
 @catches(ignores_callers, founds_at_once)
 @pytest.mark.parametrize("running", [(3,), (3, 5)])
 def test_restored_founders_listen_before_they_found(running):
@@ -61,12 +70,7 @@ def test_restored_founders_listen_before_they_found(running):
     founders = {node: f"node-{node}:2281" for node in (2, 3, 5)}
 
     def start(caller):
-        others = {
-            founders[node]: Founding(
-                node_id=node, directory_id=b"%d" % node * 16, founders=founders, source=b"f" * 16
-            ).answer
-            for node in running
-        }
+        others = new_peers(founders, running, RESTORED.files_id)
         own = founders[2]
         task = found(VirtualDisk(), RESTORED, founders, own, own, election_timeout_ms=3_000)
         return Script(others, caller), task
@@ -93,13 +97,7 @@ def test_a_restored_founder_gives_way_only_to_a_cluster_that_was_restored_too():
 
 def founder_with_peers(identity, caller):
     source = identity.files_id if identity.is_restored else b""
-    peers = {
-        node: Founding(
-            node_id=node, directory_id=b"%d" % node * 16, founders=FOUNDERS, source=source
-        )
-        for node in (2, 3)
-    }
-    script = Script({FOUNDERS[node]: peers[node].answer for node in peers}, caller)
+    script = Script(new_peers(FOUNDERS, (2, 3), source), caller)
     first = replace(identity, node_id=1)
     return script, found(VirtualDisk(), first, FOUNDERS, FOUNDERS[1], FOUNDERS[1])
 
