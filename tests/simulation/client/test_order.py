@@ -216,6 +216,28 @@ async def test_a_command_is_put_off_only_until_a_timeout(cluster, client, timeou
     assert await diary.read() == [0]
 
 
+@pytest.mark.parametrize("command_at", [-5, 20], ids=["first try", "later try"])
+@in_virtual_time(objects=CLASSES)
+async def test_a_query_has_one_request_timeout_for_all_tries(cluster, client, command_at):
+    """Also if one of them waits behind a command that is put off."""
+    diary = client.object("/diary", Diary)
+    await diary.write(0)
+    rest_for_an_hour(cluster)
+    tree = cluster.tree()
+    tree.host.query_throttle.until_us[b"Diary.read"] = (tree.state.time_ms + 3_600_000) * 1000
+
+    async def seconds_to_fail(start, call):
+        await asyncio.sleep(start)
+        began = cluster.loop.time()
+        with pytest.raises(quorate.Overloaded, match="rests"):
+            await call()
+        return cluster.loop.time() - began
+
+    command = seconds_to_fail(5 + command_at, lambda: diary.write(1))
+    seconds = await asyncio.gather(command, seconds_to_fail(5, diary.read))
+    assert seconds == pytest.approx([30, 30], abs=0.1)
+
+
 @in_virtual_time(objects=CLASSES)
 async def test_locks_are_taken_renewed_and_released_beside_a_command_that_rests(cluster, ann, bob):
     """Only a write that was made under a hold delays a release."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeVar, cast
 
@@ -119,20 +120,30 @@ class ObjectLink:
 
     async def query(self, name: bytes, asked: bytes) -> bytes:
         """Send the encoded query ``asked`` to the class ``name``; return the encoded answer."""
-        engine, due_ms, pause_ms, since_ms = self._engine, self._begin(), PAUSE_MIN_MS, None
-        while (answer := await self._ask(name, asked, due_ms))[:1] == INACTIVE:
-            since_ms = engine.now_ms() if since_ms is None else since_ms
+        due_ms, request = self._begin(), calls.query(self._wire_path, self.path, name, asked)
+        answer = await self._ask(request, due_ms)
+        if answer[:1] != INACTIVE:
+            return answer
+        engine, pause_ms, since_ms = self._engine, PAUSE_MIN_MS, self._engine.now_ms()
+        # All tries share the deadline of the first. One that took the shortcut has none.
+        limit_ms = request.deadline_ms or since_ms + engine.core.settings.request_timeout_ms
+        end_ms = limit_ms if due_ms is None else min(limit_ms, due_ms)
+        while answer[:1] == INACTIVE:
             wait_ms, reason = _POLL_MS, "its class is not active"
             if answer.startswith(LATER):
                 pause_ms, wait_ms = next_pause_ms(pause_ms, engine.random)
                 reason = answer[len(LATER) :].decode(errors="replace")
             elif error := calls.lack_of_class(name, answer, engine.now_ms() - since_ms):
                 raise error
-            await self._pause(wait_ms, reason, since_ms, due_ms)
+            if (again := await self._ask_again(name, asked, wait_ms, end_ms)) is None:
+                where = f"call {shown_path(self.path)}"
+                if end_ms == due_ms:
+                    raise TimedOutBefore(f"{where}: not run within timeout_ms: {reason}")
+                raise Overloaded(f"{where}: not run within request_timeout_ms: {reason}")
+            answer = again
         return answer
 
-    async def _ask(self, name: bytes, asked: bytes, due_ms: int | None) -> bytes:
-        request = calls.query(self._wire_path, self.path, name, asked)
+    async def _ask(self, request: requests.Request[bytes], due_ms: int | None) -> bytes:
         request.due_ms = due_ms
         if self._is_local:
             return await self._engine.call(request)
@@ -144,17 +155,16 @@ class ObjectLink:
                 raise answer
         return cast("bytes", answers[1])
 
-    async def _pause(self, wait_ms: int, reason: str, since_ms: int, due_ms: int | None) -> None:
-        """Wait before a query is sent again; raise if its time ends first."""
-        engine, where = self._engine, f"call {shown_path(self.path)}"
-        end_ms = since_ms + engine.core.settings.request_timeout_ms
-        left_ms = (end_ms if due_ms is None else min(end_ms, due_ms)) - engine.now_ms()
-        await engine.sleep(max(0, min(wait_ms, left_ms)))
+    async def _ask_again(
+        self, name: bytes, asked: bytes, wait_ms: int, end_ms: int
+    ) -> bytes | None:
+        """Send a query again after a pause; return None if ``end_ms`` comes before its answer."""
+        left_ms = end_ms - self._engine.now_ms()
+        await self._engine.sleep(max(0, min(wait_ms, left_ms)))
         if wait_ms < left_ms:
-            return
-        if due_ms is not None and due_ms <= end_ms:
-            raise TimedOutBefore(f"{where}: not run within timeout_ms: {reason}")
-        raise Overloaded(f"{where}: not run within request_timeout_ms: {reason}")
+            with suppress(TimedOutBefore):
+                return await self._ask(calls.query(self._wire_path, self.path, name, asked), end_ms)
+        return None
 
     def _begin(self) -> int | None:
         """Check that the service supports objects; return the deadline for a new call."""
