@@ -122,6 +122,9 @@ class _Founder:
         )
         self._votes = self._founding.votes
         self._woken = Signal()
+        # Those that have ended a pause and still do not answer. If they could end the next one,
+        # founders with wrong addresses of each other would wake each other in a circle.
+        self._wakers: set[int] = set()
         self._heard: Mapping[int, Message] = {}
         self._has_listened = False
         self.caller: Hello | None = None
@@ -183,7 +186,12 @@ class _Founder:
         self._save()
         heard = {node for node, answer in self._heard.items() if "state" in answer}
         heard -= set(self._holding(_LISTENS))
-        is_news = request.get("step") == "look" and request.get("node_id") not in heard
+        self._wakers -= heard
+        node = request.get("node_id", 0)
+        is_look = request.get("step") == "look" and node in self._founders
+        is_news = is_look and node not in heard | self._wakers
+        if is_news:
+            self._wakers.add(node)
         if self._founding.result is not None or is_news:
             self._woken.set()  # that founder was missing until now
         return (yield from at_once({**answer, "hold": hold} if hold else answer))

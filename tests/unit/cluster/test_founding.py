@@ -31,6 +31,21 @@ def test_only_a_founder_that_was_missing_ends_the_pause():
     assert not founder._woken.is_set
 
 
+def test_a_founder_that_cannot_be_reached_ends_only_one_pause():
+    """Otherwise three that each have a wrong address of the next never rest."""
+    founder = _Founder(VirtualDisk(), NEW, FOUNDERS, PEER)
+    other = Founding(node_id=3, directory_id=b"3" * 16, founders=FOUNDERS)
+
+    def wakes(answer):
+        founder._woken.clear()
+        founder._heard = {3: answer}
+        Script().run(founder.answer(other.probe()))
+        return founder._woken.is_set
+
+    silence, reply = {"words": "no answer"}, other.answer(founder._founding.probe())
+    assert [*map(wakes, (silence, silence, reply, silence))] == [True, False, False, True]
+
+
 @catches("founds-alone-without-listening")
 def test_a_single_founder_listens_longer_than_members_pause_between_dials():
     """Otherwise a wiped founder can miss its cluster, and found a second one beside it."""
