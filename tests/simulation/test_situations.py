@@ -40,6 +40,10 @@ SCRIPTS = {
         "at 2s link-quality duplication=0.3,delay_probability=0.3,delay_us=300000; " + _WRITES
     ),
     "leader-disk-stalled": f"{_CELLS}duration 9s; at 2s stall-disk 1 6s; 1 2.1s write a 1",
+    "class-missing": (
+        "workload objects; nodes 3; spares 1; duration 6s; 1 0s put /a x 1; 2 1s upgrade 1 10ms; "
+        "2 1.3s upgrade 2 10ms; 2 1.6s upgrade 3 10ms; at 3s add-member 4"
+    ),
 }
 
 

@@ -8,16 +8,17 @@ from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import FORMAT, parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.mutants import catches
+from support.seeded_runs import scripted
 
 SEEDS_MAX = 200
-RARE_SEEDS = {"identity": [189, 69], "repair": [150]}
+RARE_SEEDS = {"identity": [69], "repair": [22]}
 """Tried first, which shortens the search for as long as they reach a rare outcome."""
 
 OUTCOMES = {
     "identity": (
         *("founding_waits", "join_waits", "joined", "alone_unchecked", "seat_waits", "replacing"),
         *("was founded with another data directory", "looks for a member at"),
-        *("is the right volume mounted", "has missed its removal"),
+        "is the right volume mounted",
     ),
     "repair": (
         *(
@@ -55,6 +56,17 @@ def test_seeds_reach_every_outcome_of_start_up(faults):
             story = story_of(Run(draw_scenario(seed, options, workload_named)))
             missing = {outcome for outcome in missing if outcome not in story}
     assert not missing
+
+
+def test_a_node_that_has_missed_its_removal_finds_out_by_asking():
+    """It returns in time for a snapshot without it. One drawn plan in 200 does that."""
+    script = (
+        "workload cells; nodes 3; spares 1; duration 12s; set founding 1; set auto_ids 1; "
+        "set election_timeout_ms 500; set snapshot_bytes_min 1; set log_keep_entries 0; "
+        "at 5s kill 3; at 7s remove-member 3; at 7.4s restart 3; "
+    )
+    writes = "; ".join(f"{n % 4 + 1} {5_000 + 50 * n}ms write a {n}" for n in range(60))
+    assert "node 3 has missed its removal" in story_of(Run(scripted(script + writes, seed=1)))
 
 
 @catches("never-gives-up-a-backfill")
