@@ -200,6 +200,11 @@ def rest_for_an_hour(cluster):
     state.throttle.until_us[b"Diary.write"] = (state.time_ms + 3_600_000) * 1000
 
 
+def rest_queries_for_an_hour(cluster):
+    tree = cluster.tree()
+    tree.host.query_throttle.until_us[b"Diary.read"] = (tree.state.time_ms + 3_600_000) * 1000
+
+
 @pytest.mark.parametrize("timeout_ms", [None, 2_000])
 @in_virtual_time(objects=CLASSES)
 async def test_a_command_is_put_off_only_until_a_timeout(cluster, client, timeout_ms):
@@ -223,8 +228,7 @@ async def test_a_query_has_one_request_timeout_for_all_tries(cluster, client, co
     diary = client.object("/diary", Diary)
     await diary.write(0)
     rest_for_an_hour(cluster)
-    tree = cluster.tree()
-    tree.host.query_throttle.until_us[b"Diary.read"] = (tree.state.time_ms + 3_600_000) * 1000
+    rest_queries_for_an_hour(cluster)
 
     async def seconds_to_fail(start, call):
         await asyncio.sleep(start)
@@ -236,6 +240,19 @@ async def test_a_query_has_one_request_timeout_for_all_tries(cluster, client, co
     command = seconds_to_fail(5 + command_at, lambda: diary.write(1))
     seconds = await asyncio.gather(command, seconds_to_fail(5, diary.read))
     assert seconds == pytest.approx([30, 30], abs=0.1)
+
+
+@in_virtual_time(objects=CLASSES)
+async def test_a_query_that_was_put_off_reports_a_later_outage(cluster, client):
+    """The reason of the last answer would be stale."""
+    diary = client.object("/diary", Diary)
+    await diary.write(0)
+    rest_queries_for_an_hour(cluster)
+    began, query = cluster.loop.time(), asyncio.create_task(diary.read())
+    await asyncio.sleep(10)
+    with cluster.stop(), pytest.raises(quorate.Unreachable):
+        await query
+    assert cluster.loop.time() - began == pytest.approx(30, abs=0.1)
 
 
 @in_virtual_time(objects=CLASSES)

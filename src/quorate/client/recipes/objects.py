@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeVar, cast
 
@@ -11,8 +10,8 @@ from quorate.client.address import encode_path
 from quorate.client.core import calls, requests
 from quorate.client.core.put_off import PAUSE_MIN_MS, next_pause_ms
 from quorate.client.engine import Engine
-from quorate.client.errors import NoNode, TimedOutBefore, Unsupported, shown_path
-from quorate.client.values import OPEN_ACL, AclEntry
+from quorate.client.errors import NoNode, TimedOutBefore, Unreachable, Unsupported, shown_path
+from quorate.client.values import OPEN_ACL, AclEntry, State
 from quorate.errors import DidNotHappen, OutcomeUnknown, Overloaded, QuorateError, UsageError
 from quorate.late_imports import late_import
 from quorate.objects.wire import (
@@ -120,14 +119,14 @@ class ObjectLink:
 
     async def query(self, name: bytes, asked: bytes) -> bytes:
         """Send the encoded query ``asked`` to the class ``name``; return the encoded answer."""
-        due_ms, request = self._begin(), calls.query(self._wire_path, self.path, name, asked)
+        engine, due_ms, pause_ms = self._engine, self._begin(), PAUSE_MIN_MS
+        began_ms, request = engine.now_ms(), calls.query(self._wire_path, self.path, name, asked)
         answer = await self._ask(request, due_ms)
         if answer[:1] != INACTIVE:
             return answer
-        engine, pause_ms, since_ms = self._engine, PAUSE_MIN_MS, self._engine.now_ms()
-        # All tries share the deadline of the first. One that took the shortcut has none.
-        limit_ms = request.deadline_ms or since_ms + engine.core.settings.request_timeout_ms
-        end_ms = limit_ms if due_ms is None else min(limit_ms, due_ms)
+        # All tries share one limit. A queue that advances may have extended it for the first.
+        limit_ms = max(request.deadline_ms, began_ms + engine.core.settings.request_timeout_ms)
+        end_ms, since_ms = limit_ms if due_ms is None else min(limit_ms, due_ms), engine.now_ms()
         while answer[:1] == INACTIVE:
             wait_ms, reason = _POLL_MS, "its class is not active"
             if answer.startswith(LATER):
@@ -135,12 +134,14 @@ class ObjectLink:
                 reason = answer[len(LATER) :].decode(errors="replace")
             elif error := calls.lack_of_class(name, answer, engine.now_ms() - since_ms):
                 raise error
-            if (again := await self._ask_again(name, asked, wait_ms, end_ms)) is None:
-                where = f"call {shown_path(self.path)}"
+            await self._pause(wait_ms, reason, end_ms, due_ms)
+            request = calls.query(self._wire_path, self.path, name, asked)
+            try:
+                answer = await self._ask(request, end_ms)
+            except TimedOutBefore:
                 if end_ms == due_ms:
-                    raise TimedOutBefore(f"{where}: not run within timeout_ms: {reason}")
-                raise Overloaded(f"{where}: not run within request_timeout_ms: {reason}")
-            answer = again
+                    raise
+                raise self._unanswered(reason) from None
         return answer
 
     async def _ask(self, request: requests.Request[bytes], due_ms: int | None) -> bytes:
@@ -155,16 +156,23 @@ class ObjectLink:
                 raise answer
         return cast("bytes", answers[1])
 
-    async def _ask_again(
-        self, name: bytes, asked: bytes, wait_ms: int, end_ms: int
-    ) -> bytes | None:
-        """Send a query again after a pause; return None if ``end_ms`` comes before its answer."""
-        left_ms = end_ms - self._engine.now_ms()
+    async def _pause(self, wait_ms: int, reason: str, end_ms: int, due_ms: int | None) -> None:
+        """Wait before a query is sent again; raise if its time ends first."""
+        left_ms, where = end_ms - self._engine.now_ms(), f"call {shown_path(self.path)}"
         await self._engine.sleep(max(0, min(wait_ms, left_ms)))
         if wait_ms < left_ms:
-            with suppress(TimedOutBefore):
-                return await self._ask(calls.query(self._wire_path, self.path, name, asked), end_ms)
-        return None
+            return
+        if end_ms == due_ms:
+            raise TimedOutBefore(f"{where}: not run within timeout_ms: {reason}")
+        raise Overloaded(f"{where}: not run within request_timeout_ms: {reason}")
+
+    def _unanswered(self, reason: str) -> QuorateError:
+        """The error of a query that was put off for ``reason``, if its last try has no answer."""
+        front = self._engine.front
+        late = f"call {shown_path(self.path)}: not run within request_timeout_ms"
+        if front.state is not State.CONNECTED:
+            return Unreachable(f"{late}; {front.last_failure}")
+        return Overloaded(f"{late}: {reason}; the last try had no answer in time")
 
     def _begin(self) -> int | None:
         """Check that the service supports objects; return the deadline for a new call."""
