@@ -102,7 +102,7 @@ class _Founder:
     """Runs the founding protocol for one node and persists its votes.
 
     Attributes:
-        caller: a member of a cluster that expects a node at this address.
+        caller: a member of a cluster that expects a node at this address; of the latest era.
     """
 
     def __init__(
@@ -131,7 +131,8 @@ class _Founder:
 
     def dialled(self, hello: Hello) -> None:
         """Note a node that has tried to link to this one."""
-        if self.caller is None and _expects_member(hello, self._own, self._identity):
+        is_news = self.caller is None or era_of(hello.incarnation) > era_of(self.caller.incarnation)
+        if is_news and _expects_member(hello, self._own, self._identity):
             self.caller = hello
             self._woken.set()  # it may be a founder whose announcement was lost
 
@@ -194,6 +195,8 @@ class _Founder:
             self._wakers.add(node)
         if self._founding.result is not None or is_news:
             self._woken.set()  # that founder was missing until now
+        if self.caller is not None:
+            answer = {**answer, "caller_era": era_of(self.caller.incarnation)}
         return (yield from at_once({**answer, "hold": hold} if hold else answer))
 
     def _check_caller(self, cluster_id: bytes) -> None:
@@ -204,8 +207,16 @@ class _Founder:
             raise WrongDirectory(_objection(caller, self._own.address, identity))
 
     def _holding(self, *holds: str) -> list[int]:
-        """The founders whose last answer had one of these holds."""
-        return [node for node, answer in self._heard.items() if answer.get("hold") in holds]
+        """The founders whose last answer had one of these holds.
+
+        An empty founder holds back for any caller, also one of the cluster that a restore replaces.
+        """
+        return [
+            node
+            for node, answer in self._heard.items()
+            if answer.get("hold") in holds
+            and not _is_replaced(answer.get("caller_era"), self._own, self._identity)
+        ]
 
     def _missing(self, waited_seconds: float) -> str:
         """What this founder waits for; empty if there is nothing to tell yet."""
@@ -213,6 +224,10 @@ class _Founder:
         if caller is None:
             words = "a member of a running cluster has dialled it; see its log"
             missing += [f"node {node}: {words}" for node in self._holding(_DIALLED)]
+            first = self._founders[0]
+            is_stuck = waited_seconds > 2 * _TURN_SECONDS and not self._holding(_LISTENS)
+            if is_stuck and not any(missing) and first != self._identity.node_id:
+                missing = [f"node {first}, which must propose it; see its log"]
         elif caller.node_id not in self._founders or waited_seconds > _DOUBT_SECONDS:
             objection = _objection(caller, self._own.address, self._identity)
             missing = [missing[0] or "a founder that knows the cluster", objection]
@@ -271,8 +286,13 @@ class _Founder:
 
 def _expects_member(caller: Hello, own: Hello, identity: Identity) -> bool:
     """Whether a node that dials speaks for a cluster, other than one that a restore replaces."""
-    is_replaced = identity.is_restored and era_of(caller.incarnation) < era_of(own.incarnation)
+    is_replaced = _is_replaced(era_of(caller.incarnation), own, identity)
     return bool(caller.cluster_id) and caller.node_id != own.node_id and not is_replaced
+
+
+def _is_replaced(era: object, own: Hello, identity: Identity) -> bool:
+    """Whether this node was restored after the cluster of that era."""
+    return identity.is_restored and isinstance(era, int) and era < era_of(own.incarnation)
 
 
 def _objection(caller: Hello, address: str, identity: Identity) -> str:

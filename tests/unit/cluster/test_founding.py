@@ -176,6 +176,31 @@ def test_a_majority_does_not_found_past_a_founder_that_holds_back(caller):
     assert len(script.events) == bool(caller)
 
 
+@pytest.mark.parametrize("callers", [(PEER,), (PEER, MEMBER), (MEMBER, PEER)])
+def test_an_empty_founder_holds_restored_ones_back_only_for_a_restored_cluster(callers):
+    """It may have lost its disk before the disaster, and so was dialled by the old cluster."""
+    script, task = founder_with_peers(RESTORED, None)
+    third = _Founder(VirtualDisk(), replace(NEW, node_id=3), FOUNDERS, PEER._replace(node_id=3))
+    for caller in callers:
+        third.dialled(caller._replace(node_id=4))
+    script.peers[FOUNDERS[3]] = lambda request: script.run(third.answer(request))
+    if MEMBER in callers:
+        with pytest.raises(AssertionError, match="waits for ever"):
+            script.run(task)
+    else:
+        assert script.run(task).is_founded
+
+
+def test_a_founder_that_reaches_all_others_says_whom_it_waits_for():
+    """The proposer may have a wrong address of it, and /ready points to the log."""
+    script = Script(new_peers(FOUNDERS, (1, 3), b""), None)
+    with pytest.raises(AssertionError, match="waits for ever"):
+        script.run(found(VirtualDisk(), NEW, FOUNDERS, FOUNDERS[2], FOUNDERS[2]))
+    assert [fields["words"] for _, fields in script.events] == [
+        "node 1, which must propose it; see its log"
+    ]
+
+
 @catches(ignores_callers)
 def test_a_late_restored_founder_joins_only_the_cluster_that_has_dialled_it():
     """The other founders may be old copies that nobody dialled."""
