@@ -44,11 +44,13 @@ async def measure(machines: Machines, args: argparse.Namespace, results: Results
             each["machine"]
             for group in seen["groups"]
             for each in group["replicas"]
-            if each["state"] == "leads" and each["machine"] != seen["coordinator"]
+            if each["state"] == "leads"
         ]
         held = {each["name"]: set(each["groups"]) for each in seen["machines"]}
+        others = [name for name in held if name != seen["coordinator"]]  # it may lead all groups
+        victim = max(others, key=lambda name: (leaders.count(name), len(held[name])))
         killed = time.monotonic()
-        machines.kill(victim := max(leaders, key=leaders.count))
+        machines.kill(victim)
         await write_everywhere()
         note("from a machine's death until all groups write, s", killed)
         while "rebuilding" not in str(
