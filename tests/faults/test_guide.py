@@ -12,13 +12,15 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import pytest
 
+import quorate
 from faults.guide import machines
-from faults.guide.checks import check, reported
+from faults.guide.checks import Run, check, only_counted, reported
 from faults.guide.stage import Machine, Program, Stage, send
+from quorate.protocol import job_record
 from support.harness import PATIENCE, wait_until
 from support.ports import free_ports
 
@@ -51,8 +53,18 @@ def endure(stage, name, work="invoices"):
     assert verdict(stage, name, work) == []
 
 
+def missed_in_record(stage):
+    """0 if the programs have no job."""
+    with quorate.connect_sync(stage.cluster.servers) as client, suppress(quorate.NoNode):
+        client.sync("/")
+        return job_record.decode(client.get("/jobs/invoices/__job__").data).missed
+    return 0
+
+
 def verdict(stage, name, work):
-    problems, figures = check(stage.journal.runs(work), stage.pauses, reported(stage.log))
+    runs = stage.journal.runs(work)
+    excused = reported(stage.log) | only_counted(stage.log, runs, missed_in_record(stage))
+    problems, figures = check(runs, stage.pauses, excused)
     print(f"\n{name}, seed {SEED}: {len(stage.faults)} faults; {work}: {figures}")
     return problems
 
@@ -134,6 +146,17 @@ def test_the_commands_without_quorate_are_found_out(stage):
 
     stage.wait(has_all_problems, "the check finds all three kinds of problem")
     verdict(stage, "without quorate", "invoices")
+
+
+def test_a_gap_without_a_log_line_needs_a_killed_claim_and_the_count():
+    """Occurrence 2 lies before a claim whose process died, and 5 before none."""
+    log = (
+        "the run due at 1970-01-01T00:00:03+00:00 was interrupted: 'vm:1' died or lost its hold\n"
+        "missed 1 occurrence, due at 1970-01-01T00:00:04+00:00"
+    )
+    runs = [Run("invoices", due, 1, 0.0, 0.0) for due in (1, 6)]
+    assert [only_counted(log, runs, missed) for missed in (1, 2, 3)] == [set(), {2}, {2}]
+    assert not only_counted(log, [*runs, Run("invoices", 3, 1, 0.0, 0.0)], 3)
 
 
 @pytest.mark.parametrize("framework", ["fastapi", "flask"])

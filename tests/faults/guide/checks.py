@@ -15,6 +15,7 @@ from quorate.protocol import job_record
 
 STALL_SECONDS = 1.0
 """A run that makes no step for so long was paused, if only by a busy machine."""
+_DATE = r"([-\d]+[ T][:\d]+\+00:00)"
 
 
 @dataclass
@@ -59,20 +60,35 @@ class Journal:
         return sorted(runs, key=lambda run: run.started)
 
 
+def _second(date: str) -> int:
+    return int(datetime.fromisoformat(date).timestamp())
+
+
+def _logged_as_missed(log: str) -> set[int]:
+    lines = re.findall(rf"missed (\d+) occurrences?, (?:the first )?due at {_DATE}", log)
+    return {_second(first) + number for count, first in lines for number in range(int(count))}
+
+
+def only_counted(log: str, runs: list[Run], missed: int) -> set[int]:
+    """The occurrences that only ``missed``, the count in the job's record, reports.
+
+    A claim raises the count, and then its process logs and works. One that is killed in between
+    leaves no line for the occurrences just before its claim.
+    """
+    started, found = {run.due for run in runs if run.due}, set()
+    known = started | reported(log)
+    claims = map(_second, re.findall(rf"run due at {_DATE} was interrupted: \S+ died", log))
+    for due in set(claims) - started:
+        found.update(range(max((each for each in known if each < due), default=due) + 1, due))
+    return found if len(found) <= missed - len(_logged_as_missed(log)) else set()
+
+
 def reported(log: str) -> set[int]:
     """The occurrences that the programs have logged or recorded as not completed."""
-
-    def second(date: str) -> int:
-        return int(datetime.fromisoformat(date).timestamp())
-
-    date = r"([-\d]+[ T][:\d]+\+00:00)"
-    found = set(map(second, re.findall(rf"run due at {date} (?:was interrupted|failed)", log)))
-    for count, first in re.findall(
-        rf"missed (\d+) occurrences?, (?:the first )?due at {date}", log
-    ):
-        found.update(range(second(first), second(first) + int(count)))
-    for after, before in re.findall(rf"no run was completed between {date} and {date}", log):
-        found.update(range(second(after) + 1, second(before)))
+    found = set(map(_second, re.findall(rf"run due at {_DATE} (?:was interrupted|failed)", log)))
+    found |= _logged_as_missed(log)
+    for after, before in re.findall(rf"no run was completed between {_DATE} and {_DATE}", log):
+        found.update(range(_second(after) + 1, _second(before)))
     records = [job_record.decode(text.encode()) for text in re.findall(r"record: ({.*})", log)]
     for old, new in itertools.pairwise(sorted(records, key=lambda each: each.last.due_ms)):
         first, after = old.last.due_ms // 1000, new.last.due_ms // 1000
