@@ -243,6 +243,19 @@ async def test_a_query_has_one_request_timeout_for_all_tries(cluster, client, co
 
 
 @in_virtual_time(objects=CLASSES)
+async def test_the_limit_of_a_query_in_a_snapshot_counts_from_the_call(cluster, client):
+    """Not from its first answer, which is late here."""
+    await client.object("/diary", Diary).write(0)
+    rest_queries_for_an_hour(cluster)
+    async with client.snapshot() as snapshot:
+        began = cluster.loop.time()
+        cluster.loop.call_later(2, cluster.cut(client).end)
+        with pytest.raises(quorate.Overloaded, match="rests"):
+            await snapshot.object("/diary", Diary).read()
+    assert cluster.loop.time() - began == pytest.approx(30, abs=0.1)
+
+
+@in_virtual_time(objects=CLASSES)
 async def test_a_query_that_was_put_off_reports_a_later_outage(cluster, client):
     """The reason of the last answer would be stale."""
     diary = client.object("/diary", Diary)
