@@ -14,6 +14,7 @@ import quorate
 from quorate.client import AclEntry, Permission, Znode, sync
 from quorate.client.core import requests
 from quorate.node.versions import LEVEL_VARIABLE
+from quorate.objects.shipped import Queue
 from support.harness import PATIENCE, Cluster, environment, quorate_command, run_quorate, wait_until
 from support.services import SYSTEMS, Ensemble
 
@@ -233,6 +234,68 @@ def test_hidden_hashes_are_not_copied(source: Ensemble, target: Ensemble) -> Non
     assert "warning" not in done.stderr
     with quorate.connect_sync(place, auth=("bob", "secret")) as new:
         assert new.get_acl("/public").entries == acl
+
+
+def test_data_like_an_objects_is_copied(source: Ensemble, target: Ensemble) -> None:
+    """In both directions; ZooKeeper is asked nothing that would close the connection."""
+    place = f"{target.hosts}/maps-{source.system}"
+    with quorate.connect_sync(source.hosts) as old:
+        old.set(old.create("/map"), b"\x81\xa1a\x01")
+        old.set(old.create("/emptied", b"1"), b"")
+    for hosts in ((source.hosts, place), (place, source.hosts)):
+        done = import_once(*hosts, "--merge")
+        assert (done.returncode, done.stdout[:15]) == (0, "equal: 3 znodes"), done.stderr
+
+
+def test_a_merging_value_is_equal_only_where_it_works(source: Ensemble, target: Ensemble) -> None:
+    """On the way back to ZooKeeper it is named."""
+    place = f"/merging-{source.system}"
+    with quorate.connect_sync(target.hosts) as client:
+        client.create(f"{place}/usage", b"# quorate merging 1\n", make_parents=True)
+    done = import_once(target.hosts + place, source.hosts)
+    is_named = f"not copied: {place}/usage is a merging value" in done.stderr
+    expected = (0, False) if source.system == "quorate" else (1, True)
+    assert (done.returncode, is_named) == expected, done.stderr
+
+
+def test_an_object_fails_the_import_in_every_mode(target: Ensemble, tmp_path: Path) -> None:
+    """It is named with its class, at once if it appears while the import follows."""
+    with Cluster(tmp_path, 1, ["--objects", "quorate.objects.shipped:Queue"]) as cluster:
+        cluster.start()
+        with quorate.connect_sync(cluster.servers) as old:
+            old.object("/app/mail", Queue).put(b"letter")
+            old.create("/app/plain")
+            hosts = (f"{cluster.servers}/app", f"{target.hosts}/objects")
+            done = import_once(*hosts)
+            assert (done.returncode, done.stdout[:20]) == (1, "incomplete: 2 znodes")
+            assert "not copied: /app/mail is an object of class Queue\n" in done.stderr
+            assert "Restore a backup" in done.stderr
+            arguments = ["import", "--from", hosts[0], "--to", hosts[1], "--merge", "--json"]
+            log = tmp_path / "log"
+            with log.open("wb") as errors:
+                process = subprocess.Popen(
+                    quorate_command(*arguments),
+                    env=environment(),
+                    stdout=subprocess.PIPE,
+                    stderr=errors,
+                )
+            try:
+                wait_until(lambda: "following" in log.read_text(), PATIENCE, "the copy is made")
+                assert "/app/mail" in log.read_text()
+                old.object("/app/late", Queue).put(b"letter")
+                wait_until(lambda: "/app/late" in log.read_text(), PATIENCE, "it is named")
+                process.send_signal(signal.SIGINT)
+                output, _ = process.communicate(timeout=60)
+            finally:
+                process.kill()
+                process.wait()
+    assert process.returncode == 1
+    assert json.loads(output)["not_copied"] == [
+        {"path": path, "reason": "object", "class": "Queue", "remark": ""}
+        for path in ("/app/late", "/app/mail")
+    ]
+    with quorate.connect_sync(hosts[1]) as new:
+        assert new.children("/") == ["plain"]
 
 
 @pytest.fixture(scope="module")

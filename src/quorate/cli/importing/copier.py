@@ -6,9 +6,11 @@ match it. The caller prints progress and decides when to stop.
 
 Copied: data, access control lists, and sequence counters, so that sequential names continue. Not
 copied: ephemeral znodes (their owners must recreate them), versions, times and ``/zookeeper``.
+A merging value is all in its data. A replicated object is not, so it is left out and named.
 
 Invariants:
-    * the copier deletes only znodes that it copied to the target
+    * the copier deletes only znodes that it copied to the target, and plain copies of objects
+    * it copies no object of the source, and changes none that it finds at the target
     * a comparison without differences has read every counter on both sides
     * a parent is written before its children, and deleted after them
     * an ACL is postponed only if it lets everybody read, and only on a znode that is new or open
@@ -22,11 +24,14 @@ from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
 from quorate.cli.importing.counters import raise_counter, read_counter
+from quorate.cli.importing.kinds import class_of, has_merging, is_like_a_state
+from quorate.cli.importing.omissions import MERGING_VALUE, OBJECT, OBJECT_AT_TARGET, Omission
 from quorate.cli.importing.wrapped import whole_counter
 from quorate.client import (
     OPEN_ACL,
     AclEntry,
     Client,
+    EphemeralParent,
     NoAuth,
     NodeExists,
     NoNode,
@@ -35,7 +40,8 @@ from quorate.client import (
 )
 from quorate.client.address import join
 from quorate.client.errors import shown_path
-from quorate.errors import UsageError
+from quorate.errors import Refused, UsageError
+from quorate.protocol.merging_rows import HEAD
 
 CONCURRENCY_MAX: Final = 128
 """Maximum number of znodes copied concurrently."""
@@ -79,6 +85,8 @@ class Copier:
         unknown_counter: a path that counts in ``tally.counters_unknown``.
         hash_lengths: for each length of hash in digest ACLs, the first path that has one.
         copied: paths that this object wrote, or found equal.
+        omitted: what is not copied as what it is, by path.
+        on_omission: called for each entry of ``omitted`` that is new or has changed.
         tally: since the last ``compare`` began.
     """
 
@@ -90,7 +98,10 @@ class Copier:
     unknown_counter: str = ""
     hash_lengths: dict[int, str] = field(default_factory=dict)
     copied: set[str] = field(default_factory=set)
+    omitted: dict[str, Omission] = field(default_factory=dict)
+    on_omission: Callable[[Omission], None] | None = None
     tally: Tally = field(default_factory=Tally)
+    _merging: set[str] = field(default_factory=set)  # values that the target can update
     _parents: set[str] = field(default_factory=set)  # paths that have had children
 
     async def compare(self) -> Tally:
@@ -101,8 +112,9 @@ class Copier:
         """
         self.tally = Tally()
         seen: set[str] = set()
-        level = ["/"]
+        level, unreached = ["/"], set(self.omitted)
         while level:
+            unreached.difference_update(level)
             found = await _concurrently(level, self._copy)
             seen.update(path for path, names in zip(level, found, strict=True) if names is not None)
             level = [
@@ -111,6 +123,8 @@ class Copier:
                 for name in names or ()
                 if join(path, name) != self.excluded
             ]
+        for path in unreached:
+            self.omitted.pop(path, None)
         for path in sorted(self.copied - seen, key=len, reverse=True):
             await self._delete(path)
         parents, self._parents = self._parents & seen, set()
@@ -121,12 +135,11 @@ class Copier:
         """Synchronise one path after a watch event on the source."""
         if self.excluded and f"{path}/".startswith(f"{self.excluded}/"):
             return
-        if await self._copy(path) is not None or path not in self.copied:
+        above = self.omitted.get(_parent(path))
+        if above is not None and above.reason == OBJECT and path != "/":  # a parked call
             return
-        if not await self._delete(path):  # a deleted subtree; its other events are still to come
-            below = [each for each in self.copied if each.startswith(f"{path}/")]
-            for each in (*sorted(below, key=len, reverse=True), path):
-                await self._delete(each)
+        if await self._copy(path) is None and path in self.copied:
+            await self._delete_tree(path)  # the events of its children may be still to come
 
     async def finish(self) -> None:
         """Set the postponed ACLs, after the last comparison."""
@@ -141,37 +154,90 @@ class Copier:
 
     async def _copy(self, path: str) -> list[str] | None:
         """Make one znode equal; returns its children's names, None when there is none to copy."""
+        known = self.omitted.pop(path, None)
+        names = await self._copy_or_omit(path)
+        found = self.omitted.get(path)
+        if self.on_omission is not None and found is not None and found != known:
+            self.on_omission(found)
+        return names
+
+    async def _copy_or_omit(self, path: str) -> list[str] | None:
         try:
-            data, stat = await self.source.get(path)
+            data, stat = znode = await self.source.get(path)
             if stat.is_ephemeral:
                 self.tally.ephemeral += 1
                 return None
-            entries = (await self.source.get_acl(path)).entries
+            if class_name := await class_of(self.source, path, znode):
+                self._omit(path, OBJECT, class_name, await self._clear_place(path))
+                return None
+            entries, later = await self.source.get_acl(path)
             names = await self.source.children(path)
         except NoNode:
             return None
+        if later.czxid != stat.czxid:  # replaced meanwhile, so the data may be an object's
+            return await self._copy_or_omit(path)
         self._check_hashes(path, entries)
-        self.tally.seen += 1
-        self.tally.size_bytes += len(data)
         try:
-            await self._write(path, data, entries)
-        except NoNode:  # the parent is not copied yet, or was deleted at the target
+            in_the_way = await self._write(path, data, entries)
+        except (NoNode, EphemeralParent):  # the target lacks the parent, or has an object there
             if path == "/":
                 raise
             self.copied.discard(path)
-            parent = path[: path.rfind("/")] or "/"
-            if await self._copy(parent) is None:
+            if await self._copy(_parent(path)) is None:
                 return None
-            await self._write(path, data, entries)
+            in_the_way = await self._write(path, data, entries)
         except UsageError as error:
             if "request_max" not in str(error):
                 raise
             raise UsageError(f"{error}; raise request_max on the target's nodes") from None
+        if in_the_way:
+            self._disown(path)
+            self._omit(path, OBJECT_AT_TARGET, in_the_way)
+            return None
+        self.tally.seen += 1
+        self.tally.size_bytes += len(data)
         self.copied.add(path)
+        if data.startswith(HEAD) and path not in self._merging:
+            if await has_merging(self.target, path):
+                self._merging.add(path)
+            else:
+                self._omit(path, MERGING_VALUE)
         # Even without children now: an empty queue must not reuse its numbers.
         if stat.cversion or stat.num_children or stat.pzxid != stat.czxid:
             self._parents.add(path)
         return names
+
+    def _omit(self, path: str, reason: str, class_name: str = "", remark: str = "") -> None:
+        whole = f"{self.source._root}{path}".rstrip("/") or "/"  # noqa: SLF001
+        self.omitted[path] = Omission(whole, reason, class_name, remark)
+
+    async def _clear_place(self, path: str) -> str:
+        """Delete a plain copy of the source's object; return a remark on what stays, if any."""
+        try:
+            there = await self.target.get(path)
+            if class_name := await class_of(self.target, path, there):
+                self._disown(path)
+                return f"the target's object of class {class_name} stays as it is"
+            if path in self.copied:  # while it was a plain znode at the source
+                await self._delete_tree(path)
+                if path not in self.copied:
+                    return ""
+            elif path != "/" and is_like_a_state(there.data) and not there.stat.num_children:
+                # Earlier releases made such copies. Only a merge gets here, which may overwrite.
+                await self.target.delete(path, version=there.stat.version)
+                self.tally.deleted += 1
+                return ""
+        except NoNode:
+            return ""
+        except Refused as error:
+            return f"a znode stays in its place at the target ({error})"
+        return "a plain znode stays in its place at the target: delete it to create the object"
+
+    def _disown(self, path: str) -> None:
+        """Forget the copy at a path and those below it, which somebody has replaced."""
+        if path in self.copied:
+            for each in (*self._copied_below(path), path):
+                self._forget(each)
 
     def _check_hashes(self, path: str, entries: tuple[AclEntry, ...]) -> None:
         """Refuse an ACL with hidden hashes: its copy would lock its users out."""
@@ -183,8 +249,8 @@ class Copier:
                 )
             self.hash_lengths.setdefault(len(hashed), path)
 
-    async def _write(self, path: str, data: bytes, entries: tuple[AclEntry, ...]) -> None:
-        """Create or change one znode at the target."""
+    async def _write(self, path: str, data: bytes, entries: tuple[AclEntry, ...]) -> str:
+        """Create or change one znode at the target; if an object is there, return its class."""
         may_wait = self.postpones_acls and _restricts_only_writes(entries)
         if path not in self.copied and path != "/":
             try:
@@ -198,8 +264,10 @@ class Copier:
                 self.tally.created += 1
                 if may_wait:
                     self.postponed[path] = entries
-                return
+                return ""
         there = await self.target.get(path)
+        if class_name := await class_of(self.target, path, there):
+            return class_name
         if there.data != data:
             await self.target.set(path, data)
         acl = await self.target.get_acl(path)
@@ -210,6 +278,16 @@ class Copier:
                 await self.target.set_acl(path, entries)
             self.postponed.pop(path, None)
         self.tally.changed += there.data != data or acl.entries != entries
+        return ""
+
+    async def _delete_tree(self, path: str) -> None:
+        """Delete a copied znode from the target, with the copied ones below it."""
+        if not await self._delete(path):
+            for each in (*sorted(self._copied_below(path), key=len, reverse=True), path):
+                await self._delete(each)
+
+    def _copied_below(self, path: str) -> list[str]:
+        return [each for each in self.copied if each.startswith(f"{path}/")]
 
     async def _delete(self, path: str) -> bool:
         """Delete a copied znode from the target; False if it has children."""
@@ -217,10 +295,14 @@ class Copier:
             await self.target.delete(path, missing_ok=True)
         except NotEmpty:
             return False
-        self.copied.discard(path)
-        self.postponed.pop(path, None)
+        self._forget(path)
         self.tally.deleted += 1
         return True
+
+    def _forget(self, path: str) -> None:
+        self.copied.discard(path)
+        self._merging.discard(path)
+        self.postponed.pop(path, None)
 
     async def _copy_counter(self, path: str) -> None:
         """Raise the target's sequence counter to the source's; a counter is never lowered."""
@@ -239,6 +321,10 @@ class Copier:
         else:
             self.tally.changed += present < wanted
             self.tally.counters_ahead += present > wanted
+
+
+def _parent(path: str) -> str:
+    return path[: path.rfind("/")] or "/"
 
 
 def _restricts_only_writes(entries: tuple[AclEntry, ...]) -> bool:

@@ -18,13 +18,15 @@ import click
 
 from quorate.cli.client_options import check_servers, read_user
 from quorate.cli.importing.copier import SYSTEM, Copier, Tally
+from quorate.cli.importing.kinds import class_of
+from quorate.cli.importing.omissions import Omission, advice
 from quorate.cli.options import json_option
 from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import EventKind, NoAuth, Unsupported, Watch, connect
 from quorate.client.errors import shown_path
 from quorate.client.hosts import read_hosts
 from quorate.client.settings import DEFAULT_SERVERS
-from quorate.errors import OutcomeUnknown, QuorateError, UsageError
+from quorate.errors import OutcomeUnknown, QuorateError, Refused, UsageError
 
 POLL_SECONDS = 10.0
 _SHOW_SECONDS = 1.0
@@ -44,11 +46,14 @@ are skipped: their owners recreate them. To cut over: stop the writers on the ol
 Ctrl-C here, wait for the final comparison, and start the writers on the new one. The old service
 is only read, so a trial run is safe.
 
+The source may be quorate too. Merging values are copied. Replicated objects are not: the import
+names each, copies the rest, and fails.
+
 A path after the addresses (zk1:2181/app) is the root of the source or target subtree. Options that
 begin with --from are for the source, --auth and --tls-... for the target.
 
-Exit codes: 0 both were equal at the end, except for counters that it warns of, 1 something failed,
-2 usage error.
+Exit codes: 0 both were equal at the end, except for counters that it warns of, 1 something failed
+or was not copied, 2 usage error.
 """
 
 
@@ -110,6 +115,8 @@ def command(
     except (QuorateError, BaseExceptionGroup) as error:  # a TaskGroup raises a group
         raise _user_error(error) from None
     finally:
+        for each in _omissions(copier):
+            _print(str(each))
         if copier.postponed:
             _print(f"warning: {_still_open(copier)}; run the import again with --merge")
     if tally.counters_unknown:
@@ -121,14 +128,22 @@ def command(
         )
     if tally.counters_ahead:
         _print(f"{tally.counters_ahead:,} sequence counters are higher at the target, and stay so")
+    omissions = _omissions(copier)
     if as_json:
-        click.echo(json.dumps(asdict(tally)))
+        not_copied = [each.for_json() for each in omissions]
+        click.echo(json.dumps(asdict(tally) | {"not_copied": not_copied}))
     else:
-        outcome = "copied" if tally.counters_unknown else "equal"
+        outcome = "incomplete" if omissions else "copied" if tally.counters_unknown else "equal"
         click.echo(
             f"{outcome}: {tally.seen:,} znodes, {tally.size_bytes:,} bytes; {tally.ephemeral:,} "
             "ephemeral ones were skipped"
         )
+    if omissions:
+        raise Refused(advice(omissions))
+
+
+def _omissions(copier: Copier) -> list[Omission]:
+    return [copier.omitted[path] for path in sorted(copier.omitted)]
 
 
 def _still_open(copier: Copier) -> str:
@@ -140,8 +155,8 @@ def _user_error(error: BaseException) -> BaseException:
     while isinstance(error, BaseExceptionGroup) and (ours := error.subgroup(QuorateError)):
         error = ours.exceptions[0]
     if isinstance(error, NoAuth):
-        advice = "authenticate at the source with --from-auth, at the target with --auth super:..."
-        return NoAuth(f"{error}; {advice}", error.path)
+        remedy = "authenticate at the source with --from-auth, at the target with --auth super:..."
+        return NoAuth(f"{error}; {remedy}", error.path)
     return error
 
 
@@ -150,6 +165,8 @@ async def _import(copier: Copier, *, once: bool, merge: bool) -> Tally:
     async with source, target:
         if await source.exists("/") is None:
             raise UsageError("the path in --from does not exist at the source: nothing was copied")
+        if await class_of(source, "/", await source.get("/")):
+            return await copier.compare()  # it has no subtree, and its place must stay free
         await target.ensure("/")
         present = [name for name in await target.children("/") if f"/{name}" != SYSTEM]
         if present and not merge:
@@ -167,7 +184,11 @@ async def _import(copier: Copier, *, once: bool, merge: bool) -> Tally:
         if not once:
             if copier.postponed:
                 _print(f"{_still_open(copier)}; their ACLs are set when the import ends")
+            for each in _omissions(copier):  # before anybody stops the writers
+                _print(str(each))
+            copier.on_omission = lambda each: _print(str(each))
             await _follow(copier, watch)
+            copier.on_omission = None
         await _compare_until_equal(copier, _ONCE_PASSES_MAX if once else None)
         await copier.finish()
         return copier.tally
