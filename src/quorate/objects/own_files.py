@@ -289,8 +289,8 @@ _PINNED: Final = _Pinned()
 
 
 def is_shipped(name: str) -> bool:
-    """Whether ``name`` is a module with replicated classes that come with quorate."""
-    return name == _BLOCKING or name.startswith(SHIPPED + ".")
+    """Whether ``name`` is a module with replicated classes that come with quorate, or a copy."""
+    return name == _BLOCKING or name.startswith((SHIPPED + ".", _BLOCKING + "."))
 
 
 @lru_cache(maxsize=64)

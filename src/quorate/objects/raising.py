@@ -114,4 +114,5 @@ def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:
     tops = {kind: kind.__module__.partition(".")[0] for kind in found}
     tops |= {kind: "" for kind in found if kind.__module__.startswith(_SEARCHED_LAST)}
     ranks = {"quorate": 1, "": 3, own: 0}  # other libraries have a UsageError too
+    tops |= {kind: "_kept" for kind in found if "._kept" in kind.__module__}  # a shipped module
     yield from sorted(tops, key=lambda it: (ranks.get(tops[it], 2), tops[it].startswith("_kept")))

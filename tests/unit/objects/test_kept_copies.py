@@ -13,9 +13,15 @@ from typing import Any, get_type_hints
 
 import pytest
 
-from quorate.objects import shipped
+from quorate.objects import shipped, wire
+from quorate.objects.active import running
+from quorate.objects.classes import register
+from quorate.objects.instance import Instance
 from quorate.objects.kept.importing import import_class
 from quorate.objects.own_files import OwnFile, code_of
+from quorate.objects.raising import answer_for, error_in
+from quorate.service.growth import DRAINING
+from quorate.tree.shipped_leases import withheld_answer
 from support.projects import imported, write_project
 
 PACKAGE = {
@@ -184,3 +190,18 @@ def test_names_that_only_annotations_use_are_defined(tmp_path: Path) -> None:
     file = OwnFile("app", str(tmp_path / "app.py"), text.encode(), is_package=False)
     cls = import_class("A", [file], is_program=True)
     assert get_type_hints(cls)["tree"].__args__[1].__name__ == "Leaf"
+
+
+def test_a_copy_of_a_shipped_class_gets_the_rules_of_the_original() -> None:
+    """Or a node that runs the copy would apply an entry differently from the others."""
+    cls = import_class("Queue", code_of(shipped.Queue).files, is_program=False)
+    kind = register(cls)
+    instance = Instance.new(running(kind), b"/queue", wire.NO_CALL)
+    assert cls is not shipped.Queue
+    assert (kind.is_shipped, kind.interface.is_shipped) == (True, True)
+    assert withheld_answer(instance, wire.NO_CALL + b"take ") == wire.PARKED
+    assert withheld_answer(instance, wire.NO_CALL + b"put ") == b""
+    assert f"{cls.ack.__module__}.{cls.ack.__qualname__}" in DRAINING
+    assert cls.ack.__globals__["__name__"] == shipped.Queue.__module__  # for the watchdog
+    error = error_in(answer_for(shipped.Full(), True, None), "put", {}, None)
+    assert type(error) is shipped.Full

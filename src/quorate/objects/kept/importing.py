@@ -4,6 +4,10 @@ Its modules are in ``sys.modules`` under names of their own, where ``dataclasses
 ``inspect`` look for them. Their import statements find each other, and everything else as usual.
 Their code sees the ``__name__`` of the original. Their ``__file__`` is that of the original with a
 suffix: it is in the same directory, and no file on disk is taken for its source.
+
+The tree and the service know a shipped class by ``__module__``, and must treat a copy like the
+original. So the private name of a shipped module begins with its original name, and its commands
+and queries have exactly that name.
 """
 
 from __future__ import annotations
@@ -21,9 +25,10 @@ from functools import reduce
 from importlib.machinery import ModuleSpec
 from importlib.util import decode_source
 from pathlib import Path
-from types import ModuleType
+from types import FunctionType, ModuleType
 from typing import Any, Final
 
+from quorate.objects.declare import IS_QUERY
 from quorate.objects.kept.constants import ConstantEncoder, constants_of, decoded
 from quorate.objects.kept.needed import PUT_BACK, needed_parts, put_back_call
 from quorate.objects.kept.statements import computed, definitions
@@ -33,6 +38,7 @@ from quorate.objects.own_files import (
     absolute,
     code_of,
     fingerprint_of,
+    is_shipped,
     with_parents,
 )
 
@@ -130,6 +136,15 @@ class _OriginalName(ast.NodeTransformer):
         return node
 
 
+def _name_methods(module: ModuleType, name: str) -> None:
+    """Give the commands and queries that a module defines ``name`` as their ``__module__``."""
+    classes = [each for each in vars(module).values() if isinstance(each, type)]
+    for member in (each for cls in classes for each in vars(cls).values()):
+        is_method = isinstance(member, FunctionType) and hasattr(member, IS_QUERY)
+        if is_method and member.__module__ == module.__name__:
+            member.__module__ = name
+
+
 class _Copy:
     """Imports and holds the private modules of one stored version of a class."""
 
@@ -151,9 +166,11 @@ class _Copy:
         self._trees = trees
         self._modules: dict[str, ModuleType] = {}
         self._builtins = {**vars(builtins), "__import__": self._import, PUT_BACK: self._put_back}
-        self._values = ConstantEncoder(
-            {self._prefix + name: it for name, it in self._files.items()}
-        )
+        self._values = ConstantEncoder({self._key(name): it for name, it in self._files.items()})
+
+    def _key(self, name: str) -> str:
+        """The private name of a module."""
+        return f"{name}.{self._prefix}" if is_shipped(name) else self._prefix + name
 
     def load_class(self, given: Sequence[tuple[str, str]] = ()) -> Any:
         """Import the class, restore the globals in ``given``, and verify all its constants."""
@@ -192,35 +209,35 @@ class _Copy:
         return self._files.get(name)
 
     def file_of(self, module: ModuleType) -> OwnFile | None:
-        return self.find(module.__name__.removeprefix(self._prefix))
+        return self._values.files.get(module.__name__)
 
     def imported(self, file: OwnFile) -> ModuleType | None:
         return self._modules.get(file.name)
 
     def forget(self) -> None:
         for name in self._modules:
-            sys.modules.pop(self._prefix + name, None)
+            sys.modules.pop(self._key(name), None)
 
     def load(self, name: str) -> ModuleType:
         """Import a module of this copy, and its parent packages first; return the module."""
         parent, _, last = name.rpartition(".")
         package = self.load(parent) if parent else None
         if name not in self._modules:
-            module = self._modules[name] = sys.modules[self._prefix + name] = self._create(name)
+            module = self._modules[name] = sys.modules[self._key(name)] = self._create(name)
             try:
                 if name in self._files:
                     self._execute(module, self._files[name])
             except BaseException:
-                del self._modules[name], sys.modules[self._prefix + name]
+                del self._modules[name], sys.modules[self._key(name)]
                 raise
             if package is not None:
                 setattr(package, last, module)
         return self._modules[name]
 
     def _create(self, name: str) -> Any:
-        module: Any = _Module(self._prefix + name)
+        module: Any = _Module(self._key(name))
         module.__quorate_copy__ = self
-        module.__spec__ = ModuleSpec(self._prefix + name, None)
+        module.__spec__ = ModuleSpec(self._key(name), None)
         file = self._files.get(name)
         if file is None:  # a namespace package, or one of quorate
             module.__path__ = []
@@ -254,6 +271,8 @@ class _Copy:
         code = compile(_OriginalName(name).visit(tree), file.path, "exec", dont_inherit=True)
         exec(code, vars(module))  # noqa: S102 - a text that the operator gave to this node
         vars(module)["__name__"] = name
+        if is_shipped(name):
+            _name_methods(module, name)
 
     def _import(
         self,
