@@ -6,6 +6,7 @@ import re
 from bdb import BdbQuit
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 import click
@@ -18,6 +19,7 @@ from quorate.cli.replay.text import Trace, date, describe_failure
 from quorate.compiling import sources
 from quorate.errors import UsageError
 from quorate.node.classes.kept_code import KeptClasses
+from quorate.node.classes.released import find_for_offered
 from quorate.node.settings.units import parse_duration_ms
 from quorate.objects.loading import load_classes
 from quorate.printable import printable
@@ -129,7 +131,8 @@ def command(
         message = f"recorded with other sources (quorate {printable(release)})"
         click.echo(f"quorate: {message}; the replay may differ", err=True)
     kept = [KeptClasses(path, is_program=False).find for path in data]
-    classes = Classes(load_classes(",".join(objects)), kept)
+    offered = load_classes(",".join(objects))
+    classes = Classes(offered, [*kept, partial(find_for_offered, offered)])
     playback = Playback(spans, ended_us(spans, until_us), classes)
     playback.break_at = break_at or (0, 0)
     since_us = 0 if last_us is None else playback.until_us - last_us

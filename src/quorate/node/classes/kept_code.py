@@ -1,13 +1,14 @@
 """Keeps the code that a node offers, and gives the server the versions that its data needs.
 
-Invariant: a node runs only texts that were given to it; none comes from a peer or a backup.
+Invariant: a node runs only texts that were given to it or that come with quorate; none comes from a
+peer or a backup.
 """
 
 from __future__ import annotations
 
 import asyncio
 import traceback
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -39,26 +40,58 @@ class KeptClasses:
         self._versions = Versions(self._folder)
         self._is_program = is_program
         self._imported: dict[str, ObjectClass] = {}
+        self._released: set[ObjectClass] = set()
 
     def find(self, name: bytes, fingerprint: int) -> ObjectClass | None:
         """The kept class with this name and fingerprint, or the newest one that upgrades it.
+
+        Failing that, a kept class is tried with the shipped classes of earlier releases. The
+        offered classes are among the kept ones.
 
         Raises:
             ClassMissing: it is kept, but damaged or cannot be imported.
         """
         failure = None
-        for file, kept_name in self._versions.listed().items():
-            version = self._versions.read(file) if kept_name.encode() == name else None
-            if version and fingerprint in version.fingerprints and "<" not in version.qualname:
+        for file, version in self._importable(name):
+            if fingerprint in version.fingerprints:
                 try:
                     if file not in self._imported:
-                        self._imported[file] = self._import(file, version)
+                        self._imported[file] = kind = self._import(file, version)
+                        self._note_use(kind, file, self._folder.path / file)
                     return self._imported[file]
                 except ClassMissing as error:  # another text may upgrade the same version
                     failure = failure or error
+        for file, version in self._importable(name):
+            if found := self._import_released(file, version, fingerprint):
+                return found
         if failure is not None:
             raise failure
         return None
+
+    def _importable(self, name: bytes) -> Iterator[tuple[str, Version]]:
+        for file, kept_name in self._versions.listed().items():
+            version = self._versions.read(file) if kept_name.encode() == name else None
+            if version and "<" not in version.qualname:
+                yield file, version
+
+    def _import_released(self, file: str, version: Version, fingerprint: int) -> ObjectClass | None:
+        from quorate.node.classes import released  # noqa: PLC0415 - only after an edit
+
+        origin = released.Origin(
+            version.qualname,
+            tuple(self._versions.texts(file, version) or ()),
+            tuple(version.constants.items()),
+            is_program=self._is_program or version.is_program,
+            was_main=version.was_main,
+        )
+        kind = released.find_released(origin, fingerprint)
+        if kind is not None and kind not in self._released:
+            self._released.add(kind)
+            self._note_use(kind, file, released.FOLDER)
+        return kind
+
+    def _note_use(self, kind: ObjectClass, file: str, place: Path) -> None:
+        """Called when ``kind`` is first imported, for the version in ``file``, from ``place``."""
 
     def _import(self, file: str, version: Version) -> ObjectClass:
         from quorate.objects.kept.importing import ConstantDiffers  # noqa: PLC0415 - after an edit
@@ -134,12 +167,10 @@ class KeptCode(KeptClasses):
         self.earlier_environment = self._environment.earlier
         self._timer: asyncio.TimerHandle | None = None
 
-    def _import(self, file: str, version: Version) -> ObjectClass:
-        kind = super()._import(file, version)
+    def _note_use(self, kind: ObjectClass, file: str, place: Path) -> None:
         self._versions.mark_used(file)
         self._environment.add(kind.code.libraries)
-        events.CLASS_KEPT.log(name=kind.name, file=self._folder.path / file)
-        return kind
+        events.CLASS_KEPT.log(name=kind.name, file=place)
 
     def start(self, server: CoordinationServer) -> None:
         """Tidy the folder as soon as the server has asked for all that it needs."""
