@@ -1,7 +1,7 @@
 """The classes of ``threading`` as replicated objects: ``--objects quorate.objects.blocking:Lock``.
 
 Callers name themselves, and nothing is released when one dies. Use ``client.lock`` or a shipped
-class with leases where that matters. A change of this code needs a new version of its class.
+class with leases where that matters.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Replicated classes that come with quorate; see docs/shipped-objects.md.
 
-They use nothing that a user's class could not. Data of feature level 1 needs exactly this code, so
-a change to one of them needs a new version of the class, with ``@upgrades``.
+They use nothing that a user's class could not. An edit reaches a cluster as that of a user's class
+does; until then, nodes run the copies in ``objects/released/`` (``node/classes/released.py``).
 """
 
 from quorate.objects.shipped.counter import Counter, SharedCounter
