@@ -71,10 +71,11 @@ PARTS = {
     ),
     "api-objects.md": Part(
         "Replicated objects",
-        "Classes that run on every node. Guides: [replicated objects](objects.md), "
+        "Classes whose objects the cluster keeps. Guides: [replicated objects](objects.md), "
         "[embedded members](embedded.md).",
         {
             "Writing a class": "command query NotYet() now monotonic_ms random version upgrades "
+            "behaviour "
             "drops Shared",
             "Calling it": "Handle",
             "Embedded members": "member embedded.MemberStart Member SyncMember",

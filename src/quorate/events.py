@@ -407,6 +407,18 @@ CALL_LATE = Event(
     "{remedy}",
     "a method of a replicated class is slow or does not return",
 )
+CALL_ENDED = Event(
+    "call_ended",
+    WARNING,
+    "{method} on {path} {reason}; the call has failed, and nothing changed",
+    "a method of a replicated class has hung or crashed, and its runner was replaced",
+)
+RUNNER_FAILED = Event(
+    "runner_failed",
+    ERROR,
+    "the runner of replicated classes {reason}; their calls fail on this node until one works",
+    "the process that runs users' classes cannot be started, or ends before its first call",
+)
 OBJECT_REPAIRED = Event(
     "object_repaired",
     WARNING,

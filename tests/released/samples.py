@@ -24,6 +24,7 @@ from quorate.service.batch import (
     Found,
     Frames,
     Open,
+    Ran,
     Reap,
     SilentSession,
     Switch,
@@ -89,6 +90,7 @@ RUNS: dict[str, Any] = {
     "run audit": Audit(1, 77, (b"/a", b"/b"), b"data"),
     "run found": Found(2, 3, b"namespace"),
     "run backup": BackupCut(9),
+    "run ran": Ran(7, 3, b"outcome"),
 }
 HELLO = Hello("c1" * 16, 2, "d2" * 16, 3, 0x0102030405060708, version=2, version_min=2)
 VERDICTS = {

@@ -16,7 +16,7 @@ import pytest
 
 from quorate.replication.log_state import LEVEL_MAX
 from released.compared_calls import CALLS, OWN, SHIPPED
-from support.harness import PATIENCE, Node, SteadyCluster, environment, wait_until
+from support.harness import PATIENCE, Node, SteadyCluster, environment, run_quorate, wait_until
 from support.releases import release_environ
 
 pytestmark = pytest.mark.process
@@ -25,12 +25,6 @@ RELEASES = sorted(path.parent.name for path in HERE.glob("*/objects"))
 OBJECTS = (
     f"{HERE / 'compared_classes.py'}:{','.join(OWN)},quorate.objects.shipped:{','.join(SHIPPED)}"
 )
-BROKEN = {
-    ("7f81bcd", "Guarded"): "__post_init__ no longer checks the state that a command leaves",
-    ("7f81bcd", "Converted"): "a field's value is no longer converted to its annotated type",
-    ("7f81bcd", "Rounded"): "a call no longer sees the decimal context that its module has set",
-    ("7f81bcd", "Lengthy"): "a call of a few milliseconds exceeds the budget of steps",
-}
 
 
 def ask(node: Node, *paths: str) -> list[dict[str, list[str]]]:
@@ -64,16 +58,15 @@ def answers(release: str, tmp_path_factory: pytest.TempPathFactory) -> Any:
         cluster.start()
         wait_until(lambda: is_upgraded(node), PATIENCE, "the level and the classes have followed")
         cluster.wait_quiet_log()
+        kept = [it["name"] for it in node.status()["objects"] if it["behaviour"] == 1]
+        assert kept == (list(OWN) if release == "7f81bcd" else [])
+        assert ("Guarded" in run_quorate("status", "--hosts", node.server).stdout) == bool(kept)
         return [first, second], ask(node, "/new", "/stored")
 
 
 @pytest.mark.parametrize("name", CALLS)
-def test_a_class_answers_as_it_did(
-    release: str, answers: Any, name: str, request: pytest.FixtureRequest
-) -> None:
+def test_a_class_answers_as_it_did(answers: Any, name: str) -> None:
     """Results have the same values and types, and the same calls raise the same errors."""
     then, now = ([each[name] for each in rounds] for rounds in answers)
     assert " = " in then[0][0]  # the old release has really run the class
-    if reason := BROKEN.get((release, name)):
-        request.applymarker(pytest.mark.xfail(reason=reason, strict=True))
     assert now == then

@@ -8,7 +8,7 @@ from quorate.errors import BadInput
 from quorate.lab.campaigns.trial import Failure, attempt
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
-from support.mutants import catches
+from quorate.lab.simulation.workloads.object_steps import EFFECTS, HARMS
 from support.object_mutants import SCRIPTED
 from support.seeded_runs import must_break, scripted
 
@@ -29,17 +29,10 @@ def roll(verb, at_ms, gap_ms=0):
 THREE = "nodes 3; clients 9; "
 ONE_ITEM = "1 0s put /a x 1; "
 KILL = "at 2s kill 1; at 2.1s restart 1"
-SPLIT = "objects never split the tree"
+SHAKY = [(1.4, "shaky /a"), (1.5, "first /new"), (3.5, "shaky /a")]
 PLAIN = "objects behave like plain ones"
-REPAIRS = "repairs keep what a majority has"
 UPGRADES = "upgrades wait until they can succeed"
-EQUAL = "copies become equal again"
 FINISH = "calls and upgrades finish"
-
-
-def odd(effect, node=1, when="live", count=0):
-    """One of three nodes makes something else of a command; node 1 leads."""
-    return f"{THREE}{ONE_ITEM}1 1.4s shaky /a x {count} {node} {effect} {when}; "
 
 
 SCRIPTS = {
@@ -47,12 +40,6 @@ SCRIPTS = {
         "queries are current",
         f"{ONE_ITEM}1 1s stare /a; 1 2s look /a",
     ),
-    "never-rests": ("runaway methods rest", f"{ONE_ITEM}1 1s spin /a; 1 1s spin /a"),
-    "forgets-rests-at-a-restore": (
-        "callers get their outcome",
-        f"{ONE_ITEM}1 1.4s spin /a; {FORCE_SNAPSHOT}2 1.6s downgrade 1 10ms; 3 1.9s spin /a",
-    ),
-    "thaws-at-a-restore": (SPLIT, f"{THREE}{ONE_ITEM}1 1.1s split /a; {FORCE_SNAPSHOT}{KILL}"),
     "serves-a-parked-call-without-rights": (
         "calls run only with their rights",
         "1 0s hold /a 2000; 1 1s hold /a 1; 1 1.5s forbid /a",
@@ -69,23 +56,6 @@ SCRIPTS = {
         "replicas have equal objects",
         "1 0s put /a x 1; 1 0s seal /a; 2 1s upgrade 1 10ms; 2 3.9s renew 1 10ms",
     ),
-    "ignores-a-seal": (EQUAL, odd("value", node=2)),
-    "seals-any-hash": ("seals need a majority", odd("value")),
-    "lets-a-doubted-copy-vote": (
-        REPAIRS,
-        f"{ONE_ITEM}1 1s shaky /a x 0 1 refusal replay; {KILL}",
-    ),
-    "settles-from-the-odd-node": (REPAIRS, odd("value")),
-    "settles-with-a-stale-copy": (
-        REPAIRS,
-        odd("value", node=3)
-        + "".join(f"at 1.3s slow-disk {node} 20; " for node in (1, 2, 3))
-        + "2 1s take /a x 9; " * 30
-        + "".join(f"2 {1500 + 5 * n}ms withdraw /a; " for n in range(30)),
-    ),
-    "stays-frozen-after-a-set": (EQUAL, f"{THREE}{ONE_ITEM}1 1.1s split /a"),
-    "refuses-a-call-without-a-zxid": (SPLIT, odd("refusal")),
-    "keeps-objects-in-the-digest": (SPLIT, odd("wait")),
     "queries-without-sync": (
         "queries are current",
         (
@@ -117,10 +87,10 @@ def passed(given):
 def test_random_runs_pass():
     """OR-2, OR-10: under all faults calls are linearizable and happen once; no run is idle."""
     totals = Counter()
-    for seed in range(4):
+    for seed in range(8):
         totals.update(passed(draw_scenario(seed, OPTIONS, workload_named)).figures)
     names = ("acknowledged", "refused", "woken", "withdrawn", "queries", "restored", "upgraded")
-    names += ("repaired", "put_off")
+    names += ("differed", "runners_ended")
     assert all(totals[name] >= 2 for name in names), totals
 
 
@@ -150,21 +120,14 @@ def test_a_class_goes_from_level_1_through_edits_and_back():
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("node", [1, 2], ids=["leader", "follower"])
-@pytest.mark.parametrize(
-    ("effect", "count"), [("value", 0), ("refusal", 0), ("wait", 0), ("spin", 0), ("value", 9)]
-)
-def test_a_wrong_copy_is_repaired(node, effect, count):
-    """Also if only that node parks the call, or only the others do."""
-    figures = passed(scenario(odd(effect, node, count=count))).figures
-    assert (figures["repaired"], figures["overruled"], figures.get("mended")) == (1, 0, None)
-
-
-@catches("lets-a-users-rest-decide", match=SPLIT)
-def test_a_method_that_rests_on_one_node_splits_no_tree():
-    """That node alone puts off the commands behind it, and yet applies each plain write."""
-    calls = "2 1.41s shaky /a x 0 3 value live; 2 1.41s put /a x 1; 2 1.41s note /a"
-    assert passed(scenario(odd("spin", node=3) + calls)).figures["notes"] == 1
+@pytest.mark.parametrize("nodes", ["1", "2,3", "1,2,3"])
+@pytest.mark.parametrize("effect", EFFECTS)
+def test_a_call_may_differ_or_do_harm_on_any_nodes(nodes, effect):
+    """Also as the first of its object, and while the leader changes; nothing needs an operator."""
+    calls = [f"1 {at}s {verb} x 0 {nodes} {effect} always; " for at, verb in SHAKY]
+    figures = passed(scenario(THREE + ONE_ITEM + "".join(calls) + KILL)).figures
+    assert figures.get("mended") is None
+    assert figures.get("differed" if effect not in HARMS else "runners_ended") or effect == "slow"
 
 
 def test_an_object_that_was_set_at_level_1_has_all_its_fields_at_level_2():
@@ -173,23 +136,11 @@ def test_an_object_that_was_set_at_level_1_has_all_its_fields_at_level_2():
     assert passed(scenario(script)).figures["upgraded"] == 1
 
 
-def test_a_replay_that_differs_is_repaired():
-    """The seal in the log shows it."""
-    assert passed(scenario(odd("value", when="replay") + KILL)).figures["repaired"] == 1
-
-
-def test_a_call_is_audited_although_all_nodes_restart_before_its_mark():
-    """Their snapshots say which objects are not sealed."""
-    calls = f"{ONE_ITEM}1 1.45s put /a x 1; 1 1.49s shaky /a x 0 2 value live; {FORCE_SNAPSHOT}"
-    script = THREE + calls + roll("downgrade", 1560)
-    assert passed(scenario(script)).figures["repaired"] == 1
-
-
-def test_an_object_without_a_majority_is_frozen_until_it_is_set():
-    """Another object is served meanwhile, and the set gives all nodes the same digest."""
-    calls = "1 4.6s put /a x 1; 1 4.6s put /b x 1; 1 4.7s set /a; 1 4.8s put /a x 1"
-    figures = passed(scenario(f"{THREE}duration 5s; {ONE_ITEM}1 1.1s split /a; {calls}")).figures
-    assert (figures["failed"], figures["acknowledged"], figures.get("mended")) == (1, 4, None)
+def test_a_command_with_another_result_on_every_node_outlasts_a_restart_of_all():
+    """No node runs it again."""
+    script = f"{THREE}{ONE_ITEM}1 1.4s split /a; {roll('downgrade', 1500)}1 3.9s look /a"
+    figures = passed(scenario(script)).figures
+    assert (figures["differed"], figures["acknowledged"], figures["queries"]) == (1, 2, 1)
 
 
 def test_a_client_can_be_paused_again_as_it_resumes():

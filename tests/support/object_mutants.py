@@ -9,16 +9,13 @@ from quorate.lab.mutants.mutant import Group, Patches
 from quorate.objects.instance import Instance
 from quorate.objects.level1.instance import Level1Instance
 from quorate.objects.metering import Meter
-from quorate.objects.throttle import Throttle
 from quorate.objects.timers import Timers
 from quorate.objects.values.lineage import Lineage
-from quorate.objects.wire import PARKED, RESULT, pack_call
-from quorate.service import auditor
-from quorate.service.auditor import Auditor, Vote
+from quorate.objects.wire import pack_call
 from quorate.service.class_switches import ClassSwitches, Trial
-from quorate.tree import audits, classes, digest, object_calls, objects, parked_calls
+from quorate.tree import classes, objects, parked_calls
 from quorate.tree.state import State
-from quorate.tree.znode import ObjectZnode, Znode
+from quorate.tree.znode import ObjectZnode
 
 SCRIPTED = Group("objects, by script", workload="objects")
 _DOCS = "documentation: objects"
@@ -34,25 +31,6 @@ def keeps_the_changes_of_a_query(self: Instance, call: bytes) -> bytes:
 def queries_without_sync(*_: Any) -> Any:
     """A query waits until its node has applied all that was committed before."""
     return requests.exists(b"/", "/")
-
-
-@SCRIPTED.mutant(Throttle, "charge", _DOCS)
-def never_rests(*_: Any) -> None:
-    """A method that has taken much time is put off for a while."""
-
-
-@SCRIPTED.mutant(classes, "bind", _DOCS)
-def forgets_rests_at_a_restore(original: Any, state: State) -> None:
-    """A snapshot says which methods rest."""
-    original(state)
-    state.throttle.until_us.clear()
-
-
-@SCRIPTED.mutant(classes, "bind", _DOCS)
-def thaws_at_a_restore(original: Any, state: State) -> None:
-    """A snapshot says which objects are frozen."""
-    original(state)
-    state.frozen.clear()
 
 
 @SCRIPTED.mutant(classes, "bind", _DOCS)
@@ -107,59 +85,3 @@ def wakes_no_call_at_a_switch(original: Any, *given: Any) -> None:
 def converts_the_living_object(self: Level1Instance, kind: Any, _call: bytes) -> Any:
     """At feature level 1 a conversion gets a copy, because it may be only a trial."""
     return self._of(self.active, self.path, kind, kind.convert(self.live_object()))
-
-
-@SCRIPTED.mutant(audits, "seal", _DOCS)
-def ignores_a_seal(original: Any, state: State, *given: Any) -> None:
-    """A node whose hash differs from the sealed one doubts its copy."""
-    original(state, *given)
-    state.host.doubts.clear()
-
-
-@SCRIPTED.mutant(Auditor, "_seal", _DOCS)
-def seals_any_hash(original: Any, self: Auditor, _voters: list[int], waited_ms: int) -> Any:
-    """A seal has only hashes that a majority has reported."""
-    return original(self, [self._node_id], waited_ms)
-
-
-@SCRIPTED.mutant(Auditor, "_vote", _DOCS)
-def lets_a_doubted_copy_vote(self: Auditor, path: bytes) -> Vote:
-    """A copy that its node doubts never counts."""
-    return Vote(audits.hash_of(self._state, path), audits.hash_of_state(self._state, path))
-
-
-@SCRIPTED.mutant(auditor, "winner", _DOCS)
-def settles_from_the_odd_node(_votes: dict[int, Vote], voters: list[int]) -> int:
-    """A repair takes the copy that has won the vote."""
-    return min(voters)
-
-
-@SCRIPTED.mutant(object_calls, "withdraw", _DOCS)
-def settles_with_a_stale_copy(original: Any, state: State, *given: Any) -> Any:
-    """A copy from before a withdrawal does not end the freeze."""
-    frozen = dict(state.frozen)
-    try:
-        return original(state, *given)
-    finally:
-        state.frozen.update(frozen)
-
-
-@SCRIPTED.mutant(objects, "thaw", _DOCS)
-def stays_frozen_after_a_set(_state: State) -> None:
-    """A set ends the freeze of an object."""
-
-
-@SCRIPTED.mutant(object_calls, "_call", _DOCS)
-def refuses_a_call_without_a_zxid(original: Any, state: State, *given: Any) -> Any:
-    """Every call takes a zxid, whatever the class makes of it."""
-    answer = original(state, *given)
-    state.zxid -= state.is_audited and answer[:1] not in (RESULT, PARKED)
-    return answer
-
-
-@SCRIPTED.mutant(digest, "digest_share", _DOCS)
-def keeps_objects_in_the_digest(
-    original: Any, path: bytes, it: Znode, _: dict[bytes, ObjectZnode]
-) -> Any:
-    """The digest, over which a node stops, does not cover objects."""
-    return original(path, it, {})

@@ -26,6 +26,7 @@ from quorate.protocol.zookeeper_client import Part
 from quorate.tree.audits import MARK, Audit
 from quorate.tree.classes import switch_to
 from quorate.tree.tree import Tree
+from support.carried_objects import shadow
 from support.class_grammar import PATHS, Story
 from support.object_replicas import DATE_MS, OWNER, host_with
 from support.plain_objects import FAILED, PARKED, Foreign, described, load, raised
@@ -37,6 +38,8 @@ STEP_MS = 10_000
 class Replica:
     """A tree with its last snapshot and the log since. It starts with the first of the classes.
 
+    Until it is restarted, each command is also run as at feature level 3, and must do the same.
+
     Attributes:
         notes: the bytes of all answers, and the hashes of all audits.
     """
@@ -44,6 +47,7 @@ class Replica:
     def __init__(self, *classes: type) -> None:
         self.classes = classes
         self.tree = Tree(host=host_with(*classes))
+        shadow(self.tree)
         self.time_ms, self.date_ms = 0, DATE_MS
         self.notes: list[str] = []
         self.has_doubted = False

@@ -193,12 +193,16 @@ def _count(
 
 
 def _objects(leader: str, found: Metrics) -> list[str]:
-    """Warnings about replicated classes and objects."""
+    """Notes about replicated classes and objects."""
     page = f"in /status on the admin port of the leader ({leader})"
     notes = [
         f"the new code of {name} is held back; `objects` {page} says why"
         for name in filter(None, found.get("zk_quorate_classes_waiting", "").split(","))
     ]
+    if first := found.get("zk_quorate_classes_behaviour_1", "").replace(",", ", "):
+        notes.append(
+            f"classes with the behaviour of release 7f81bcd: {first} (docs/compatibility.md)"
+        )
     if frozen := _number(found, "zk_quorate_objects_frozen"):
         notes.append(f"frozen objects: {frozen}; `objects_frozen` {page} names them")
     return notes

@@ -1,6 +1,6 @@
 """``member.local``: copies of a member's objects, made in the reader's thread without a lock.
 
-Each thread replays an object's calls on a private copy, and gives its caller a copy of that.
+Each thread applies an object's history to a private copy, and gives its caller a copy of that.
 
 Invariants:
     * the node's living object is never read, so no reader sees half a command
@@ -100,12 +100,13 @@ class LocalCopies:
 
 def _detached(copy: Copy, history: History, lineage: bytes, wanted: ObjectClass) -> Any:
     """Update the private copy; return an equal object of the wanted class that shares nothing."""
-    kind, base, calls, shape, version = history
-    if calls or not shape:
+    kind, base, calls, shape, version, saved, saved_at = history
+    if len(calls) > saved_at or not shape:
         owner = kind if shape else kind.owner
         base = owner.layout.save(copy.of(history), BASE_BYTES_MAX)[0]
         shape, version = owner.layout.shape, owner.version
     else:
+        base = saved or base
         copy.begin(history)
     if shape == wanted.layout.shape:
         return wanted.load(base)

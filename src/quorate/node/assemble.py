@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -23,6 +24,7 @@ from quorate.node.admin.server_info import make_server_info
 from quorate.node.bootstrap import Bootstrap
 from quorate.node.clock import Clock
 from quorate.node.disk.read_ahead import read_ahead
+from quorate.node.memory_limit import copies_bytes_max, memory_limit_bytes
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.versions import LEVEL_VARIABLE, highest_level, spoken_versions
 from quorate.protocol.peer import Hello
@@ -39,6 +41,7 @@ from quorate.storage.store import Store
 
 if TYPE_CHECKING:
     from quorate.node.classes.kept_code import KeptCode
+    from quorate.node.classes.runners import Keeper
 
 _BOOT_NONCE_BITS = 63
 _FIRST_LEVEL_WAIT_MS = 3_000
@@ -128,6 +131,21 @@ def open_store(
     if recovered.damage is not None:
         recovered.damage.refuse_lost_vote()
     return store, recovered
+
+
+@contextmanager
+def keeper_for(settings: NodeSettings, *, is_program: bool) -> Iterator[Keeper | None]:
+    """The parent of the runners of a node that has or had classes; it runs if one is a user's."""
+    if not settings.objects and not (settings.data / CODE_NAME).is_dir():
+        yield None
+        return
+    from quorate.node.classes.runners import Keeper  # noqa: PLC0415 - only with classes
+
+    with closing(Keeper(settings.objects, settings.data, is_program=is_program)) as keeper:
+        if not all(kind.is_shipped for kind in settings.objects):
+            with suppress(OSError):  # the first call tries again, and reports the error
+                keeper.start()
+        yield keeper
 
 
 def keep_code(settings: NodeSettings, recovered: Recovered, *, is_program: bool) -> KeptCode | None:
@@ -245,6 +263,7 @@ def _server_settings(
             objects=settings.objects,
             find_class=code.find if code else None,
             kept_names=code.names if code else (),
+            copies_bytes_max=copies_bytes_max(memory_limit_bytes()) if code else 0,
             earlier_environment=code.earlier_environment if code else "",
             retired_classes=settings.retired_classes,
             skipped_calls=settings.skipped_calls,

@@ -59,6 +59,13 @@ class Peers(Protocol):
         """Ship a turn's messages; those to nodes without a link are dropped."""
 
 
+class Runners(Protocol):
+    """Where the calls of users' classes go."""
+
+    def send(self, lane: int, work: bytes) -> None:
+        """Give work to an idle runner."""
+
+
 class Membership(Protocol):
     """Receives a turn's membership effects."""
 
@@ -115,6 +122,7 @@ class Driver:
         self._snapshots: SnapshotThread
         self._store: Store
         self._membership: Membership
+        self._runners: Runners | None = None
 
     def connect(
         self,
@@ -125,6 +133,7 @@ class Driver:
         snapshots: SnapshotThread,
         store: Store,
         membership: Membership,
+        runners: Runners | None = None,
     ) -> None:
         """Set the receivers of effects, which need ``wake`` first. Call once, before ``start``."""
         self._clients = clients
@@ -134,6 +143,7 @@ class Driver:
         self._snapshots = snapshots
         self._store = store
         self._membership = membership
+        self._runners = runners
 
     def start(self) -> None:
         """Begin to tick."""
@@ -230,6 +240,8 @@ class Driver:
         if turn.configuration is not None:  # says where ``sends`` go
             self._membership.configured(turn.configuration)
         is_durable = False
+        if turn.work:
+            self._give_work(turn)
         if turn.sends:
             self._peers.send(turn.sends)
         if not turn.persists:
@@ -250,6 +262,11 @@ class Driver:
             moment = min(max(MOMENT_SECONDS, round_seconds), MOMENT_SECONDS_MAX)
             self._loop.call_later(moment, self._end_commit_delay, turn.propose_soon)
         return is_durable
+
+    def _give_work(self, turn: ServerTurn) -> None:
+        assert self._runners is not None
+        for lane, work in turn.work:
+            self._runners.send(lane, work)
 
     def _time(self, turn: ServerTurn) -> None:
         """Record stage latencies for the batches of this node's clients."""

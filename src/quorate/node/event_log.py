@@ -202,3 +202,9 @@ def set_log_level(level: str) -> None:
     """From now on write lines of this level and above."""
     for name in _LOGGERS:
         logging.getLogger(name).setLevel(level.upper())
+
+
+def pass_on(fields: dict[str, object]) -> None:
+    """Give this process's handlers a record that users' code has logged in a runner."""
+    record = logging.makeLogRecord(fields)
+    logging.getLogger(record.name).callHandlers(record)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
+from quorate.tree.footprint import OBJECT_FACTOR
 from quorate.tree.watches import WATCHES_MAX
 
 WORKING_BYTES = 256 << 20
@@ -18,6 +19,8 @@ DATA_DIVISOR = 3
 _WATCH_BYTES = 256
 _SMALL_DIVISOR = 16
 _MIB = 1 << 20
+_RUNNER_BYTES_MIN = 192 * _MIB
+_RUNNER_BYTES_MAX = 2_048 * _MIB
 
 
 def default_data_bytes_max(memory_bytes: int) -> int:
@@ -29,6 +32,16 @@ def default_data_bytes_max(memory_bytes: int) -> int:
 def default_watches_max(memory_bytes: int) -> int:
     """As many watches as fit into a third of this much memory, and at most ``WATCHES_MAX``."""
     return min(memory_bytes // DATA_DIVISOR // _WATCH_BYTES or WATCHES_MAX, WATCHES_MAX)
+
+
+def runner_bytes_max(memory_bytes: int) -> int:
+    """By how much a runner of replicated classes may grow, on a machine with this much memory."""
+    return min(max(memory_bytes // 4 or _RUNNER_BYTES_MAX, _RUNNER_BYTES_MIN), _RUNNER_BYTES_MAX)
+
+
+def copies_bytes_max(memory_bytes: int) -> int:
+    """The saved size of the objects that a runner keeps: decoded, they fill a third of it."""
+    return runner_bytes_max(memory_bytes) // (3 * OBJECT_FACTOR)
 
 
 def memory_limit_bytes(root: Path = Path("/")) -> int:

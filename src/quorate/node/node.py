@@ -84,6 +84,7 @@ from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
 from quorate.storage.store import Store
 
 if TYPE_CHECKING:
+    from quorate.node.classes.runners import Keeper
     from quorate.node.listeners.dns import DnsListener
     from quorate.node.recorder import Recorder
 
@@ -109,6 +110,7 @@ class Node:
         bootstrap: which cluster, and where this node listens for its members.
         security: TLS, its files loaded.
         owner: the process or the embedding program.
+        keeper: starts the runners of replicated classes; None without classes.
     """
 
     def __init__(
@@ -120,6 +122,7 @@ class Node:
         bootstrap: Bootstrap,
         security: Security,
         owner: Owner,
+        keeper: Keeper | None = None,
     ) -> None:
         self._settings = settings
         self._store, self._files, self._are_files_lost = store, files, False
@@ -164,6 +167,7 @@ class Node:
         self._make_threads()
         self._manager = owner.service_manager()
         self._watch = self._make_watch()
+        self._runners = None if keeper is None else keeper.runners(self._on_runner)
         self._object_watch = ObjectWatch(server.service.tree.host)
         self._supervisor = SupervisorThread(server, lambda: self._reloader.in_force)
         self.hello = own = make_hello(settings, store, bootstrap)
@@ -198,6 +202,7 @@ class Node:
             snapshots=self._snapshots,
             store=store,
             membership=self._members,
+            runners=self._runners,
         )
 
     def _make_threads(self) -> None:
@@ -254,6 +259,10 @@ class Node:
     def _control(self, event: Control) -> None:
         self._server.control(event)
         self._driver.wake()
+
+    def _on_runner(self, event: Control) -> None:
+        self._server.control(event)
+        self._driver.wake_now()
 
     def _make_watch(self) -> Watch:
         return Watch(
@@ -710,6 +719,8 @@ class Node:
         self._runner.stop()
         self._watch.stop()
         self._object_watch.stop()
+        if self._runners is not None:
+            self._runners.close()
         self._driver.stop()
         if self._code is not None:
             self._code.stop(self._server)

@@ -53,6 +53,7 @@ from quorate.storage.notes import REMOVED_NAME, check_not_retired, load_members
 from quorate.storage.real_disk import RealDisk
 
 if TYPE_CHECKING:
+    from quorate.node.classes.runners import Keeper
     from quorate.node.node import Node
 
 _T = TypeVar("_T")
@@ -154,11 +155,18 @@ def run_once(settings: NodeSettings, owner: Owner) -> int:
     if settings.admin_token_file:
         read_tokens(settings.admin_token_file, is_secret=True)
     security = Security(settings.tls, settings.node_id, settings.dialled_address)
-    with contextlib.closing(HeldDisk(settings.data, refuse_foreign)) as disk:
-        return _run(settings, owner, disk, security)
+    from quorate.node.assemble import keeper_for  # noqa: PLC0415 - after logging works
+
+    with (
+        keeper_for(settings, is_program=owner.is_program) as keeper,
+        contextlib.closing(HeldDisk(settings.data, refuse_foreign)) as disk,
+    ):
+        return _run(settings, owner, disk, security, keeper)
 
 
-def _run(settings: NodeSettings, owner: Owner, disk: HeldDisk, security: Security) -> int:
+def _run(
+    settings: NodeSettings, owner: Owner, disk: HeldDisk, security: Security, keeper: Keeper | None
+) -> int:
     from quorate.node.assemble import open_store  # noqa: PLC0415 - after logging works
     from quorate.node.disk.file_watch import FileWatch  # noqa: PLC0415
     from quorate.node.disk.floor_guard import lift_floor_guard  # noqa: PLC0415
@@ -196,7 +204,7 @@ def _run(settings: NodeSettings, owner: Owner, disk: HeldDisk, security: Securit
             from quorate.cluster.founding import check_peer_cluster  # noqa: PLC0415
             from quorate.node.node import Node  # noqa: PLC0415 - needs the loop
 
-            node = Node(settings, store, files, recovered, bootstrap, security, owner)
+            node = Node(settings, store, files, recovered, bootstrap, security, owner, keeper)
             if others := node.unneeded_addresses():
                 address = str(bootstrap.peer_address or "")
                 task = check_peer_cluster(store.identity, address, map(str, others))

@@ -7,13 +7,14 @@ terms, such as *base*, *shape*, *step* and *own files*.
 
 from quorate.errors import InvalidClass, NotYet, Refused
 from quorate.objects.context import monotonic_ms, now, random
-from quorate.objects.declare import Shared, command, drops, query, upgrades, version
+from quorate.objects.declare import Shared, behaviour, command, drops, query, upgrades, version
 
 __all__ = [
     "InvalidClass",
     "NotYet",
     "Refused",
     "Shared",
+    "behaviour",
     "command",
     "drops",
     "monotonic_ms",

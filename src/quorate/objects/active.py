@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Any
 
 from quorate.errors import ClassMissing
 from quorate.late_imports import late_import
+from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.objects.wire import NO_CALL, RECORD_MARK
 
 
@@ -18,12 +20,13 @@ class ActiveClass:
         shape: the hash of the fields and annotations of that code (``Layout.shape``).
         lineage: the encoded history of earlier shapes, for conversions; empty at feature level 1.
         since: log time, date and random seed of the last switch, packed as ``wire.CALL_HEAD``.
+        behaviour: which release's rules its calls follow, if it has a lineage.
         kind: this node's ``ObjectClass`` with that fingerprint, or None; not replicated.
     """
 
     def __init__(self, name: bytes, version: int = 0, fingerprint: int = 0) -> None:
         self.name, self.version, self.fingerprint = name, version, fingerprint
-        self.shape = 0
+        self.shape, self.behaviour = 0, LATEST_BEHAVIOUR
         self.lineage = self.since = b""
         self.kind: Any = None
 
@@ -60,7 +63,19 @@ def load_instance(record: bytes, path: bytes, classes: dict[bytes, ActiveClass])
     Raises:
         struct.error, RemoteProtocolError, KeyError: the record is malformed or its class inactive.
     """
-    return _instance_type(is_audited=record.startswith(RECORD_MARK)).load(record, path, classes)
+    kind = _instance_type(is_audited=record.startswith(RECORD_MARK))
+    if kind.is_audited and kind.is_stored_in(record):
+        kind = stored_type()
+    return kind.load(record, path, classes)
+
+
+@cache
+def stored_type() -> Any:
+    """Return ``StoredInstance``."""
+    with late_import():  # loads msgspec
+        from quorate.objects.stored import StoredInstance  # noqa: PLC0415
+
+    return StoredInstance
 
 
 def _instance_type(*, is_audited: bool) -> Any:

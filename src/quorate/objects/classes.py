@@ -10,7 +10,7 @@ from hashlib import blake2b
 from typing import Any, Final
 
 from quorate.errors import InvalidClass
-from quorate.objects.declare import PREVIOUS, version_of
+from quorate.objects.declare import BEHAVIOUR, FIRST_BEHAVIOUR, PREVIOUS, version_of
 from quorate.objects.determinism import findings
 from quorate.objects.interface import Method, interface_of, unresolved
 from quorate.objects.kept.constants import with_constants
@@ -56,6 +56,8 @@ def _register(cls: Any, name: str) -> ObjectClass:
     try:
         kind = _ANALYSED.pop((cls, name), None) or ObjectClass(cls, name)
         kind.check_new()
+        if kind.behaviour == FIRST_BEHAVIOUR:
+            Level1Class(kind)
     except NameError as error:
         raise unresolved(name, error) from None
     return kind
@@ -67,6 +69,7 @@ class ObjectClass:
     Attributes:
         name: the name of the class in requests; the same for all versions.
         version: the number that ``@version`` or ``@upgrades`` declares.
+        behaviour: the number that ``@behaviour`` declares, or 0.
         fingerprint: a hash of the class's source files and of the constants that it refers to.
         is_shipped: it comes with quorate. Equal on all nodes, since the fingerprint covers it.
         methods: the commands and queries, by encoded name.
@@ -77,6 +80,7 @@ class ObjectClass:
     def __init__(self, cls: type, name: str) -> None:
         self.cls: Any = cls
         self.name, self.version = name, version_of(cls)
+        self.behaviour: int = getattr(cls, BEHAVIOUR, 0)
         self.interface = interface_of(cls)
         previous = vars(cls).get(PREVIOUS)
         self.previous: ObjectClass | None = previous and _register(previous, name)

@@ -14,11 +14,16 @@ R_co = TypeVar("R_co", covariant=True)
 S = TypeVar("S")
 S_co = TypeVar("S_co", covariant=True)
 
+BEHAVIOUR: Final = "__quorate_behaviour__"
 DROPS: Final = "__quorate_drops__"
 IS_QUERY: Final = "__quorate_is_query__"
 PREVIOUS: Final = "__quorate_previous__"
 VERSION: Final = "__quorate_version__"
 VERSION_MAX: Final = 2**31 - 1
+
+FIRST_BEHAVIOUR: Final = 1
+"""That of release 7f81bcd."""
+LATEST_BEHAVIOUR: Final = 2
 
 _VERSION_SUFFIX: Final = re.compile(r"(?<=.)(_[vV]|V)\d+$")
 
@@ -85,6 +90,21 @@ def version(number: int) -> Callable[[type[S]], type[S]]:
 
     def mark(cls: type[S]) -> type[S]:
         setattr(cls, VERSION, number)
+        return cls
+
+    return mark
+
+
+def behaviour(number: int) -> Callable[[type[S]], type[S]]:
+    """Choose the rules that a class runs by: 1 are those of release 7f81bcd, 2 the present ones.
+
+    Without it, a class keeps the rules that it has in its cluster, and a new class gets 2.
+    """
+    if type(number) is not int or number not in (FIRST_BEHAVIOUR, LATEST_BEHAVIOUR):
+        raise InvalidClass(f"a behaviour is 1 or 2, not {number!r}")
+
+    def mark(cls: type[S]) -> type[S]:
+        setattr(cls, BEHAVIOUR, number)
         return cls
 
     return mark

@@ -60,6 +60,7 @@ class Host:
         query_throttle: delays expensive queries on this node.
         unsealed: by path, the zxid of the last call that no audit has confirmed.
         outdated: paths of the objects that await their conversion.
+        unconverted: those of them that a runner converts, and no audit.
         doubts: by path, since which zxid this node's copy may be wrong.
         foreign_until_ms: calls up to this log time first ran under other Python or library
             versions.
@@ -93,6 +94,7 @@ class Host:
         self.query_throttle = Throttle()
         self.unsealed: dict[bytes, int] = {}
         self.outdated: dict[bytes, None] = {}
+        self.unconverted: dict[bytes, None] = {}
         self.doubts: dict[bytes, int] = {}
         self.foreign_until_ms = -1
         self.marked: AuditHashes | None = None
@@ -116,7 +118,7 @@ class Host:
     def forget_objects(self) -> None:
         """Drop what is known about the objects of a tree that is being replaced."""
         self.timers, self.marked = Timers(), None
-        self.unsealed, self.outdated, self.doubts = {}, {}, {}
+        self.unsealed, self.outdated, self.unconverted, self.doubts = {}, {}, {}, {}
 
     # ---- code ----------------------------------------------------------------------------------
 

@@ -1,4 +1,4 @@
-"""One replicated object on one node.
+"""One replicated object whose commands run in the node: of a shipped class, or below level 3.
 
 The state is a *live object*: an instance of the user's class in memory. Encoding it is slow, so the
 node saves it only when a snapshot, an audit or a size limit requires that. The last saved state is
@@ -18,12 +18,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from struct import Struct
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from quorate.errors import ClassMissing, NotYet
 from quorate.fast_zlib import crc32
 from quorate.objects.classes import ObjectClass
+from quorate.objects.declare import FIRST_BEHAVIOUR
 from quorate.objects.interface import Method, raised
+from quorate.objects.level1.classes import UNLIMITED_STEPS
 from quorate.objects.metering import STEPS_MAX, Meter
 from quorate.objects.running import History, Unusable, retry_ms_of, within
 from quorate.objects.values import Tracker, Unfit, plain
@@ -53,10 +55,11 @@ CALL_STEPS: Final = 80
 BYTES_PER_STEP: Final = 4
 """Saving or loading this many bytes takes about as long as a step."""
 
-_TOO_LARGE: Final = "the object would have more than 1 MiB; use several objects"
+TOO_LARGE: Final = "the object would have more than 1 MiB; use several objects"
 _HEAD: Final = Struct(">8sqIIBH")
 _OFFSET: Final = Struct(">q")
 _HAS_OFFSET: Final = 4
+IS_STORED: Final = 8
 _CALLS_MIN: Final = 128
 _GROWTH_BYTES: Final = 16
 _RESULT_TAG: Final = RESULT[0]
@@ -79,6 +82,8 @@ class Instance:
     """
 
     is_audited: Final = True
+    is_stored: ClassVar[bool] = False
+    meter_type: ClassVar[Any] = Meter
 
     def __init__(self, active: ActiveClass, path: bytes, history: History) -> None:
         self.active, self.name, self.path = active, active.name, path
@@ -111,11 +116,11 @@ class Instance:
             Unusable: ``make`` failed, or its result cannot be saved.
         """
         kind: ObjectClass = active.code()
-        meter = Meter(CONVERSION_STEPS)
+        meter = Meter(UNLIMITED_STEPS if active.behaviour == FIRST_BEHAVIOUR else CONVERSION_STEPS)
         try:
             base, tracker = kind.layout.save(within(call, meter, make), size_max)
         except Unfit as error:
-            raise Unusable(_TOO_LARGE if error.size_bytes else str(error)) from None
+            raise Unusable(TOO_LARGE if error.size_bytes else str(error)) from None
         except BaseException as error:
             if not meter.is_spent:
                 reason = repr(error)[:300] if kind.is_deliberate(error) else type(error).__name__
@@ -163,11 +168,24 @@ class Instance:
 
     def record(self) -> bytes:
         """Serialize all replicated state of this object, for snapshots and audits."""
-        base, history = self.base(), self.history
+        base = self.base()
+        return self._head(self._needs_full_save | self._needed_full_save << 1) + base
+
+    def _head(self, flags: int) -> bytes:
         offset = _OFFSET.pack(self.clock_offset_ms) if self.clock_offset_ms else b""
-        flags = self._needs_full_save | self._needed_full_save << 1 | (_HAS_OFFSET if offset else 0)
-        sizes = (history.shape, history.version, self.counted, flags, len(self.name))
-        return _HEAD.pack(RECORD_MARK, *sizes) + self.name + offset + base
+        flags |= _HAS_OFFSET if offset else 0
+        sizes = (self.history.shape, self.history.version, self.counted, flags, len(self.name))
+        return _HEAD.pack(RECORD_MARK, *sizes) + self.name + offset
+
+    @staticmethod
+    def is_stored_in(record: bytes) -> bool:
+        """Whether this is the record of a ``StoredInstance``; raises ``struct.error``."""
+        return bool(_HEAD.unpack_from(record)[4] & IS_STORED)
+
+    @staticmethod
+    def history_in(body: bytes, shape: int, version: int) -> History:
+        """Decode the end of a record."""
+        return History(None, body, [], shape, version)
 
     @classmethod
     def load(cls, record: bytes, path: bytes, classes: dict[bytes, ActiveClass]) -> Instance:
@@ -181,7 +199,7 @@ class Instance:
         offset_ms = 0
         if flags & _HAS_OFFSET:
             (offset_ms,), base = _OFFSET.unpack_from(base), base[_OFFSET.size :]
-        instance = cls(classes[name], path, History(None, base, [], shape, version))
+        instance = cls(classes[name], path, cls.history_in(base, shape, version))
         instance.counted, instance.clock_offset_ms = counted, offset_ms
         instance._needs_full_save, instance._needed_full_save = bool(flags & 1), bool(flags & 2)
         return instance
@@ -228,7 +246,7 @@ class Instance:
         Time and seed come from the activation, so the result does not depend on when this runs.
         """
         layout, base = active.code().layout, self.base()
-        *_, shape, version = self.history
+        shape, version = self.history.shape, self.history.version
         _, time_ms, date_ms, seed = unpack_call(active.since)
         time_ms += self.clock_offset_ms
         call = pack_call(b"", time_ms, date_ms, (seed << 32 ^ crc32(self.path)) & (2**64 - 1))
@@ -294,7 +312,7 @@ class Instance:
     def _set_base(self, base: bytes, tracker: Tracker, *, is_saved: bool = True) -> None:
         if is_saved:
             self._needs_full_save = tracker.needs_full_save
-        kind, _, _, shape, version = self.history
+        kind, _, _, shape, version, _, _ = self.history
         self.history = History(kind, base, [], shape, version)
         self._tracker, self._size_bound = tracker, len(base)
         self._replay_steps_left = _CALLS_MIN * CALL_STEPS + len(base)  # bounds a rebuild
@@ -309,7 +327,7 @@ class Instance:
         self.refused_bytes = 0
         if self.clock_offset_ms:
             call = self._add_offset(call)
-        meter = Meter(STEPS_MAX - steps_used if steps_used < STEPS_MAX else 0)
+        meter = self.meter_type(STEPS_MAX - steps_used if steps_used < STEPS_MAX else 0)
         answer = self._run(call, meter, False)
         if not self.has_changed:
             return answer
@@ -323,7 +341,7 @@ class Instance:
 
     def query(self, call: bytes) -> bytes:
         """Run a query, and undo whatever it has changed."""
-        meter = Meter(STEPS_MAX)
+        meter = self.meter_type(STEPS_MAX)
         answer = self._run(self._add_offset(call) if self.clock_offset_ms else call, meter, True)
         if self.has_changed:
             self._undo(meter)
@@ -429,7 +447,7 @@ class Instance:
             base, tracker = layout.save(self._it, max(STATE_BYTES_MAX, self._size_bound))
         except Unfit as error:
             self.refused_bytes = error.size_bytes and STATE_BYTES_MAX + 1
-            return _TOO_LARGE if error.size_bytes else str(error)
+            return TOO_LARGE if error.size_bytes else str(error)
         except BaseException as error:  # from a key's ``__hash__`` or ``__eq__``
             self.error = error
             return "the object cannot be saved"
@@ -439,7 +457,7 @@ class Instance:
                 self._rebuild()  # for the size before this command
             if len(base) > len(self.history.base):
                 self.refused_bytes = min(len(base), STATE_BYTES_MAX + 1)
-                return _TOO_LARGE
+                return TOO_LARGE
             self._it = it
         self._set_base(base, tracker)
         if tracker.shares_globals:  # the next call loads a copy, as on a node that has restarted

@@ -26,7 +26,6 @@ from msgspec.structs import asdict
 from quorate.errors import InvalidClass, UsageError
 from quorate.objects import codec
 from quorate.objects.declare import IS_QUERY, Shared, unversioned
-from quorate.objects.own_files import is_shipped
 from quorate.objects.raising import answer_for, error_in
 from quorate.objects.value_codec import EXACT, ValueCodec
 from quorate.objects.values import Unfit
@@ -308,7 +307,6 @@ class Interface:
     def __init__(self, cls: type, *, is_async: bool = False) -> None:
         self.cls: Any = next(each for each in cls.__mro__ if not issubclass(each, Shared))
         self.name = unversioned(self.cls.__name__)
-        self.is_shipped = is_shipped(self.cls.__module__)
         members: dict[str, Any] = {}
         declared: dict[str, bool] = {}  # an override inherits the declaration
         for base in reversed(self.cls.__mro__):

@@ -27,6 +27,8 @@ class History(NamedTuple):
     Attributes:
         kind: the class that ran the calls; None until a restored object is used.
         shape, version: of the class that saved the base; 0 at level 1.
+        saved, saved_at: if ``calls`` has changes in place of commands (``stored.py``), the state
+            after so many of them, as a base; else empty.
     """
 
     kind: Any
@@ -34,6 +36,8 @@ class History(NamedTuple):
     calls: list[bytes]
     shape: int = 0
     version: int = 0
+    saved: bytes = b""
+    saved_at: int = 0
 
 
 def within(call: bytes, meter: Any, function: Callable[..., T], *arguments: Any) -> T:
@@ -61,18 +65,27 @@ class Copy:
         self.history: History | None = None
         self.at = 0
         self.it: Any = None
+        self._numbered: list[Any] = []
 
     def begin(self, history: History) -> None:
         """Reset the copy to the saved state of ``history``, without decoding that state yet."""
-        self.history, self.at, self.it = history, 0, None
+        self.history, self.at, self.it = history, history.saved_at, None
 
     def of(self, history: History) -> Any:
         """Bring the copy up to date and return it; raises what a replayed call raises."""
-        if history is not self.history or self.it is None:
-            self.at, self.it = 0, history.kind.load(history.base)
+        kind, is_new = history.kind, history is not self.history or self.it is None
         self.history = None  # so that a failed replay forces a reload
-        for call in history.calls[self.at :]:
-            history.kind.replay(self.it, call)
-            self.at += 1
+        if is_new and history.saved:
+            self._numbered = kind.layout.load_numbered(history.base)
+            self.at, self.it = 0, self._numbered[0]
+        elif is_new:
+            self.at, self.it = 0, kind.load(history.base)
+        calls = history.calls[self.at :]
+        if history.saved:
+            kind.layout.apply(self._numbered, calls)
+        else:
+            for call in calls:
+                kind.replay(self.it, call)
+        self.at += len(calls)
         self.history = history
         return self.it

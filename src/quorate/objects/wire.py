@@ -11,6 +11,7 @@ level.
 
 from __future__ import annotations
 
+from collections.abc import Container, Iterable
 from struct import Struct
 from typing import Final
 
@@ -27,7 +28,7 @@ LATER: Final = INACTIVE + b"~"  # text: why nothing happened; send the call agai
 UNSURE: Final = b"u"  # padding: the command was applied, but this node's copy may be wrong
 
 RESTING: Final = LATER + b"the method has taken too much of the nodes' time, and rests"
-"""It follows from the steps of a user's code, and so may differ by node."""
+CONVERTING: Final = LATER + b"the object is being converted to new code"
 
 OUT_OF_STEPS: Final = (
     FAILED + b"it needs more steps or memory than a call may have, or recurses too deeply; "
@@ -47,6 +48,8 @@ RECORD_MARK: Final = b"\xff\xff\xff\xff\0\0\0\0"
 STATE_BYTES_MAX: Final = 1 << 20
 BASE_BYTES_MAX: Final = 8 * STATE_BYTES_MAX
 """The hard size limit: at level 1 an object can exceed ``STATE_BYTES_MAX`` between saves."""
+EXACT_BYTES: Final = 4_096
+"""A smaller object under a quota is counted after every command, a larger one at every audit."""
 ANSWER_BYTES_MAX: Final = 64 << 10
 PARKED_BYTES_MAX: Final = 64 << 10
 PARKED_CALLS_MAX: Final = 1_000
@@ -56,6 +59,33 @@ PARKED_KINDS_MAX: Final = 256
 def failed(reason: str) -> bytes:
     """The answer to a call that had no effect."""
     return FAILED + reason.encode(errors="replace")
+
+
+def out_of_steps(place: str) -> bytes:
+    """``OUT_OF_STEPS`` for a call that was at this place."""
+    return OUT_OF_STEPS.replace(b";", f"{place};".encode(errors="replace"))
+
+
+def place_in(files: Container[str], frames: Iterable[tuple[str, int]]) -> str:
+    """`` at shop.py:31`` for the first of these frames that is in one of the files; else empty."""
+    for file, line in frames:
+        if file in files:
+            name = file.rpartition("/")[2].partition("@")[0]  # kept code has a hash behind it
+            return f" at {name}:{line}"
+    return ""
+
+
+def ended(verdict: str) -> bytes:
+    """The answer to a call that has ended its runner."""
+    return failed(f"it {verdict}; nothing changed")
+
+
+def unconvertible(reason: str) -> bytes:
+    """The answer to a call of an object that the active code cannot take over."""
+    return failed(
+        f"the object cannot be converted to the cluster's code: {reason}. It is unchanged; correct "
+        "the class or go back to the earlier one"
+    )
 
 
 def pack_call(asked: bytes, time_ms: int, date_ms: int, seed: int) -> bytes:

@@ -32,6 +32,7 @@ _PREFIXES = (
     *(f"quorate.{package}." for package in PACKAGES if package != "objects"),
     # The others load and inspect code.
     *(f"quorate.objects.{name}" for name in ("active", "host", "running", "throttle", "timers")),
+    *("quorate.objects.stored", "quorate.objects.work"),
     *("quorate.objects.instance", "quorate.objects.level1.instance"),
 )
 _DICTS = (dict, Counter, OrderedDict, defaultdict)

@@ -17,6 +17,7 @@ from quorate.objects.classes import ObjectClass
 from quorate.objects.host import REPORTS_MAX, Host, run_query
 from quorate.objects.instance import Instance
 from quorate.objects.level1.instance import Level1Instance
+from quorate.objects.stored import StoredInstance
 from quorate.objects.wire import OUT_OF_STEPS
 from quorate.recording.image import Fields, encode
 from quorate.recording.tape import ANSWER, Tape
@@ -24,6 +25,7 @@ from quorate.service.server import CoordinationServer, ServerSettings
 
 TRANSIENT: Final[dict[type, Callable[[], Fields]]] = {
     Instance: lambda: dict.fromkeys(("_it", "_tracker", "_plain_data", "_conversion", "error")),
+    StoredInstance: lambda: dict.fromkeys(("_plain_data", "_conversion")),
     Level1Instance: lambda: dict.fromkeys(("_it", "_data", "error")),
     Host: lambda: {"reports": deque(maxlen=REPORTS_MAX), "label": None},
 }
@@ -32,6 +34,7 @@ TRANSIENT: Final[dict[type, Callable[[], Fields]]] = {
 IGNORED: Final[dict[type, Container[object]]] = {
     **{kind: empty() for kind, empty in TRANSIENT.items()},
     Instance: {*TRANSIENT[Instance](), "history", "_size_bound", "_replay_steps_left"},
+    StoredInstance: {*TRANSIENT[StoredInstance](), "history"},
 }
 """Not compared. When an object is saved is each process's own affair; see ``differing_object``."""
 

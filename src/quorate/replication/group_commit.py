@@ -49,6 +49,7 @@ class GroupCommitDelay:
         self._in_flight_bytes = 0
         self._peak_bytes = 0  # peak of in-flight plus queued bytes in this round
         self._expected_bytes = 0  # the same for the last round
+        self._is_hurried = self.is_held = False
 
     def is_enough(self, queued_bytes: int, *, is_round_over: bool) -> bool:
         """Whether to propose now.
@@ -57,9 +58,17 @@ class GroupCommitDelay:
             queued_bytes: bytes waiting to be proposed; positive.
             is_round_over: whether all proposed entries are committed.
         """
-        if not self._is_enabled:
+        if not self._is_enabled or self._is_hurried:
             return True
         return is_round_over and queued_bytes * 8 >= self._expected_bytes * 7
+
+    def hold(self) -> None:
+        """Wait for a batch that belongs with those queued, until ``hurry`` or the timer."""
+        self.is_held = True
+
+    def hurry(self) -> None:
+        """Neither delay nor measure this round: it has a batch that those clients wait for."""
+        self._is_hurried, self.is_held, self.waiting = True, False, 0
 
     def wait(self) -> int:
         """Start a delay; return the number to pass to ``give_up`` when the timer fires."""
@@ -69,7 +78,9 @@ class GroupCommitDelay:
 
     def give_up(self, number: int) -> None:
         """Time out the delay with this number, if it is still running."""
-        if number == self.waiting != 0:
+        if number == self.waiting != 0 and self.is_held:
+            self.hurry()
+        elif number == self.waiting != 0:
             self.waiting = 0
             self._credit -= 1
             if self._credit < 0:
@@ -108,4 +119,6 @@ class GroupCommitDelay:
     def round_over(self) -> None:
         """Nothing is in flight any more."""
         assert self._in_flight_bytes == 0
-        self._expected_bytes, self._peak_bytes = self._peak_bytes, 0
+        if not self._is_hurried:
+            self._expected_bytes = self._peak_bytes
+        self._peak_bytes, self._is_hurried = 0, False

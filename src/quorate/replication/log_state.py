@@ -63,6 +63,9 @@ LEVEL_WITH_MERGING: Final = 2
 LEVEL_WITH_ORDER: Final = 3
 """From this level on, no write with an ordered serial is executed behind one that was put off."""
 
+LEVEL_WITH_RUNNERS: Final = 3
+"""From this level on, users' classes run in runners, and the log has the effects of their calls."""
+
 LEVEL_WITH_MARKS: Final = 3
 """From this level on, the log records what each member has acknowledged (``marks.py``)."""
 

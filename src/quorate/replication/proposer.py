@@ -20,6 +20,7 @@ Invariants:
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 
 from quorate.replication.batch import (
     HEADER_BYTES,
@@ -38,10 +39,14 @@ class Proposer:
     Args:
         queued_bytes_max: maximum size of the queue.
         entry_bytes_max: approximate maximum payload of one entry.
+
+    Attributes:
+        foresee: is shown each batch that is queued; true if another is about to follow from it.
     """
 
     def __init__(self, queued_bytes_max: int, entry_bytes_max: int) -> None:
         self.delay = GroupCommitDelay()
+        self.foresee: Callable[[bytes], bool] | None = None
         self.dropped = 0
         self.in_flight = 0  # entries proposed and not delivered yet
         self.queued_bytes = 0
@@ -104,8 +109,7 @@ class Proposer:
                 self.dropped += 1
                 continue
             admitted.record(sub.node, sub.incarnation, sub.number)
-            self._queue.append(raw)
-            self.queued_bytes += len(raw)
+            self._enqueue(raw)
 
     def admit_own(self, node: int, incarnation: int, number: int, raw: bytes) -> None:
         """``admit`` for this node's own next sub-batch, which needs no decoding."""
@@ -114,8 +118,13 @@ class Proposer:
             self.admit(raw)
             return
         admitted.record(node, incarnation, number)
+        self._enqueue(raw)
+
+    def _enqueue(self, raw: bytes) -> None:
         self._queue.append(raw)
         self.queued_bytes += len(raw)
+        if self.foresee is not None and self.foresee(raw[HEADER_BYTES:]):
+            self.delay.hold()
 
     def put_first(self, raw: bytes) -> None:
         """Queue a sub-batch of node 0 before all others."""
@@ -129,7 +138,7 @@ class Proposer:
             is_disk_idle: whether everything given to this node's disk is durable.
             is_alone: a cluster of one has no clients on other nodes to wait for.
         """
-        if not self._queue or (self.in_flight and not is_disk_idle):
+        if not self._queue or self.delay.is_held or (self.in_flight and not is_disk_idle):
             return False
         return is_alone or self.delay.is_enough(self.queued_bytes, is_round_over=not self.in_flight)
 

@@ -217,6 +217,22 @@ class Replica(Replicated):
         self._out.submitted = self._outbox.submit(payload)
         return self._out.submitted
 
+    def show_proposals(self, foresee: Callable[[bytes], bool] | None) -> None:
+        """While this node leads, show each batch before it is proposed.
+
+        If ``foresee`` returns true, the entry waits for ``hurry``, but only for a moment.
+        """
+        self._proposer.foresee = foresee
+
+    def time_now_ms(self) -> int:
+        """The time that an entry would get now, as the leader; no later one gets an earlier one."""
+        self.timekeeper.clock.observe(self.observed_ms)
+        return self.timekeeper.clock.time_ms
+
+    def hurry(self) -> None:
+        """Propose what is submitted without the delay of group commit."""
+        self._proposer.delay.hurry()
+
     def read_barrier(self, token: Hashable) -> None:
         """Ask for a read barrier; ``Turn.released`` says when to read.
 

@@ -16,6 +16,8 @@ connection as the client sent them; they are not re-encoded for the leader, the 
     SWITCH_2  as SWITCH, with the shape for the conversion | length u32 | lineage
     AUDIT     kind u8 | step u8 | zxid i64 | two lengths u32 | paths, with zero bytes between | data
     FOUND     kind u8 | group u8 | groups u8 | length u8 | namespace
+    RAN       kind u8 | epoch u64 | number u64 | length u32 | outcome (``objects/work.py``)
+    SWITCH_3  as SWITCH_2 | behaviour u8
     BACKUP    kind u8 | cut i64
 
     identities    count u8 | count * (scheme: length u16, UTF-8 | id: length u16, UTF-8)
@@ -40,6 +42,7 @@ from struct import Struct
 from typing import Final, NamedTuple, TypeAlias
 
 from quorate.errors import RemoteProtocolError
+from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
@@ -55,6 +58,8 @@ WAKE: Final = 8
 SWITCH_2: Final = 9
 AUDIT: Final = 10
 FOUND: Final = 11
+RAN: Final = 12
+SWITCH_3: Final = 13
 BACKUP: Final = 128
 
 DISCONNECT_ONLY: Final = -(1 << 60)
@@ -74,6 +79,7 @@ _SWITCH_HEAD: Final = Struct(">BQIIqqI")
 _WAKE_HEAD: Final = Struct(">BI")
 _AUDIT_HEAD: Final = Struct(">BBqII")
 _FOUND_HEAD: Final = Struct(">BBBB")
+_RAN_HEAD: Final = Struct(">BQQI")
 _BACKUP: Final = Struct(">Bq")
 _PATH_LENGTH: Final = Struct(">I")
 _COUNT: Final = Struct(">B")
@@ -146,6 +152,14 @@ class Wake(NamedTuple):
     path: bytes
 
 
+class Ran(NamedTuple):
+    """What a runner of the leader of ``epoch`` has found; it has no effect in a later epoch."""
+
+    epoch: int
+    number: int
+    outcome: bytes
+
+
 class Found(NamedTuple):
     """Makes the tree a group, unless it is one already."""
 
@@ -170,6 +184,7 @@ Run: TypeAlias = (
     | Switch
     | Wake
     | Audit
+    | Ran
     | Found
     | BackupCut
 )
@@ -199,10 +214,10 @@ def encode_run(run: Run) -> bytes:
             assert len(sessions) <= _EXPIRE_MAX
             head = _EXPIRE_HEAD.pack(EXPIRE, as_of_ms, epoch, len(sessions))
             return head + b"".join(_SILENT_SESSION.pack(*session) for session in sessions)
-        case Switch(epoch, previous, version, fingerprint, conversion, name, lineage):
-            numbers = (epoch, previous, version, fingerprint, conversion, len(name))
-            head = _SWITCH_HEAD.pack(SWITCH_2 if lineage else SWITCH, *numbers) + name
-            return head + _PATH_LENGTH.pack(len(lineage)) + lineage if lineage else head
+        case Switch():
+            return _encode_switch(run)
+        case Ran(epoch, number, outcome):
+            return _RAN_HEAD.pack(RAN, epoch, number, len(outcome)) + outcome
         case Audit(step, zxid, paths, data):
             joined = b"\0".join(paths)
             return _AUDIT_HEAD.pack(AUDIT, step, zxid, len(joined), len(data)) + joined + data
@@ -247,6 +262,16 @@ def read_runs(payload: bytes) -> Iterator[Run]:
     while position < len(payload):
         run, position = read_run(payload, position)
         yield run
+
+
+def _encode_switch(run: Switch) -> bytes:
+    numbers = (run.epoch, run.previous, run.version, run.fingerprint, run.conversion, len(run.name))
+    if not run.lineage:
+        return _SWITCH_HEAD.pack(SWITCH, *numbers) + run.name
+    body = run.name + _PATH_LENGTH.pack(len(run.lineage)) + run.lineage
+    if run.behaviour == LATEST_BEHAVIOUR:
+        return _SWITCH_HEAD.pack(SWITCH_2, *numbers) + body
+    return _SWITCH_HEAD.pack(SWITCH_3, *numbers) + body + _COUNT.pack(run.behaviour)
 
 
 def _encode_identities(identities: Sequence[Identity]) -> bytes:
@@ -332,12 +357,20 @@ def _read_switch(payload: bytes, position: int) -> tuple[Run, int]:
     )
     start = position + _SWITCH_HEAD.size
     end = start + length
-    name, lineage = payload[start:end], b""
-    if kind == SWITCH_2:
+    name, lineage, behaviour = payload[start:end], b"", LATEST_BEHAVIOUR
+    if kind != SWITCH:
         start = end + _PATH_LENGTH.size
         end = start + _PATH_LENGTH.unpack_from(payload, end)[0]
         lineage = payload[start:end]
-    return Switch(epoch, previous, version, fingerprint, conversion, name, lineage), end
+    if kind == SWITCH_3:
+        behaviour, end = _COUNT.unpack_from(payload, end)[0], end + _COUNT.size
+    return Switch(epoch, previous, version, fingerprint, conversion, name, lineage, behaviour), end
+
+
+def _read_ran(payload: bytes, position: int) -> tuple[Run, int]:
+    _kind, epoch, number, length = _RAN_HEAD.unpack_from(payload, position)
+    start = position + _RAN_HEAD.size
+    return Ran(epoch, number, payload[start : start + length]), start + length
 
 
 def _read_audit(payload: bytes, position: int) -> tuple[Run, int]:
@@ -377,4 +410,6 @@ _READERS: Final = {
     SWITCH_2: _read_switch,
     AUDIT: _read_audit,
     FOUND: _read_found,
+    RAN: _read_ran,
+    SWITCH_3: _read_switch,
 }

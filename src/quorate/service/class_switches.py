@@ -9,8 +9,11 @@ Version 0 asks to retire the class, ``NEWEST`` and ``RUNNING`` are for feature l
 others for level 1. This is soft state: stale offers can only stop a node that lacks the code, never
 make it apply an entry differently.
 
-Invariant: a switch is proposed only after every member with data has offered the same code, and
-after that code has converted every object here, so that a faulty conversion stays out of the log.
+Invariants:
+    * a switch is proposed only after every member with data has offered the same code, and after
+      that code has converted every object here, so that a faulty conversion stays out of the log
+    * a class changes its behaviour only if its code asks for that. One that has run at level 1
+      stays there until level 3, where the table of classes can record its behaviour
 """
 
 from __future__ import annotations
@@ -20,9 +23,10 @@ from typing import Any, Final, TypeAlias
 
 from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects.active import ActiveClass
+from quorate.objects.declare import FIRST_BEHAVIOUR, LATEST_BEHAVIOUR
 from quorate.objects.running import Unusable
 from quorate.objects.wire import pack_call
-from quorate.replication.log_state import LEVEL_WITH_AUDITS
+from quorate.replication.log_state import LEVEL_WITH_AUDITS, LEVEL_WITH_RUNNERS
 from quorate.tree import classes
 from quorate.tree.classes import Switch
 from quorate.tree.objects import UPGRADE
@@ -55,21 +59,46 @@ class Trial:
     """Tries new code on a copy of every object, a slice at a time.
 
     Attributes:
+        new: the class as it would be.
         reason: why the last slice failed; else empty. The next one tries that object again.
+        is_wanted: a runner should do the next slice.
     """
 
     def __init__(self, state: State, run: Switch, kind: Any) -> None:
         self.run = run
         self.reason = ""
         self._state = state
-        self._new = ActiveClass(run.name)
+        self.new = ActiveClass(run.name)
         since = pack_call(b"", state.time_ms, state.host.date_ms, state.zxid)
-        classes.take_over(self._new, run, since)
-        self._new.kind = kind
+        classes.take_over(self.new, run, since)
+        self.new.kind = kind
+        self.is_wanted = False
         self._paths = list(state.objects)
+
+    def next_paths(self, count_max: int) -> list[bytes]:
+        """The objects for a runner to try next."""
+        paths: list[bytes] = []
+        while self._paths and len(paths) < count_max:
+            if self._is_of_class(path := self._paths.pop()):
+                paths.append(path)
+        self._paths += reversed(paths)
+        return paths
+
+    def take(self, results: list[tuple[bytes, bytes]]) -> None:
+        """A runner has tried the first of those; each with the reason why it has failed, if so."""
+        for path, reason in results:
+            self.reason = _unconvertible(path, reason.decode()) if reason else ""
+            if reason:
+                self.is_wanted = False
+                return
+            self._paths.pop()
 
     def advance(self) -> bool:
         """Try the next slice; return whether all objects have passed."""
+        if self._state.has_runner(self.new):
+            self.is_wanted = any(self._is_of_class(path) for path in reversed(self._paths))
+            self.reason = self.reason if self.is_wanted else ""
+            return not self.is_wanted
         state, steps = self._state, 0
         self.reason = ""
         while self._paths and steps < TRIAL_STEPS:
@@ -79,15 +108,23 @@ class Trial:
             if znode is not None and znode.instance.name == self.run.name:
                 state.host.running = ("upgrade", self.run.name, path, UPGRADE)
                 try:
-                    new = znode.instance.converted(self._new)
+                    new = znode.instance.converted(self.new)
                 except Unusable as error:
-                    self.reason = f"{path.decode()} cannot be converted: {error}"[:500]
+                    self.reason = _unconvertible(path, str(error))
                     return False
                 finally:
                     state.host.running = None
                 steps += 500 + new.creation_steps
             self._paths.pop()
         return not self._paths
+
+    def _is_of_class(self, path: bytes) -> bool:
+        znode = self._state.objects.get(path)
+        return znode is not None and znode.instance.name == self.run.name
+
+
+def _unconvertible(path: bytes, reason: str) -> str:
+    return f"{path.decode()} cannot be converted: {reason}"[:500]
 
 
 class ClassSwitches:
@@ -118,12 +155,12 @@ class ClassSwitches:
                 offers[_key(name, 0)] = (0, 0)
                 continue
             offers[_key(name, NEWEST)] = (kind.fingerprint, 0)
-            if self._level < LEVEL_WITH_AUDITS:
+            if self._level < LEVEL_WITH_RUNNERS:
                 for old in [each.level1 for each in kind.versions()]:
                     if old is not None:
                         offers[_key(name, old.version)] = (old.fingerprint, old.conversion)
         for name, active in self._state.classes.items():
-            if not active.lineage:
+            if not active.lineage and self._may_have(self._behaviour(name, active.kind)):
                 offers[_key(name, RUNNING)] = (active.kind.fingerprint, 0)
         return offers
 
@@ -200,6 +237,23 @@ class ClassSwitches:
             return active.kind
         return None if active is not None and kind is active.kind else kind
 
+    def _behaviour(self, name: bytes, kind: Any) -> int:
+        """The behaviour that a class should have with this code."""
+        active, offered = self._state.classes.get(name), self._state.host.classes.get(name)
+        asked: int = LATEST_BEHAVIOUR if kind.is_shipped else kind.behaviour
+        if active is None or active.lineage:
+            return asked or (LATEST_BEHAVIOUR if active is None else active.behaviour)
+        if self._level < LEVEL_WITH_RUNNERS and offered is not None:  # the next code must follow it
+            asked = asked or offered.behaviour
+        return asked or FIRST_BEHAVIOUR
+
+    def _may_have(self, behaviour: int) -> bool:
+        return behaviour == LATEST_BEHAVIOUR or self._level >= LEVEL_WITH_RUNNERS
+
+    def trials_for_runner(self) -> list[Trial]:
+        """Those that wait for a runner."""
+        return [trial for trial in self._trials.values() if trial.is_wanted]
+
     def _candidates(self, name: bytes) -> list[Switch]:
         """What this node could switch a class to, best first."""
         state, epoch = self._state, self._epoch
@@ -210,8 +264,12 @@ class ClassSwitches:
             kind, trial = self._kind(name), self._trials.get(name)
             if kind is None:
                 return []
-            is_same = trial is not None and trial.run[1:4:2] == (active, kind.fingerprint)
-            return [trial.run if trial and is_same else classes.switch_to(state, kind, epoch)]
+            if self._may_have(behaviour := self._behaviour(name, kind)):
+                if trial is not None and trial.run[1:4:2] == (active, kind.fingerprint):
+                    return [trial.run]
+                return [classes.switch_to(state, kind, epoch, behaviour)]
+            if active and state.classes[name].lineage:
+                return []
         offered = state.host.classes.get(name)
         return [
             Switch(epoch, active, old.version, old.fingerprint, active and old.conversion, name)
@@ -226,8 +284,10 @@ class ClassSwitches:
         if not candidates:
             self._trials.pop(name, None)
             self._held_back.pop(name, None)
-            if self._level and self._level < LEVEL_WITH_AUDITS and self._needs_level_2(name):
-                host.waiting_for[name] = "this code waits until all members run this release"
+            if 0 < self._level < LEVEL_WITH_RUNNERS and self._needs_later_level(name):
+                host.waiting_for[name] = (
+                    "this code waits until all members run this release, at feature level 3"
+                )
         for run in candidates:
             change = f"version {run.version}" if run.version else "retiring"
             if lacking := self.lacking(run, members, now_ms):
@@ -250,7 +310,7 @@ class ClassSwitches:
             break
         return []
 
-    def _needs_level_2(self, name: bytes) -> bool:
+    def _needs_later_level(self, name: bytes) -> bool:
         kind, active = self._state.host.classes.get(name), self._state.classes.get(name)
         return name not in self._retired and (active is None or kind not in (None, active.kind))
 
@@ -261,6 +321,12 @@ class ClassSwitches:
             converted = classes.convert_all(state, run, state.host.date_ms)
             reason = converted if isinstance(converted, str) else ""
             is_done = not reason
+        elif run.behaviour == FIRST_BEHAVIOUR and self._kind(name).level1 is None:
+            is_done = False
+            reason = (
+                "the class has the behaviour of release 7f81bcd, which cannot run this code; ask "
+                "for the present one with @quorate.behaviour(2) (docs/compatibility.md)"
+            )
         else:
             self._check_due_ms = 0
             if self._is_converting(name):  # the next code may lack the conversion that is due
@@ -279,7 +345,15 @@ class ClassSwitches:
     def _is_converting(self, name: bytes) -> bool:
         active = self._state.classes.get(name)
         can_convert = all(each.kind is not None for each in self._state.classes.values())
-        return active is not None and can_convert and bool(self._state.host.outdated)
+        host = self._state.host
+        return active is not None and can_convert and bool(host.outdated or host.unconverted)
+
+    def _present_behaviour(self, name: bytes, kind: Any) -> int:
+        active = self._state.classes.get(name)
+        if active is not None and active.lineage:
+            return active.behaviour
+        is_at_level_1 = active is not None and not kind.is_shipped
+        return FIRST_BEHAVIOUR if is_at_level_1 else self._behaviour(name, kind)
 
     def status(self) -> list[dict[str, Any]]:
         """Each class of this node: the cluster's version, its own, and what holds a switch back."""
@@ -290,6 +364,7 @@ class ClassSwitches:
                 "version": classes.active_version(state, name),
                 "versions_here": sorted([each.version for each in kind.versions()]),
                 "runs_given_code": name in state.classes and state.classes[name].kind is kind,
+                "behaviour": self._present_behaviour(name, kind),
                 "waiting": state.host.waiting_for.get(name, ""),
             }
             for name, kind in state.host.classes.items()

@@ -44,6 +44,7 @@ from quorate.protocol.extensions import SocketAddress
 from quorate.service.authenticator import Credentials
 from quorate.service.counters import Traffic
 from quorate.service.read_barriers import ReadBarriers
+from quorate.tree.queries import Query
 from quorate.tree.sessions import Session
 
 READS_AHEAD_MAX: Final = 64
@@ -68,6 +69,7 @@ _FRESH: Final = Due.FRESH
 _SYNC: Final = FrameKind.SYNC
 _RECONFIG: Final = FrameKind.RECONFIG
 _READ: Final = FrameKind.READ
+_AUTH: Final = FrameKind.AUTH
 _UNDECIDED: Final = FrameKind.UNDECIDED
 LOGGED: Final = frozenset(
     {FrameKind.WRITES, FrameKind.CLOSE, FrameKind.AUTH, FrameKind.REFUSED, FrameKind.NO_SPACE}
@@ -108,6 +110,8 @@ class Client:
         is_read_only: it has a read-only session.
         read_token: of the newest barrier that one of its reads waits for.
         out: frames to be written at the end of the turn.
+        queries: those that wait for a runner; each has an empty frame in ``out``.
+        is_parked: the write at the head of ``pending`` is parked (``tree/parking.py``).
         out_bytes: size of the answers to reads among them.
         outstanding_bytes: size of the requests that wait.
         pending: see the module.
@@ -137,6 +141,7 @@ class Client:
         "has_read_only",
         "held",
         "is_fresh",
+        "is_parked",
         "is_read_only",
         "local",
         "number",
@@ -147,6 +152,7 @@ class Client:
         "paused",
         "pending",
         "port",
+        "queries",
         "read_token",
         "reads",
         "refused_serial",
@@ -189,6 +195,8 @@ class Client:
         self.is_read_only = False
         self.read_token = 0
         self.out: list[bytes] = []
+        self.queries: deque[Query] | None = None
+        self.is_parked = False
         self.out_bytes = 0
         self.outstanding_bytes = 0
         self.pending: deque[Pending] = deque()
@@ -301,6 +309,13 @@ class Client:
             if held:  # an answer may have ended the connection and dropped everything
                 held.popleft()
 
+    def park(self, request: Pending, at: int) -> None:
+        """Put back a request from ``begin_apply``, whose frames were parked from ``at`` on."""
+        due, kind, frames, since_ms = request
+        self.pending.appendleft((due, kind, frames[at:], since_ms))
+        self.outstanding_bytes += len(frames) - at
+        self.is_parked = True
+
     def release_sync(self) -> None:
         """The read barrier of one of its syncs is reached."""
         assert self.syncs > 0
@@ -343,6 +358,8 @@ class Client:
         elif kind in LOGGED:
             if self.syncs or self.reads >= READS_AHEAD_MAX:
                 return False
+            if kind is _AUTH and any(each[1] is FrameKind.WRITES for each in self.pending):
+                return False  # it would overtake them if they were parked
             if handler.submit(self, kind, frames):
                 self.pending.append((_APPLY, kind, frames, handler.now_ms))
                 return True

@@ -7,10 +7,13 @@ Invariants:
 
 from __future__ import annotations
 
+from collections import deque
+from typing import Final
+
 from quorate.protocol.extensions import SocketAddress
 from quorate.protocol.handshake import ConnectRequest
 from quorate.protocol.jute import INT
-from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, encode_reply
+from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, Xid, encode_reply
 from quorate.service.admission import AdmissionControl
 from quorate.service.authenticator import Credentials
 from quorate.service.client import Client, RequestHandler
@@ -21,7 +24,11 @@ from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.settings import ServiceSettings
 from quorate.service.submissions import Submissions
 from quorate.tree.commit_wait import CommitWait
+from quorate.tree.queries import Query
 from quorate.tree.watches import ClientWatches
+
+QUERY_BYTES: Final = 4_096
+"""What a query that waits for a runner counts towards the output of its client."""
 
 
 class Connections:
@@ -149,6 +156,60 @@ class Connections:
             client.full = True
             self._full.append(client)
 
+    # ---- queries that wait for a runner --------------------------------------------------------
+
+    def defer(self, client: Client, frame: bytes, query: Query) -> None:
+        """Keep the place of a query's reply; all later output waits behind it."""
+        query.connection, query.xid = client.number, REQUEST_HEADER.unpack_from(frame)[1]
+        if client.queries is None:
+            client.queries = deque()
+        client.queries.append(query)
+        client.out.append(b"")
+        client.out_bytes += QUERY_BYTES + len(frame)
+        self.limit_output(client, frame, query.zxid)
+
+    def takes_answer(self, client: Client, query: Query) -> bool:
+        """Whether a query may run: not while answers pile up that cannot leave."""
+        is_next = client.queries is not None and client.queries[0] is query
+        is_piled = client.out_bytes > 2 * self._settings.output_bytes_max
+        return not client.congested and (is_next or not is_piled)
+
+    def answer_query(self, query: Query, answer: bytes) -> None:
+        """Give a query its reply; an empty answer is a class that could not make an object."""
+        client = self.clients.get(query.connection)
+        if client is None or query.reply:
+            return
+        code = 0 if answer else ErrorCode.BAD_ARGUMENTS
+        query.reply, query.held = encode_reply(query.xid, query.zxid, code, answer), None
+        if len(query.reply) > self._settings.reply_bytes_max:
+            query.reply = encode_reply(query.xid, query.zxid, ErrorCode.MARSHALLING_ERROR)
+        client.out_bytes += len(query.reply)
+        if client.queries is not None and client.queries[0] is query:
+            self.dirty.append(client)
+            if client.full:
+                self._full.append(client)
+
+    def answer_ping_early(self, client: Client, queries: deque[Query]) -> None:
+        """Let a ping overtake. A later zxid could hide from the client the events that wait."""
+        reply = encode_reply(Xid.PING, queries[0].zxid, 0)
+        client.out.insert(client.out.index(b""), reply)
+        self.dirty.append(client)
+
+    def _take_ready(self, client: Client, queries: deque[Query]) -> list[bytes]:
+        """Remove and return the output before the first query without a reply."""
+        out, at = client.out, 0
+        while queries:
+            at = out.index(b"", at)
+            if not queries[0].reply:
+                break
+            out[at] = queries.popleft().reply
+        if not queries:
+            at, client.queries = len(out), None
+        client.out_bytes = sum([QUERY_BYTES + len(it.call) + len(it.reply) for it in queries])
+        ready = out[:at]
+        del out[:at]
+        return ready
+
     # ---- closing -------------------------------------------------------------------------------
 
     def close(self, client: Client, reason: str, details: str = "") -> None:
@@ -195,6 +256,10 @@ class Connections:
         self.admission.leave()
         self._reconfigurations.forget(client.number)
         client.drop_requests()
+        if client.queries is not None:
+            client.out[:] = self._take_ready(client, client.queries)
+            client.queries = None
+            self.dirty.append(client)
         self._watches.drop(client)
 
     # ---- driver output -------------------------------------------------------------------------
@@ -216,7 +281,8 @@ class Connections:
     def take_writes(self) -> list[tuple[int, bytes]]:
         """The output of this turn: one buffer per connection."""
         for client in self.full_before:
-            if not client.congested and not client.ended:
+            is_waiting = client.queries and client.out_bytes > self._settings.output_bytes_max
+            if not (client.congested or client.ended or is_waiting):
                 self._resume_output(client)
         for client in self._to_close:
             self.close(client, "too many watches")
@@ -227,14 +293,16 @@ class Connections:
                     client.translate_errors()
         writes = []
         for client in self.dirty:
-            out = client.out
+            queries = client.queries
+            out = client.out if queries is None else self._take_ready(client, queries)
             if out:  # empty if the client has disconnected
                 data = out[0] if len(out) == 1 else b"".join(out)
                 self.counters.bytes_out += len(data)
                 client.traffic.sent += len(out)
                 writes.append((client.number, data))
                 out.clear()
-                client.out_bytes = 0
+                if queries is None:
+                    client.out_bytes = 0
         self.dirty.clear()
         if self._full or self.full_before:
             self.full_before, self._full = self._full, []
@@ -253,6 +321,8 @@ class Connections:
             return []
         xid = INT.pack(wait.xid)
         for count, frame in enumerate(client.out, 1):
+            if not frame:  # it is behind a query
+                break
             if frame[4:8] == xid:
                 data = b"".join(client.out[:count])
                 del client.out[:count]

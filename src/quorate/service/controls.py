@@ -31,6 +31,31 @@ class ClientCongested(NamedTuple):
     is_congested: bool
 
 
+class RunnerDone(NamedTuple):
+    """A runner's answer to the work of ``ServerTurn.work``."""
+
+    lane: int
+    data: bytes
+
+
+class RunnerEnded(NamedTuple):
+    """A runner has ended, or could not be started. The next work starts another.
+
+    Attributes:
+        item, key: the request that it had announced last; the key is 0 if there was none.
+        is_late: it has passed a limit of time.
+        reason: such as "has crashed with SIGSEGV".
+        frames: file and line of its stack, the innermost first.
+    """
+
+    lane: int
+    item: int
+    key: int
+    is_late: bool
+    reason: str
+    frames: tuple[tuple[str, int], ...]
+
+
 class ResetCounters(NamedTuple):
     """Reset the counters of the connections; with ``server``, the node's too."""
 
@@ -86,6 +111,8 @@ Control: TypeAlias = (
     | ClientCertified
     | ClientCongested
     | CommitWaitOver
+    | RunnerDone
+    | RunnerEnded
     | ResetCounters
     | SetLimits
     | NodeAddresses

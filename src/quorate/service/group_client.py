@@ -20,12 +20,11 @@ from quorate.protocol.groups import TransactionId
 from quorate.protocol.integers import header_at
 from quorate.protocol.jute import INT
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.service.client import LOGGED, Client, Due, Pending, RequestHandler
+from quorate.service.client import LOGGED, Client, Due, RequestHandler
 from quorate.tree.tree import Tree
 
 # Enum member lookup is slow in Python 3.11, and every request uses these.
 _READ: Final = FrameKind.READ
-_AUTH: Final = FrameKind.AUTH
 
 _ERROR_AT: Final = 16
 _OLDER_ERRORS: Final = {
@@ -38,14 +37,14 @@ PING_DELAY_MS: Final = 50
 
 
 class LockWaits:
-    """The clients of one node that wait for a lock.
+    """The clients of one node that wait for a lock, or whose writes wait for a runner.
 
     Attributes:
         clients: by connection; some may have ended, or wait no longer.
     """
 
     def __init__(self, tree: Tree) -> None:
-        self.clients: dict[int, GroupClient] = {}
+        self.clients: dict[int, Client] = {}
         self._tree = tree
         self._state = tree.state
         self._pings_due_ms = 0
@@ -111,18 +110,17 @@ class GroupClient(Client):
     """See the module. Call ``join`` first.
 
     Attributes:
-        is_parked: the write at the head of ``pending`` is parked.
         has_layout: it has negotiated, and so is told of every new map.
         is_older: it is quorate's, but of a release that knows no groups.
         awaited: what was prepared when the read at the head of ``pending`` began to wait.
     """
 
-    __slots__ = ("_waits", "awaited", "has_layout", "is_older", "is_parked")
+    __slots__ = ("_waits", "awaited", "has_layout", "is_older")
 
     def join(self, waits: LockWaits) -> None:
         """Set what a plain ``Client`` does not have."""
         self._waits = waits
-        self.is_parked = self.has_layout = self.is_older = False
+        self.has_layout = self.is_older = False
         self.awaited: list[TransactionId] = []
 
     @property
@@ -137,14 +135,6 @@ class GroupClient(Client):
             known = _OLDER_ERRORS.get(frame[_ERROR_AT : _ERROR_AT + 4])
             if known is not None and len(frame) == _ERROR_AT + 4:
                 self.out[position] = frame[:_ERROR_AT] + known
-
-    def park(self, request: Pending, at: int) -> None:
-        """Put back a request from ``begin_apply``, whose frames were parked from ``at`` on."""
-        due, kind, frames, since_ms = request
-        self.pending.appendleft((due, kind, frames[at:], since_ms))
-        self.outstanding_bytes += len(frames) - at
-        self.is_parked = True
-        self._waits.clients[self.number] = self
 
     def advance(self, handler: RequestHandler) -> None:
         """As a plain client, but stop at a read that waits."""
@@ -166,8 +156,6 @@ class GroupClient(Client):
                 return True
         elif self.reads and kind in LOGGED and self.has_read_that_may_wait():
             return False
-        elif kind is _AUTH and any(request[1] is FrameKind.WRITES for request in self.pending):
-            return False  # it would overtake them if they were parked
         return super()._admit(kind, frames, handler)
 
     def _answer_head(self, handler: RequestHandler) -> None:

@@ -119,11 +119,11 @@ class GroupMember:
             armed.is_cut = is_accepted
             armed.is_void |= not is_accepted
 
-    def client_of(self, owner: Owner) -> GroupClient | None:
+    def client_of(self, owner: Owner) -> Client | None:
         """The connection of this attachment, if it is open and on this node."""
         client = self._connections.clients.get(owner.connection)
         is_here = (owner.node, owner.incarnation) == self._process
-        return client if is_here and isinstance(client, GroupClient) else None
+        return client if is_here else None
 
     # ---- the layout ----------------------------------------------------------------------------
 

@@ -12,6 +12,7 @@ from quorate.replication.replica import Replica
 from quorate.service.auditor import DOUBTS, HASHES, OVERDUE, VOTES, Auditor
 from quorate.service.batch import Run, Wake
 from quorate.service.class_switches import OFFERS, ClassSwitches
+from quorate.service.runner_schedule import RunnerSchedule
 from quorate.service.settings import ServiceSettings
 from quorate.tree.object_calls import FROZEN_PATIENCE_MS
 from quorate.tree.state import State
@@ -34,11 +35,13 @@ class ObjectUpkeep:
         is_starting: the node should not serve yet, unless ``why_not_serving`` is empty.
     """
 
-    def __init__(self, node_id: int, state: State, settings: ServiceSettings) -> None:
+    def __init__(
+        self, node_id: int, state: State, schedule: RunnerSchedule, settings: ServiceSettings
+    ) -> None:
         self.is_starting = True
         self.switches = ClassSwitches(node_id, state, settings.retired_classes)
         self.auditor = Auditor(node_id, state, settings.earlier_environment)
-        self._state = state
+        self._state, self._schedule = state, schedule
         self._serve_at_ms: int | None = None
         self._foreign_index = self._called_index = self._saved_index = 0
         self._is_snapshot_asked = False
@@ -76,6 +79,7 @@ class ObjectUpkeep:
         state, host, level = self._state, self._state.host, replica.log_state.level
         host.time_ms = replica.timekeeper.clock.time_ms
         host.date_ms = replica.log_state.date_ms(host.time_ms)
+        state.level = level  # after a start, queries may come before the first batch
         self._keep_snapshots(replica)
         if self.is_starting and replica.leadership.leader:
             if self._serve_at_ms is None:
@@ -87,6 +91,8 @@ class ObjectUpkeep:
         members = [node for node in configuration.members if node not in configuration.witnesses]
         runs: list[Run] = []
         runs += self.switches.proposals(members, epoch, level, now_ms)
+        self._schedule.trials = self.switches.trials_for_runner()
+        self._schedule.tick(now_ms)
         if state.is_audited:
             voters = [node for node in configuration.voters if node in members]
             runs += self.auditor.proposals(voters, epoch, now_ms)
@@ -99,12 +105,16 @@ class ObjectUpkeep:
         return runs
 
     def wakes(self) -> list[Wake]:
-        """Retries for the objects whose timers are due."""
-        host = self._state.host
-        paths = host.timers.take(host.time_ms, WAKES_MAX)
-        for path in paths:
+        """Retries for the objects whose timers are due; a runner tries those of users' classes."""
+        state, host = self._state, self._state.host
+        runs: list[Wake] = []
+        for path in host.timers.take(host.time_ms, WAKES_MAX):
             host.timers.set(path, host.time_ms + RETRY_MS)  # until the run is applied
-        return [Wake(path) for path in paths]
+            if path in state.objects and state.has_runner(state.objects[path].instance.active):
+                self._schedule.add_wake(path)
+            else:
+                runs.append(Wake(path))
+        return runs
 
     def _name_frozen(self) -> None:
         """Report each object once that has stayed frozen."""
@@ -140,6 +150,8 @@ class ObjectUpkeep:
             return missing
         if self.is_starting and self.switches.is_imminent():
             return "the cluster is about to switch to the code of this node"
+        if self.is_starting and (self._state.host.unconverted or self._state.host.outdated):
+            return "objects are being converted to the code of this node"
         if self.is_starting and self._state.host.doubts:
             return "the replay of some objects is being compared with the other members"
         return ""

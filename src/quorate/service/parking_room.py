@@ -44,15 +44,15 @@ class ParkingRoom:
 
     @property
     def has_locks(self) -> bool:
-        """Whether anything is or could be parked."""
+        """Whether anything is parked, or could be at a lock."""
         group = self._state.group
-        return group is not None and bool(group.locks)
+        return bool(self._state.parking.sessions) or (group is not None and bool(group.locks))
 
     @property
     def is_empty(self) -> bool:
-        """Whether nothing is parked."""
+        """Whether nothing is parked at a lock."""
         group = self._state.group
-        return group is None or not group.parking.size_bytes
+        return group is None or not (group.locks and group.parking.size_bytes)
 
     def keeps_out(self, session: Session | None, frame: bytes, cap_bytes: int) -> bool:
         """Whether this write would be parked, and there is no room: all on their way may be too."""
@@ -67,10 +67,7 @@ class ParkingRoom:
 
     def growth_bytes(self) -> int:
         """What the parked writes will add to the data; each is parsed once."""
-        group = self._state.group
-        if group is None:
-            return 0
-        parking = group.parking
+        parking = self._state.parking
         while parking.unsized:
             session_id, runs = parking.unsized.popitem()
             session = self._state.sessions.get(session_id)

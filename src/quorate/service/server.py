@@ -49,6 +49,8 @@ from quorate.service.controls import (
     ReconfigDone,
     ReconfigLines,
     ResetCounters,
+    RunnerDone,
+    RunnerEnded,
     SetLimits,
 )
 from quorate.service.counters import ChangedTimeout, ClosedConnection
@@ -110,6 +112,7 @@ class ServerTurn(Turn):
         changed_timeouts: session timeouts that were not granted as requested, for logs.
         audit_records: who changed which znode, for the audit log.
         commit_wait_ms: if not 0, send ``CommitWaitOver`` after at least this time.
+        work: (lane, bytes) for runners, each to be answered by ``RunnerDone`` or ``RunnerEnded``.
     """
 
     writes: Sequence[tuple[int, bytes]] = ()
@@ -122,6 +125,7 @@ class ServerTurn(Turn):
     changed_timeouts: Sequence[ChangedTimeout] = ()
     audit_records: Sequence[AuditRecord] = ()
     commit_wait_ms: int = 0
+    work: Sequence[tuple[int, bytes]] = ()
 
 
 class CoordinationServer:
@@ -177,7 +181,9 @@ class CoordinationServer:
         self._open_sessions_ms: int | None = None
         is_new = recovered.snapshot is None and not batches
         if settings.service.objects or settings.service.kept_names:
-            self._objects = ObjectUpkeep(node_id, self.service.tree.state, settings.service)
+            self._objects = ObjectUpkeep(
+                node_id, self.service.tree.state, self.service.schedule, settings.service
+            )
             if settings.service.earlier_environment and batches:
                 self._objects.doubt_replay(batches[-1].index, decode_entry(batches[-1].payload)[0])
         self._state = self.service.tree.state
@@ -303,6 +309,8 @@ class CoordinationServer:
         for run in upkeep.tick(self.replica, self._now_ms, self._is_disk_full):
             self.service.submissions.add_run(run)
         self._ask_objects(upkeep)
+        schedule = self.service.schedule
+        self.replica.show_proposals(schedule.foresee if self._state.has_users_classes else None)
 
     def _ask_objects(self, upkeep: ObjectUpkeep) -> None:
         reason = upkeep.why_not_serving()
@@ -348,6 +356,10 @@ class CoordinationServer:
         """Handle a rare input."""
         service = self.service
         match event:
+            case RunnerDone():
+                service.schedule.on_done(event.lane, event.data)
+            case RunnerEnded():
+                service.schedule.on_ended(event)
             case ClientRefused():
                 service.connections.counters.refused += 1
             case ClientCertified():
@@ -469,6 +481,9 @@ class CoordinationServer:
         service, replica = self.service, self.replica
         while (batch := service.submissions.take_batch()) is not None:
             replica.submit(batch)
+        if service.schedule.is_hurried:
+            service.schedule.is_hurried = False
+            replica.hurry()
         if service.barriers.is_due:
             replica.read_barrier(service.barriers.take_due())
         if self._observed_ms is not None:
@@ -499,6 +514,8 @@ class CoordinationServer:
             if self._excesses:
                 excesses = service.tree.take_excesses()
                 turn.excesses = excesses if replica.leadership.established else []
+        if service.schedule.is_due:
+            self._plan_work(turn)
         connections = service.connections
         if self._commit_wait.is_on:
             self._withhold(turn)
@@ -513,6 +530,12 @@ class CoordinationServer:
             turn.reconfig_requests = self._reconfigurations.take_requests()
         turn.again |= service.wants_turn  # last, because replies admit held requests
         return turn
+
+    def _plan_work(self, turn: ServerTurn) -> None:
+        replica, schedule = self.replica, self.service.schedule
+        leads = replica.leadership.established and not self._is_disk_full
+        time_ms = replica.time_now_ms() if leads else 0
+        turn.work = schedule.plan(leads, time_ms, replica.log_state.date_ms(time_ms))
 
     def _withhold(self, turn: ServerTurn) -> None:
         """Commit wait: no reply, event, handshake or closing may show what followed a cut."""
@@ -555,6 +578,7 @@ class CoordinationServer:
     def _on_leadership(self, leadership: Leadership) -> None:
         self._update_cap()
         self._are_members_due = True
+        self.service.schedule.follow(leadership.epoch)
         if leadership.established:
             self._established_epoch = leadership.epoch
         self.service.set_leading(leadership.established, self._now_ms, leadership.epoch)

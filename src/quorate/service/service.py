@@ -36,11 +36,13 @@ from quorate.service.parking_room import ParkingRoom
 from quorate.service.rare_requests import RareRequests
 from quorate.service.read_only_mode import ReadOnlyMode
 from quorate.service.reconfigurations import Reconfigurations
+from quorate.service.runner_schedule import RunnerSchedule
 from quorate.service.session_expiry import SessionExpiry
 from quorate.service.settings import ServiceSettings
 from quorate.service.state_machine import TreeStateMachine
 from quorate.service.submissions import Submissions
 from quorate.tree.cuts import sweep_views
+from quorate.tree.queries import Deferred
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches
 
@@ -86,7 +88,7 @@ class ClientService(RequestHandler):
         self.members = ConfigZnodeWriter(random_bytes, settings)
         self.submissions = log = Submissions(settings.overload_bytes)
         room = ParkingRoom(tree.state, log, settings.outstanding_bytes_max)
-        self.data_cap = DataCap(tree.state, room if settings.group else None)
+        self.data_cap = DataCap(tree.state, room)
         self._lock_waits = waits = LockWaits(tree)
         self.connections = connections = Connections(self, settings, log, watches, reconfigs, waits)
         self.group = group = GroupMember(node_id, incarnation, settings, tree, connections)
@@ -109,6 +111,9 @@ class ClientService(RequestHandler):
         self.requests = RareRequests(
             self, settings, tree, connections, available, authenticator, watches, reconfigs, group
         )
+        self.schedule = RunnerSchedule(
+            tree.state, connections, log, random_bytes, settings.copies_bytes_max
+        )
         self.state_machine = TreeStateMachine(
             self,
             tree,
@@ -120,6 +125,7 @@ class ClientService(RequestHandler):
             self.members,
             group,
             self.data_cap,
+            self.schedule,
         )
         self.barriers = connections.barriers
         # Each request uses these.
@@ -151,7 +157,7 @@ class ClientService(RequestHandler):
                 client.wait_for_barrier(frames)
             elif kind is _WRITES and (
                 self.data_cap.checks_all
-                or (self.submissions.in_log_bytes + client.outstanding_bytes + len(frames))
+                or (self._unapplied_bytes() + client.outstanding_bytes + len(frames))
                 * self.data_cap.margin_factor
                 > self.data_cap.bytes_max - self._state.size_bytes
             ):
@@ -166,6 +172,9 @@ class ClientService(RequestHandler):
             and self.connections.admission.should_pause(client, self.submissions.in_log_bytes)
         ):
             self.connections.pause(client)
+
+    def _unapplied_bytes(self) -> int:
+        return self.submissions.in_log_bytes + self._state.parking.size_bytes
 
     def submit(self, client: Client, kind: FrameKind, frames: bytes) -> bool:
         """Append a request to this turn's log payload; False if it must be answered instead."""
@@ -203,10 +212,15 @@ class ClientService(RequestHandler):
                 client.out_bytes += len(out[-1])
                 if client.out_bytes > self.settings.output_bytes_max:
                     self.connections.limit_output(client, frame, self.tree.zxid)
+            elif kind is _PING and client.queries is not None:
+                self.connections.answer_ping_early(client, client.queries)
             elif kind is _PING:
                 client.notify(REPLY_HEADER.pack(REPLY_SIZE, _PING_XID, self.tree.zxid, _OK))
             else:
                 self.requests.answer(client, kind, frame, session)
+        except Deferred as deferred:
+            self.connections.defer(client, frame, deferred.query)
+            self.schedule.add_query(deferred.query)
         except RemoteProtocolError as error:
             self.connections.close_malformed(client, str(error))
 
@@ -219,6 +233,8 @@ class ClientService(RequestHandler):
         log = self.submissions
         if (
             log.parts
+            or self.schedule.is_due
+            or self.schedule.is_hurried
             or self.barriers.is_due
             or (log.queue.is_overloaded and log.queue.has_capacity(log.in_log_bytes))
         ):

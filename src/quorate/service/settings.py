@@ -64,6 +64,7 @@ class ServiceSettings:
         skipped_calls: ids of commands that never return.
         find_class: a class from the code that the node has kept, by name and fingerprint.
         kept_names: the classes that ``find_class`` has some code of.
+        copies_bytes_max: the saved size of the objects that a runner keeps in its memory.
         earlier_environment: what the calls in the log first ran under, if that has changed.
         packing: when znodes change their form in memory.
         group: the number of this node's group, from 1; 0 on a single cluster.
@@ -106,6 +107,7 @@ class ServiceSettings:
     skipped_calls: tuple[str, ...] = ()
     find_class: Any = None
     kept_names: tuple[str, ...] = ()
+    copies_bytes_max: int = 16 << 20
     earlier_environment: str = ""
     packing: Packing = DEFAULT_PACKING
     group: int = 0

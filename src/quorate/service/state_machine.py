@@ -25,6 +25,7 @@ from quorate.service.batch import (
     Expire,
     Found,
     Open,
+    Ran,
     Reap,
     Run,
     Wake,
@@ -35,9 +36,10 @@ from quorate.service.config_znode import WRITER_CONNECTION, ConfigZnodeWriter
 from quorate.service.connections import Connections
 from quorate.service.data_cap import DataCap
 from quorate.service.group_member import GroupMember
-from quorate.service.group_state_machine import GroupStateMachine
 from quorate.service.handshake import Handshakes
+from quorate.service.parking_state_machine import ParkingStateMachine
 from quorate.service.rare_requests import RareRequests
+from quorate.service.runner_schedule import RunnerSchedule
 from quorate.service.session_expiry import SessionExpiry
 from quorate.service.submissions import Submissions
 from quorate.tree.audits import Audit
@@ -69,6 +71,7 @@ class TreeStateMachine:
         members: ConfigZnodeWriter,
         member: GroupMember,
         data_cap: DataCap,
+        schedule: RunnerSchedule,
     ) -> None:
         self.is_catching_up = False
         self._handler = handler
@@ -81,8 +84,8 @@ class TreeStateMachine:
         self._members = members
         self._member = member
         self._data_cap = data_cap
-        self._in_group = GroupStateMachine(
-            handler, tree, connections, submissions, expiry.tracker, member, data_cap
+        self._parking = ParkingStateMachine(
+            handler, tree, connections, submissions, expiry.tracker, member, data_cap, schedule
         )
         self._state = tree.state
         self._clients = connections.clients
@@ -103,10 +106,11 @@ class TreeStateMachine:
                 start = position + _FRAMES_HEAD_BYTES
                 position = start + length
                 frames = payload[start:position]
-                if self._state.group is None:
+                state = self._state
+                if state.group is None and not (state.has_users_classes or state.parking.sessions):
                     self._apply_frames(session_id, number, frames, context)
                 else:
-                    self._in_group.apply_frames(session_id, number, frames, context)
+                    self._parking.apply_frames(session_id, number, frames, context)
             else:
                 run, position = read_run(payload, position)
                 self._apply_run(run, context)
@@ -184,6 +188,8 @@ class TreeStateMachine:
                 self._tree.audit(run, context.date_ms)
             case Wake():
                 self._tree.wake(run.path, context.date_ms)
+            case Ran():
+                self._parking.apply_outcome(run, context)
             case Found():
                 self._member.found(run)
             case BackupCut():

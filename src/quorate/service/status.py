@@ -8,9 +8,11 @@ from quorate.protocol.groups import name_of
 from quorate.protocol.shards import founding_map
 from quorate.replication.counters import ReplicaStatistics
 from quorate.replication.replica import Replica
+from quorate.service.group_client import GroupClient
 from quorate.service.object_upkeep import ObjectUpkeep
 from quorate.service.service import ClientService
 from quorate.tree.group.group import Group
+from quorate.tree.parking import Parking
 
 TRANSACTIONS_SHOWN_MAX: Final = 20
 
@@ -49,13 +51,13 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
     is_founded = group is not None
     if group is None:
         count = len(settings.group_servers)
-        group = Group(
-            service.tree.state.znodes, settings.group, b"", founding_map(settings.group, count)
-        )
+        znodes, shards = service.tree.state.znodes, founding_map(settings.group, count)
+        group = Group(znodes, Parking(), settings.group, b"", shards)
     hosts = {number: each.hosts for number, each in service.group.directory().items()}
     if not group.shards.is_blank:
         hosts = {number: hosts.get(number, "") for number in group.shards.groups}
-    ledger, waiting = group.ledger, service.connections.lock_waits.clients.values()
+    ledger, clients = group.ledger, service.connections.lock_waits.clients.values()
+    waiting = [each for each in clients if isinstance(each, GroupClient)]
     transactions = [
         {
             **each.txn._asdict(),

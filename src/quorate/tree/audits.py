@@ -114,12 +114,14 @@ def mark(state: State, watches: EventSink, paths: tuple[bytes, ...], date_ms: in
         state.touch(path, znode)
         if not znode.instance.is_outdated:
             host.outdated.pop(path, None)
+        elif state.has_runner(znode.instance.active):
+            pass  # the leader has a runner convert it
         elif steps < MARK_STEPS and not state.is_locked(path):
             steps += _convert(state, watches, path, znode, date_ms)
         if znode.instance.is_audited:
             objects.recount(state, path, znode, znode.instance.recount())
             unaudited.settle(state, path, znode)
-            host.replay_bytes += znode.instance.counted
+            host.replay_bytes += 0 if znode.instance.is_stored else znode.instance.counted
             if znode.instance.is_lost:
                 host.doubts[path] = state.zxid
     host.marked = AuditHashes(state.zxid, paths, [hash_of(state, path) for path in paths])

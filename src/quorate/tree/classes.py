@@ -6,6 +6,7 @@ Invariants:
     * every object's class is in ``State.classes``
     * at feature level 2 a switch converts nothing: an object is converted by its next command or
       audit, and is read as if it had been
+    * at level 3 a runner converts the objects of users' classes, before any call
     * at level 1 a switch converts all objects of the class, or changes nothing
 """
 
@@ -15,6 +16,7 @@ from typing import Any, NamedTuple
 
 from quorate.errors import InvariantBroken
 from quorate.objects.active import ActiveClass
+from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.objects.wire import pack_call
 from quorate.tree import objects, parked_calls
 from quorate.tree.state import State
@@ -30,6 +32,7 @@ class Switch(NamedTuple):
         version: 0 retires the class.
         conversion: the shape of the new state; at level 1 the fingerprint of the conversion.
         lineage: for conversions; empty at level 1.
+        behaviour: see ``ActiveClass``; ``FIRST_BEHAVIOUR`` needs level 3.
     """
 
     epoch: int
@@ -39,6 +42,7 @@ class Switch(NamedTuple):
     conversion: int
     name: bytes
     lineage: bytes = b""
+    behaviour: int = LATEST_BEHAVIOUR
 
 
 def active_version(state: State, name: bytes) -> int:
@@ -46,15 +50,14 @@ def active_version(state: State, name: bytes) -> int:
     return state.classes[name].version if name in state.classes else 0
 
 
-def switch_to(state: State, kind: Any, epoch: int) -> Switch:
+def switch_to(state: State, kind: Any, epoch: int, behaviour: int = LATEST_BEHAVIOUR) -> Switch:
     """The level 2 switch to an ``ObjectClass``. Leaving level 1 keeps code and version."""
     name = kind.name.encode()
     active = state.classes.get(name) or ActiveClass(name)
     version = max(active.version + bool(active.lineage), kind.version)
     lineage = kind.layout.follow(active.lineage)
-    return Switch(
-        epoch, active.version, version, kind.fingerprint, kind.layout.shape, name, lineage
-    )
+    code = (kind.fingerprint, kind.layout.shape)
+    return Switch(epoch, active.version, version, code[0], code[1], name, lineage, behaviour)
 
 
 def take_over(active: ActiveClass, run: Switch, since: bytes) -> None:
@@ -62,6 +65,7 @@ def take_over(active: ActiveClass, run: Switch, since: bytes) -> None:
     active.version, active.fingerprint = run.version, run.fingerprint
     if run.lineage:
         active.shape, active.lineage, active.since = run.conversion, run.lineage, since
+        active.behaviour = run.behaviour
 
 
 def is_current(state: State, run: Switch, epoch: int) -> bool:
@@ -142,6 +146,7 @@ def bind(state: State) -> None:
     host = state.host
     for active in state.classes.values():
         host.bind(active)
+    state.note_classes()
     for znode in state.objects.values():
         if not znode.instance.is_audited:
             znode.instance.bind()

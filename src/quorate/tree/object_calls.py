@@ -1,6 +1,8 @@
 """Commands and queries of replicated objects; the frames are described in ``objects/wire.py``.
 
-A command that returns counts as a setData, and the first one as a create.
+A command that returns counts as a setData, and the first one as a create. Shipped classes run here.
+From level 3 users' classes do not: a command takes its effect from the log (``effects.py``), and a
+query is passed on (``queries.py``).
 """
 
 from __future__ import annotations
@@ -9,10 +11,11 @@ from struct import error as struct_error
 from typing import Any, Final, NamedTuple
 
 from quorate.errors import ClassMissing, RemoteProtocolError
-from quorate.objects.active import ActiveClass
+from quorate.objects.active import ActiveClass, stored_type
 from quorate.objects.running import Unusable
 from quorate.objects.throttle import FREE_STEPS
 from quorate.objects.wire import (
+    CALL_HEAD,
     DESCRIBE,
     FORGET,
     INACTIVE,
@@ -21,11 +24,14 @@ from quorate.objects.wire import (
     REQUEST_HEAD,
     RESTING,
     RESULT,
+    STATE_BYTES_MAX,
     UNSURE,
     WITHDRAW,
     failed,
     pack_call,
+    unconvertible,
 )
+from quorate.objects.work import command_key
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.log_state import LEVEL_WITH_ORDER
@@ -39,18 +45,21 @@ from quorate.tree.objects import (
     counted_data,
     cross_gap,
     current,
+    find_effect,
     is_over_quota,
     method_key,
     note_call,
     publish,
-    rests_alike,
+    raised_above_floor,
     run,
+    take_effect,
 )
 from quorate.tree.parked_calls import park, wake, why_not_parked, withdraw
+from quorate.tree.parking import RUNNER
 from quorate.tree.paths import SYSTEM, is_valid_path, parent_of
-from quorate.tree.refused import Refused
+from quorate.tree.queries import Deferred, Query
+from quorate.tree.refused import Blocked, Refused
 from quorate.tree.sessions import Session
-from quorate.tree.shipped_leases import above_floor
 from quorate.tree.state import State, Transaction
 from quorate.tree.writes import require
 from quorate.tree.znode import ObjectZnode, Stored, Znode
@@ -58,7 +67,6 @@ from quorate.tree.znode import ObjectZnode, Stored, Znode
 FROZEN_PATIENCE_MS: Final = 3_000
 """For this long the callers of a frozen object are asked to try again; then their calls fail."""
 
-_BEHIND: Final = LATER + b"an earlier command of this client rests"
 _REPAIRING: Final = LATER + b"the object is being repaired"
 
 
@@ -118,13 +126,12 @@ def _call(
         answer = _frozen_answer(state, path, state.time_ms)
         txn.is_put_off = answer == _REPAIRING
         return answer
-    if is_behind_a_rest(state, txn.session) and not rests_alike(state, name):
-        return _BEHIND
-    if state.throttle.until_us and state.throttle.left_ms(method_key(name, asked), state.time_ms):
-        if not rests_alike(state, name):
-            return RESTING
-        if state.throttle.left_ms(method_key(name, asked), state.time_ms, is_alone=True):
-            txn.is_put_off = True
+    if state.has_runner(active):
+        return _recorded_call(state, txn, path, active, (token, acl, asked), parent)
+    if state.throttle.until_us:
+        is_ordered = state.level >= LEVEL_WITH_ORDER
+        if state.throttle.left_ms(method_key(name, asked), state.time_ms, is_alone=is_ordered):
+            txn.is_put_off = is_ordered
             return RESTING
     call = pack_call(asked, state.time_ms, txn.time_ms, txn.zxid << SEED_SHIFT)
     if active.lineage:
@@ -132,46 +139,83 @@ def _call(
     if not isinstance(znode, ObjectZnode):
         instance = _new(active, path, call)
         if state.floor:  # the old cluster may have had it
-            instance = above_floor(state, instance, txn.zxid, call)
+            instance = raised_above_floor(state, instance, txn.zxid, call)
         znode = ObjectZnode(instance, _acl(state, txn, acl), txn.zxid, txn.time_ms)
         state.throttle.charge(method_key(name, asked), znode.instance.creation_steps, state.time_ms)
         if state.quotas is not None:
             state.quotas.admit(path, znode.data)
-    answer = _command(state, txn, path, znode, token, asked, call, parent)
-    if state.host.doubts and path in state.host.doubts and answer[:1] != PARKED:
+    else:
+        state.touch(path, znode)
+        if znode.instance.is_outdated:
+            try:
+                bring_up_to_date(state, txn.watches, path, znode, txn.zxid, txn.time_ms)
+            except Unusable as error:
+                return _unless_doubted(state, path, unconvertible(str(error)))
+        if state.floor:
+            cross_gap(state, path, znode, txn.zxid, call)
+    answer = run(state, path, znode, call, txn.session.session_id, token, 0)
+    answer = _finish(state, txn, path, znode, token, asked, answer, parent)
+    return _unless_doubted(state, path, answer) if state.host.doubts else answer
+
+
+def _unless_doubted(state: State, path: bytes, answer: bytes) -> bytes:
+    if path in state.host.doubts and answer[:1] != PARKED:
         return UNSURE.ljust(len(answer))  # the size of stored answers must be equal on all nodes
     return answer
 
 
-def is_behind_a_rest(state: State, session: Session) -> bool:
-    """Whether a user's command of this session rests, and its client has not confirmed that."""
-    results = session.results
-    if results is None or results.rested_serial < results.first_unanswered:
-        return False
-    return state.level >= LEVEL_WITH_ORDER
+def _recorded_call(
+    state: State,
+    txn: Transaction,
+    path: bytes,
+    active: ActiveClass,
+    request: tuple[int, bytes, bytes],
+    parent: Znode | None,
+) -> bytes:
+    """Apply the effect that a runner has found for a command, or wait for one."""
+    token, acl, asked = request
+    caller = (txn.session.session_id, token)
+    key = command_key(caller[0], token, path, asked)
+    refusal = state.effects.refusals.get(key)
+    if refusal is not None:
+        txn.is_put_off = refusal.startswith(LATER)
+        return refusal
+    effect = find_effect(state, path, key)
+    if effect is None:
+        state.zxid = txn.zxid - 1
+        raise Blocked(RUNNER)
+    if parent is None:
+        znode = state.objects[path]
+        state.touch(path, znode)
+    elif effect.change:
+        instance = stored_type().of_base(active, path, effect.change)
+        znode = ObjectZnode(instance, _acl(state, txn, acl), txn.zxid, txn.time_ms)
+        if state.quotas is not None:
+            state.quotas.admit(path, znode.data)
+    else:
+        answer = take_effect(state, path, None, effect, asked, caller)
+        if 0 < effect.refused_bytes <= STATE_BYTES_MAX:
+            raise Refused(ErrorCode.QUOTA_EXCEEDED)
+        if not answer:
+            raise Refused(ErrorCode.BAD_ARGUMENTS)
+        return answer
+    note_call(state, path, txn.zxid, False)
+    answer = take_effect(state, path, znode.instance, effect, asked, caller)
+    answer = _finish(state, txn, path, znode, token, asked, answer, parent)
+    return _unless_doubted(state, path, answer) if state.host.doubts else answer
 
 
-def _command(
+def _finish(
     state: State,
     txn: Transaction,
     path: bytes,
     znode: ObjectZnode,
     token: int,
     asked: bytes,
-    call: bytes,
+    answer: bytes,
     parent: Znode | None,
 ) -> bytes:
-    """Run or park a command. With ``parent`` the object is new; a refusal does not create it."""
-    if parent is None:
-        state.touch(path, znode)
-        if znode.instance.is_outdated:
-            try:
-                bring_up_to_date(state, txn.watches, path, znode, txn.zxid, txn.time_ms)
-            except Unusable as error:
-                return _unconvertible(error)
-        if state.floor:
-            cross_gap(state, path, znode, txn.zxid, call)
-    answer = run(state, path, znode, call, txn.session.session_id, token, 0)
+    """Act on the answer of a command. With ``parent`` the object is new, unless it refuses."""
     instance = znode.instance
     steps: int = instance.steps
     if steps > FREE_STEPS:
@@ -212,7 +256,7 @@ class Then(NamedTuple):
 
 
 def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None = None) -> bytes:
-    """Answer a query. An object that does not exist yet answers like a new one."""
+    """Answer a query, or raise ``Deferred``. An absent object answers like a new one."""
     path, _, name, _, asked = parse_call(frame, at, len(frame))
     host = state.host
     znode: Stored | None = state.znodes.get(path) if then is None else then.znode
@@ -240,29 +284,48 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
         return _mismatch(znode, READ, session)
     else:
         require(znode.acl, READ, session)
-    time_ms, throttle = max(state.time_ms, host.time_ms), host.query_throttle
+    time_ms = max(state.time_ms, host.time_ms)
     if path in state.frozen:
         return _frozen_answer(state, path, time_ms)
     if path in host.doubts:
         return _REPAIRING
-    if throttle.until_us and throttle.left_ms(method_key(name, asked), time_ms):
-        return RESTING
     call = (
         pack_call(asked, time_ms, host.date_ms, state.zxid)
         if then is None
         else pack_call(asked, then.time_ms, then.date_ms, state.zxid)
     )
+    if state.has_runner(active):
+        instance = None if znode is None else znode.instance
+        raise Deferred(Query(path, active, instance, call, state.zxid, then is None))
+    return _run_query(state, path, active, znode, call, time_ms)
+
+
+def _run_query(
+    state: State,
+    path: bytes,
+    active: ActiveClass,
+    znode: ObjectZnode | None,
+    call: bytes,
+    time_ms: int,
+) -> bytes:
+    host, throttle = state.host, state.host.query_throttle
+    if throttle.until_us and throttle.left_ms(_method_of(active, call), time_ms):
+        return RESTING
     instance = _new(active, path, call) if znode is None else znode.instance
     if znode is not None and instance.is_outdated:
         try:
             instance = current(state, path, znode)
         except Unusable as error:
-            return _unconvertible(error)
+            return unconvertible(str(error))
     answer = host.query(instance, path, call)
     steps: int = instance.steps + (instance.creation_steps if znode is None else 0)
     if steps > FREE_STEPS:
-        throttle.charge(method_key(name, asked), steps, time_ms)
+        throttle.charge(_method_of(active, call), steps, time_ms)
     return answer
+
+
+def _method_of(active: ActiveClass, call: bytes) -> bytes:
+    return method_key(active.name, call[CALL_HEAD.size :])
 
 
 def _frozen_answer(state: State, path: bytes, time_ms: int) -> bytes:
@@ -271,13 +334,6 @@ def _frozen_answer(state: State, path: bytes, time_ms: int) -> bytes:
     return failed(
         "the object is frozen: no copy is confirmed by a majority or the log. Set or delete it "
         "(docs/objects.md#when-copies-differ)"
-    )
-
-
-def _unconvertible(error: Unusable) -> bytes:
-    return failed(
-        f"the object cannot be converted to the cluster's code: {error}. It is unchanged; correct "
-        "the class or go back to the earlier one"
     )
 
 

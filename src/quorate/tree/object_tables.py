@@ -5,6 +5,7 @@
 
     row       key             numbers                      value
     CLASS     its name        version, fingerprint, shape  head of the switch, lineage
+    BEHAVIOUR a class's name  which, if not the latest
     FROZEN    a path          zxid, log time
     REST      class.method    log time in microseconds
     DOUBT     a path          zxid
@@ -20,6 +21,7 @@ from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.objects.active import ActiveClass
+from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.objects.wire import CALL_HEAD
 from quorate.tree.state import Frozen, State
 
@@ -30,6 +32,7 @@ _FROZEN: Final = 2
 _REST: Final = 3
 _DOUBT: Final = 4
 _UNSEALED: Final = 5
+_BEHAVIOUR: Final = 6
 
 
 def _row(kind: int, key: bytes, a: int, b: int = 0, c: int = 0, value: bytes = b"") -> bytes:
@@ -49,9 +52,11 @@ def encode_level_1(state: State) -> bytes:
 def encode_classes(state: State) -> bytes:
     """The classes that run at level 2."""
     new = [each for each in _sorted_classes(state) if each.lineage]
-    return b"".join(
-        [_row(_CLASS, c.name, c.version, c.fingerprint, c.shape, c.since + c.lineage) for c in new]
-    )
+    rows = [
+        _row(_CLASS, c.name, c.version, c.fingerprint, c.shape, c.since + c.lineage) for c in new
+    ]
+    rows += [_row(_BEHAVIOUR, c.name, c.behaviour) for c in new if c.behaviour != LATEST_BEHAVIOUR]
+    return b"".join(rows)
 
 
 def encode_level_2(state: State) -> bytes:
@@ -82,12 +87,16 @@ def read_level_2(state: State, data: bytes) -> None:
         value_at = at + _ROW.size + key_size
         key, value = data[at + _ROW.size : value_at], data[value_at : value_at + value_size]
         at = value_at + value_size
-        if at > len(data) or not _CLASS <= kind <= _UNSEALED:
+        if at > len(data) or not _CLASS <= kind <= _BEHAVIOUR:
             raise RemoteProtocolError("a row of the objects' tables is unknown or cut off")
         if kind == _CLASS:
             active = state.classes[key] = ActiveClass(key, a, b)
             active.shape = c
             active.since, active.lineage = value[: CALL_HEAD.size], value[CALL_HEAD.size :]
+        elif kind == _BEHAVIOUR:
+            if key not in state.classes:
+                raise RemoteProtocolError("a behaviour is given for no class")
+            state.classes[key].behaviour = a
         elif kind == _FROZEN:
             state.frozen[key] = Frozen(a, b)
         elif kind == _REST:

@@ -4,18 +4,17 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.objects.wire import STATE_BYTES_MAX, pack_call
-from quorate.replication.log_state import LEVEL_WITH_ORDER
+from quorate.objects.shipped_leases import above_floor, withheld_answer
+from quorate.objects.wire import EXACT_BYTES, STATE_BYTES_MAX, pack_call
+from quorate.objects.work import Effect
+from quorate.replication.log_state import LEVEL_WITH_FLOORS
 from quorate.tree.paths import parent_of
-from quorate.tree.shipped_leases import above_floor, withheld_answer
 from quorate.tree.state import State, Transaction, count_child_change
 from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created
 from quorate.tree.znode import ObjectZnode, Znode, next_version
 
 SEED_SHIFT: Final = 12  # one transaction may answer every parked call, each with its own seed
 
-EXACT_BYTES: Final = 4_096
-"""A smaller object under a quota is counted after every command, a larger one at every audit."""
 ABSENT_PATHS_MAX: Final = 10_000
 UPGRADE: Final = pack_call(b"upgrade ", 0, 0, 0)
 """Stands for a conversion in the node's log."""
@@ -25,18 +24,40 @@ def method_key(name: bytes, asked: bytes) -> bytes:
     return name + b"." + asked[:100].partition(b" ")[0]
 
 
-def rests_alike(state: State, name: bytes) -> bool:
-    """Whether a class rests at the same calls on all nodes, whatever users' code does there."""
-    return state.level >= LEVEL_WITH_ORDER and bool(state.classes[name].code().is_shipped)
-
-
-def note_call(state: State, path: bytes, zxid: int) -> None:
-    """Have an object audited."""
+def note_call(state: State, path: bytes, zxid: int, has_run: bool = True) -> None:
+    """Have an object audited; ``has_run``: users' code has run in this node."""
     host = state.host
     if path in state.objects or len(host.unsealed) < len(state.objects) + ABSENT_PATHS_MAX:
         host.unsealed[path] = zxid
-    if state.time_ms <= host.foreign_until_ms:
+    if has_run and state.time_ms <= host.foreign_until_ms:
         host.doubts[path] = zxid
+
+
+def size_limit(state: State, path: bytes) -> int:
+    """How large a command may make the state of an object, which need not exist yet."""
+    size_max: int = STATE_BYTES_MAX
+    if state.quotas is not None:
+        znode = state.objects.get(path)
+        counted = 0 if znode is None else len(znode.data or b"")
+        size_max = min(size_max, counted + state.quotas.free_bytes(path, size_max))
+    return size_max
+
+
+def find_effect(state: State, path: bytes, key: int) -> Effect | None:
+    """What a runner has found this call to do to the object as it is now; None if none has."""
+    znode = state.objects.get(path)
+    instance = None if znode is None else znode.instance
+    return state.effects.find(path, instance, key, size_limit(state, path))
+
+
+def take_effect(
+    state: State, path: bytes, instance: Any, effect: Effect, asked: bytes, caller: tuple[int, int]
+) -> bytes:
+    """In place of ``run``, with what ``find_effect`` has returned; ``instance`` may be None."""
+    state.effects.take(path, instance, effect)
+    if state.host.observer is not None:
+        state.host.observer(path, state.effects.call_of(effect, asked), effect.answer, *caller)
+    return effect.answer
 
 
 def run(
@@ -48,10 +69,7 @@ def run(
     token: int,
     steps_used: int,
 ) -> bytes:
-    size_max: int = STATE_BYTES_MAX
-    if state.quotas is not None:
-        counted = len(znode.data or b"") if path in state.znodes else 0
-        size_max = min(size_max, counted + state.quotas.free_bytes(path, size_max))
+    size_max = size_limit(state, path)
     host = state.host
     answer = withheld_answer(znode.instance, call) if state.withholds else b""
     answer = answer or host.command(znode.instance, path, call, size_max, steps_used)
@@ -108,24 +126,45 @@ def bring_up_to_date(
     Raises:
         Unusable: nothing happened.
     """
-    host, old = state.host, znode.instance
     new = current(state, path, znode)
+    take_conversion(state, watches, path, znode, new, zxid, date_ms)
+    state.host.replay_bytes += new.counted
+    if state.time_ms <= state.host.foreign_until_ms:
+        state.host.doubts[path] = zxid
+
+
+def take_conversion(
+    state: State,
+    watches: EventSink,
+    path: bytes,
+    znode: ObjectZnode,
+    new: Any,
+    zxid: int,
+    date_ms: int,
+) -> None:
+    """Give an object its converted state; ``touch`` must have come first."""
+    host, old = state.host, znode.instance
     state.give_instance(path, znode, new)
     publish(state)
-    if old.is_audited:
+    if old.is_audited and old.is_outdated:
         changed(state, watches, path, znode, new.history.base, zxid, date_ms)
-    else:  # no value changes on the way from level 1
+    else:  # no value changes on the way from an earlier level
         recount(state, path, znode, new.history.base)
-    host.replay_bytes += new.counted
-    if state.time_ms <= host.foreign_until_ms:
-        host.doubts[path] = zxid
     host.outdated.pop(path, None)
-    host.wants_snapshot |= not old.is_audited and not host.outdated
+    host.unconverted.pop(path, None)
+    host.wants_snapshot |= not (old.is_audited or host.outdated or host.unconverted)
+
+
+def raised_above_floor(state: State, instance: Any, zxid: int, call: bytes) -> Any:
+    """After a restore, a copy of a shipped object with higher counters, if it needs them."""
+    if state.level < LEVEL_WITH_FLOORS:
+        return instance
+    return above_floor(instance, state.floor, zxid, call)
 
 
 def cross_gap(state: State, path: bytes, znode: ObjectZnode, zxid: int, call: bytes) -> None:
     """After a restore, raise the counters of a shipped object; ``touch`` must have come first."""
-    new = above_floor(state, znode.instance, zxid, call)
+    new = raised_above_floor(state, znode.instance, zxid, call)
     if new is not znode.instance:
         state.give_instance(path, znode, new)
         publish(state)

@@ -14,9 +14,7 @@ that reply. This is decided at apply, so a command may be in the log many times.
     UNIMPLEMENTED    the wrapped request is not a write; BAD_ARGUMENTS, MARSHALLING_ERROR: malformed
 
 Serials above ``ORDERED_SERIALS`` keep their order when a write is put off. No reply is stored for
-it, and a write is not executed while the one before it is neither stored nor acknowledged. The rest
-of a user's method is the exception: it may differ by node, so it must not decide what happens to
-the tree. It is stored, and puts off only users' commands (``object_calls.py``).
+it, and a write is not executed while the one before it is neither stored nor acknowledged.
 
 A node that finds a write over the cap on data logs it with the opcode ``OVER_CAP``, and the
 command's checksum for a body. That stores QUOTA_EXCEEDED, unless a reply is stored already.
@@ -43,7 +41,6 @@ from quorate.tree.state import State, Transaction
 
 OVER_CAP: Final = 0x71750005
 
-_CALL: Final = int(OpCode.CALL)
 _HEAD: Final = Struct(">qqi")  # serial, first unanswered serial, opcode
 _HEAD_AT: Final = 12  # behind frame length, xid and opcode of the wrapping request
 _INNER_AT: Final = 20  # where the frame of the wrapped write would begin, so that its body fits
@@ -101,8 +98,6 @@ def once_handler(handlers: Mapping[int, Handler], of_level_2: Mapping[int, Handl
             if not (is_ordered and txn.is_put_off):
                 kept = AUDITED + answer if state.is_audited else answer
                 results.keep(serial, Result(checksum, kept))
-                if opcode == _CALL:
-                    results.note_rest(serial, kept)
         else:
             txn.zxid = state.zxid  # a duplicate takes no zxid
         return _REPLY_PACK(4 + len(answer), xid) + answer

@@ -4,14 +4,15 @@ A parked call is an ephemeral child of its object, so it is part of snapshots an
 session. Its data is PARKED and the call, and later the answer.
 
 Invariants:
-    * a parked call is answered in the transaction of the change that lets it succeed, oldest first
+    * a parked call is answered in the transaction of the change that lets it succeed, oldest first;
+      if a runner has not tried it then, before the object's next command
     * ``ObjectZnode.waiting`` follows from the children; ``waiting_calls`` alone builds it
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Any, Final
 
 from quorate.objects.running import Unusable
 from quorate.objects.wire import (
@@ -26,7 +27,9 @@ from quorate.objects.wire import (
     failed,
     pack_call,
 )
+from quorate.objects.work import waiting_key
 from quorate.protocol.zookeeper import ErrorCode
+from quorate.replication.log_state import LEVEL_WITH_ORDER
 from quorate.tree.acl import READ, WRITE
 from quorate.tree.objects import (
     SEED_SHIFT,
@@ -35,11 +38,12 @@ from quorate.tree.objects import (
     changed,
     counted_data,
     cross_gap,
+    find_effect,
     is_over_quota,
     method_key,
     note_call,
-    rests_alike,
     run,
+    take_effect,
 )
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import ADOPTED, Session
@@ -137,13 +141,16 @@ def retry(state: State, watches: EventSink, path: bytes, date_ms: int) -> bool:
     """Try an object's parked calls because time has passed; return whether one was answered."""
     state.host.timers.cancel(path)
     znode = state.objects.get(path)
+    if znode is not None and state.has_runner(znode.instance.active):
+        set_timer(state, path, 0)  # for the leader, which has a runner convert and wake it
+        return False
     if znode is None or not znode.children or path in state.frozen:
         return False
     if state.is_locked(path):
         set_timer(state, path, LOCKED_RETRY_MS)
         return False
     method = method_key(znode.instance.name, b"")
-    is_alone = rests_alike(state, znode.instance.name)
+    is_alone = state.level >= LEVEL_WITH_ORDER
     if left_ms := state.throttle.left_ms(method, state.time_ms, is_alone=is_alone):
         set_timer(state, path, left_ms)
         return False
@@ -176,7 +183,8 @@ def wake(
     znode = state.objects[path]
     waiting = waiting_calls(state, znode)
     state.touch(path, znode)
-    if state.floor:
+    has_runner = state.has_runner(znode.instance.active)
+    if state.floor and not has_runner:
         cross_gap(state, path, znode, zxid, NO_CALL)
     instance = znode.instance
     answered, steps = 0, steps_used
@@ -189,12 +197,17 @@ def wake(
             child = state.find(child_path)
             assert child is not None
             answer = WITHDRAWN
-            if not instance.is_audited or may_wait(state, znode, child):
-                seed = (zxid << SEED_SHIFT) + answered + 1
-                call = pack_call(asked, state.time_ms, date_ms, seed)
-                token = int(child_path.rpartition(b"-")[2])
-                answer = run(state, path, znode, call, child.ephemeral_owner, token, steps)
-                steps += instance.steps
+            if not (instance.is_audited or has_runner) or may_wait(state, znode, child):
+                caller = (child.ephemeral_owner, int(child_path.rpartition(b"-")[2]))
+                if has_runner:
+                    answer = _recorded_answer(state, path, instance, asked, caller)
+                else:
+                    seed = (zxid << SEED_SHIFT) + answered + 1
+                    call = pack_call(asked, state.time_ms, date_ms, seed)
+                    answer = run(state, path, znode, call, caller[0], caller[1], steps)
+                    steps += instance.steps
+            if not answer:
+                break
             if answer == PARKED:
                 set_timer(state, path, instance.retry_ms)
                 continue
@@ -218,6 +231,18 @@ def wake(
         method or method_key(instance.name, b""), steps - steps_used, state.time_ms
     )
     return answered > 0
+
+
+def _recorded_answer(
+    state: State, path: bytes, instance: Any, asked: bytes, caller: tuple[int, int]
+) -> bytes:
+    """Take the effect of a parked call. Without one, no command runs until it has been tried."""
+    effect = find_effect(state, path, waiting_key(path, asked))
+    if effect is None:
+        state.effects.abandon(path)
+        set_timer(state, path, 0)
+        return b""
+    return take_effect(state, path, instance, effect, asked, caller)
 
 
 def may_wait(state: State, znode: ObjectZnode, child: Znode) -> bool:

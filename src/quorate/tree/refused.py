@@ -25,7 +25,10 @@ class Misplaced(Refused):
 
 
 class Blocked(Exception):
-    """A prepared transaction has locked ``path``; nothing was changed, and there is no reply."""
+    """A write must wait for the lock of ``path``, or for its effect (``parking.py``).
+
+    Nothing was changed, and there is no reply.
+    """
 
     __slots__ = ("path",)
 

@@ -39,6 +39,7 @@ from quorate.tree.snapshot import (
     KIND_END,
     KIND_GROUP,
     KIND_HEAD,
+    KIND_PARKED,
     KIND_RESULTS,
     KIND_SESSIONS,
     KIND_ZNODES,
@@ -78,7 +79,7 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
     """
     state.reset()
     with_results = 0
-    group: list[bytes] = []
+    pieces: dict[int, list[bytes]] = {}
     has_head = False
     expected: tuple[int, int] | None = None
     total = 0  # sum of hashes, for the digest
@@ -104,11 +105,10 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
                 read_level_2(state, payload[1:])
             elif kind == KIND_CUTS:
                 read_cuts(state, Reader(payload, 1))
-            elif kind == KIND_GROUP:
-                group.append(payload[1:])
+            elif kind in (KIND_GROUP, KIND_PARKED):
+                pieces.setdefault(kind, []).append(payload[1:])
             elif kind == KIND_END:
-                group = [b"".join(group)] if group else []  # frees the pieces
-                state.group = read_group(state.znodes, Reader(group.pop())) if group else None
+                _read_rows(state, pieces)
                 expected = END.unpack_from(payload, 1)
             else:
                 raise Damaged(f"a block of kind {kind} is unknown")
@@ -128,6 +128,16 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
     state.quotas = Quotas.of(state)
     state.update_accounting()
     wait_after_loading(state)
+
+
+def _read_rows(state: State, pieces: dict[int, list[bytes]]) -> None:
+    while pieces:
+        kind = next(iter(pieces))
+        reader = Reader(b"".join(pieces.pop(kind)))  # frees the pieces
+        if kind == KIND_GROUP:
+            state.group = read_group(state.znodes, state.parking, reader)
+        else:
+            state.parking.read(reader)
 
 
 def verify_blocks(chunks: Iterable[bytes]) -> int:

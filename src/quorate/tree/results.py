@@ -19,8 +19,6 @@ from struct import Struct
 from typing import Final, NamedTuple
 
 from quorate.errors import RemoteProtocolError
-from quorate.objects.wire import RESTING
-from quorate.protocol.zookeeper_client import ORDERED_SERIALS
 from quorate.tree.znode import hash_record
 
 RESULTS_MAX: Final = 1_024
@@ -32,7 +30,6 @@ RESULT_BYTES_MAX: Final = 256 * 1024
 AUDITED: Final = b"\xff"
 """Precedes an answer that may show an object, and so differ by node; no zxid begins like this."""
 
-_BODY_AT: Final = len(AUDITED) + 12  # behind zxid and error
 _MASK: Final = 2**64 - 1
 _HEAD: Final = Struct(">qqII")  # session, first unanswered serial, number of results, size
 _RESULT: Final = Struct(">qII")  # serial, checksum of the command, length of the answer
@@ -57,17 +54,15 @@ class Results:
     Attributes:
         first_unanswered: as last reported by the client; serials below are settled.
         by_serial: results by serial.
-        rested_serial: the highest ordered serial with the answer ``RESTING``; may differ by node.
         size_bytes: of all answers.
         total: sum of the results' hashes, for the digest.
     """
 
-    __slots__ = ("by_serial", "first_unanswered", "rested_serial", "size_bytes", "total")
+    __slots__ = ("by_serial", "first_unanswered", "size_bytes", "total")
 
     def __init__(self) -> None:
         self.first_unanswered = 1
         self.by_serial: dict[int, Result] = {}
-        self.rested_serial = 0
         self.size_bytes = 0
         self.total = 0
 
@@ -93,11 +88,6 @@ class Results:
         self.by_serial[serial] = result
         self.size_bytes += len(result.answer)
         self.total = (self.total + _hash(serial, result)) & _MASK
-
-    def note_rest(self, serial: int, answer: bytes) -> None:
-        """Update ``rested_serial`` for the answer to a command, as it is kept."""
-        if serial > ORDERED_SERIALS and answer[_BODY_AT:] == RESTING and answer[:1] == AUDITED:
-            self.rested_serial = max(self.rested_serial, serial)
 
     def digest_record(self) -> bytes:
         """The contribution of these results to the session's hash."""
@@ -141,7 +131,6 @@ def decode_results(data: bytes, at: int) -> tuple[int, Results, int]:
         if stop > end or serial < first_unanswered or serial in results.by_serial:
             raise RemoteProtocolError("a record of results has an invalid result")
         results.keep(serial, Result(checksum, data[at:stop]))
-        results.note_rest(serial, data[at:stop])
         at = stop
     if at != end:
         raise RemoteProtocolError("a record of results is longer than its results")

@@ -22,10 +22,11 @@ Format, version 1, all big-endian. A snapshot is a sequence of blocks::
     kind 7     = classes of level 2, frozen objects and throttles   one, if there are any
     kind 8     = a piece of ``Group.rows``                          in a group, one or more
     kind 9     = i64 mark, i64 log time of the next cut             one, after the first cut
+    kind 10    = a piece of ``Parking.rows``                        not in a group, if any wait
     kind 4     = u64 znodes, u64 sessions                           exactly one, last
 
-Blocks of other kinds than 8 hold whole records. The counts at the end tell a truncated snapshot
-from a whole one; a snapshot contains no watches, which are local.
+Blocks of other kinds than 8 and 10 hold whole records. The counts at the end tell a truncated
+snapshot from a whole one; a snapshot contains no watches, which are local.
 """
 
 from __future__ import annotations
@@ -64,6 +65,7 @@ KIND_CLASSES: Final = 6
 KIND_AUDITED: Final = 7
 KIND_GROUP: Final = 8
 KIND_CUTS: Final = 9
+KIND_PARKED: Final = 10
 
 BLOCK: Final = Struct(">II")
 HEAD: Final = Struct(">12sHq")
@@ -187,7 +189,7 @@ class Capture:
     Args:
         loose, pages, sessions, zxid: the state to capture, as it is now.
         tables: small blocks that precede them, by kind.
-        group: the rows of the group; none on a single cluster.
+        rows: ``KIND_GROUP`` or ``KIND_PARKED``, and the rows of that kind.
         on_done: called once, after the last chunk or on abort.
     """
 
@@ -198,11 +200,11 @@ class Capture:
         sessions: dict[int, Session],
         zxid: int,
         tables: dict[int, bytes],
-        group: list[bytes],
+        rows: tuple[int, list[bytes]],
         on_done: Callable[[], None],
     ) -> None:
         self._tables = tables
-        self._group = group
+        self._rows = rows
         self._zxid = zxid
         self._znodes = _Znodes(loose, zxid, is_in_order=pages.is_unused())
         self._pages = pages
@@ -253,7 +255,7 @@ class Capture:
         for kind, table in self._tables.items():
             if table:
                 yield _block(kind, [table])
-        yield from _blocks(KIND_GROUP, _pieces(self._group))
+        yield from _blocks(self._rows[0], _pieces(self._rows[1]))
         yield from _blocks(KIND_SESSIONS, self._sessions.walk())
         yield from _blocks(KIND_RESULTS, self._results.walk(), self._results_head)
         yield from _blocks(KIND_ZNODES, self._znodes.walk())

@@ -22,24 +22,28 @@ Invariants (``check_state`` verifies them in tests):
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from quorate.errors import ClassMissing, InvariantBroken
-from quorate.objects.active import ActiveClass
+from quorate.objects.active import ActiveClass, stored_type
 from quorate.objects.host import Host
 from quorate.objects.throttle import Throttle
 from quorate.objects.wire import pack_call
+from quorate.objects.work import set_key
 from quorate.protocol.zookeeper import ErrorCode
+from quorate.replication.log_state import LEVEL_WITH_RUNNERS
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
 from quorate.tree.changes import ChangeListener
 from quorate.tree.commit_wait import CommitWait
 from quorate.tree.digest import Digest
+from quorate.tree.effects import Effects
 from quorate.tree.footprint import acl_bytes, data_factor, footprint_bytes
 from quorate.tree.group.group import Group
 from quorate.tree.merging_changes import RecentChanges
+from quorate.tree.parking import RUNNER, Parking
 from quorate.tree.paths import SYSTEM, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
-from quorate.tree.refused import Refused
+from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reply_cache import ReplyCache
 from quorate.tree.sessions import Session
 from quorate.tree.snapshot import Capture
@@ -83,9 +87,12 @@ class State:
         objects: the replicated objects among the znodes.
         classes: the active ones, by name (``classes.py``).
         is_audited: whether one of them runs at feature level 2.
+        has_users_classes: whether one of them is not known to be shipped; not state.
         frozen: the objects whose copies are being compared (``audits.py``), oldest first.
         throttle: delays the methods that have taken much time.
         replaced: paths of objects that this transaction created, deleted or set.
+        parking: the writes that wait for a lock or a runner.
+        effects: of users' code, while an outcome is applied; not state.
         group: ``None`` on a single cluster.
         is_trying, is_finishing: a transaction across groups is being prepared, or finished.
         mark, cut_due_ms: the highest cut, and when the next may come (``cuts.py``).
@@ -151,7 +158,7 @@ class State:
         self.containers: dict[bytes, None] = {}
         self.objects: dict[bytes, ObjectZnode] = {}
         self.classes: dict[bytes, ActiveClass] = {}
-        self.is_audited = False
+        self.is_audited = self.has_users_classes = False
         self.frozen: dict[bytes, Frozen] = {}
         self.throttle = Throttle()
         self.host.forget_objects()
@@ -162,6 +169,8 @@ class State:
         self.recent_changes = RecentChanges()
         self.quotas: Quotas | None = None
         self.needs_accounting = False
+        self.parking = Parking()
+        self.effects = Effects()
         self.group: Group | None = None
 
     def is_locked(self, path: bytes) -> bool:
@@ -184,6 +193,14 @@ class State:
     def note_classes(self) -> None:
         """Call after ``classes`` has changed."""
         self.is_audited = any(active.lineage for active in self.classes.values())
+        kinds = [active.kind for active in self.classes.values()]
+        self.has_users_classes = any(kind is None or not kind.is_shipped for kind in kinds)
+
+    def has_runner(self, active: ActiveClass) -> bool:
+        """Whether a class runs in a runner; raises ``ClassMissing`` if this node lacks its code."""
+        if self.level < LEVEL_WITH_RUNNERS or not active.lineage:
+            return False
+        return not active.code().is_shipped
 
     def find(self, path: bytes) -> Znode | None:
         """The znode at ``path``, unpacked in place so that it can be modified."""
@@ -324,6 +341,7 @@ class State:
 
         Raises:
             Refused: QUOTA_EXCEEDED or BAD_ARGUMENTS; nothing happened.
+            Blocked: a runner must decode the data of an object first.
         """
         if self.objects and znode.ephemeral_owner:
             if isinstance(znode, ObjectZnode):
@@ -342,14 +360,17 @@ class State:
     def _replace_object(self, path: bytes, znode: ObjectZnode, data: bytes, date_ms: int) -> bytes:
         active: ActiveClass = znode.instance.active
         offset_ms: int = znode.instance.clock_offset_ms if znode.instance.is_audited else 0
-        call = pack_call(b"set ", self.time_ms + offset_ms, date_ms, self.zxid)
-        try:
-            new = active.instance_type().of_data(active, path, data, call)
-        except (MemoryError, ClassMissing):
-            raise
-        except Exception as error:  # the class cannot decode it
-            self.host.report("call_failed", znode.instance, path, call, error=str(error)[:500])
-            raise Refused(ErrorCode.BAD_ARGUMENTS) from None
+        if self.has_runner(active):
+            new = self._decoded_by_runner(path, active, data)
+        else:
+            call = pack_call(b"set ", self.time_ms + offset_ms, date_ms, self.zxid)
+            try:
+                new = active.instance_type().of_data(active, path, data, call)
+            except (MemoryError, ClassMissing):
+                raise
+            except Exception as error:  # the class cannot decode it
+                self.host.report("call_failed", znode.instance, path, call, error=str(error)[:500])
+                raise Refused(ErrorCode.BAD_ARGUMENTS) from None
         if offset_ms:  # the data has its deadlines in the object's time
             new.clock_offset_ms = offset_ms
         base: bytes = new.history.base
@@ -360,6 +381,14 @@ class State:
         self.give_instance(path, znode, new)
         self.give_data(znode, base)
         return base
+
+    def _decoded_by_runner(self, path: bytes, active: ActiveClass, data: bytes) -> Any:
+        base = self.effects.sets.get(set_key(path, active, data))
+        if base is None:
+            raise Blocked(RUNNER)
+        if not base:
+            raise Refused(ErrorCode.BAD_ARGUMENTS)
+        return stored_type().of_base(active, path, base)
 
     def give_instance(self, path: bytes, znode: ObjectZnode, instance: object) -> None:
         """Replace an object's state; ``touch`` must have come first."""

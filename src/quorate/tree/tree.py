@@ -38,19 +38,36 @@ from quorate.protocol.zookeeper import (
     OpCode,
 )
 from quorate.replication.zxid_floor import raised
-from quorate.tree import audits, classes, cuts, object_tables, parked_calls, reads, view_reads
+from quorate.tree import (
+    audits,
+    classes,
+    cuts,
+    object_tables,
+    outcomes,
+    parked_calls,
+    reads,
+    view_reads,
+)
 from quorate.tree.acl import OPEN_ACL, Acl, Identities
 from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
+from quorate.tree.effects import Effects
 from quorate.tree.group import reads as group_reads
 from quorate.tree.group.group import Group
-from quorate.tree.group.parking import END_FRAME
+from quorate.tree.parking import END_FRAME
 from quorate.tree.quotas import QUOTA, Excess
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.requests import TABLES, apply_set_data
 from quorate.tree.restore import restore_state
 from quorate.tree.sessions import Owner, Session
-from quorate.tree.snapshot import KIND_AUDITED, KIND_CLASSES, KIND_CUTS, Capture
+from quorate.tree.snapshot import (
+    KIND_AUDITED,
+    KIND_CLASSES,
+    KIND_CUTS,
+    KIND_GROUP,
+    KIND_PARKED,
+    Capture,
+)
 from quorate.tree.state import ROOT, State, Transaction
 from quorate.tree.table import DEFAULT_PACKING, Packing, Table
 from quorate.tree.watch_events import NullWatches, Watches
@@ -137,6 +154,7 @@ class Tree:
 
         Raises:
             RemoteProtocolError: the frame is not a read; close the connection. Nothing happened.
+            Deferred: it is a query that a runner must answer; nothing was appended.
         """
         try:
             if self._state.group is None:
@@ -219,7 +237,9 @@ class Tree:
         is_valid = 1 <= number <= GROUP_NUMBER_MAX and 1 <= count <= GROUPS_MAX
         if not is_valid or not self.may_become_group(number):
             return False
-        state.group = Group(state.znodes, number, namespace, founding_map(number, count))
+        state.group = Group(
+            state.znodes, state.parking, number, namespace, founding_map(number, count)
+        )
         return True
 
     # ---- sessions ------------------------------------------------------------------------------
@@ -277,7 +297,7 @@ class Tree:
     def expire_session(self, session_id: int) -> bool:
         """End a session and remove its ephemerals, in one transaction; false if it has ended.
 
-        In a group its parked writes are lost, and the end is parked if a lock is in its way.
+        Its parked writes are lost. In a group the end is parked if a lock is in its way.
         """
         state = self._state
         session = state.sessions.get(session_id)
@@ -287,17 +307,14 @@ class Tree:
             end_session(state, self.watches, state.zxid + 1, session)
             state.zxid += 1
         except Blocked as blocked:
-            assert state.group is not None
-            state.group.parking.park(session_id, END_FRAME, blocked.path)
+            state.parking.park(session_id, END_FRAME, blocked.path)
         return True
 
     def _drop_parked(self, session_id: int) -> bool:
         """Drop a session's parked writes; false if its end is parked, which is final."""
-        group = self._state.group
-        if group is not None:
-            if group.parking.is_ending(session_id):
-                return False
-            group.parking.drop(session_id)
+        if self._state.parking.is_ending(session_id):
+            return False
+        self._state.parking.drop(session_id)
         return True
 
     # ---- writing -------------------------------------------------------------------------------
@@ -321,7 +338,7 @@ class Tree:
                 node's, then no reply is built.
 
         Returns:
-            If a write has met a lock: its offset in ``frames``, and the locked path. Neither it
+            If a write must be parked: its offset in ``frames``, and what it waits for. Neither it
             nor a later one was applied or answered.
 
         Every mistake of a client is a reply, never an exception.
@@ -443,6 +460,15 @@ class Tree:
         if parked_calls.retry(state, self.watches, path, date_ms) or state.is_audited:
             state.zxid += 1
 
+    def open_outcome(self, data: bytes, date_ms: int) -> list[int]:
+        """Have these effects at hand until ``close_outcome``; return the sessions to resume."""
+        return outcomes.begin(self._state, self.watches, data, date_ms)
+
+    def close_outcome(self) -> Effects:
+        """Return the effects as they are left."""
+        effects, self._state.effects = self._state.effects, Effects()
+        return effects
+
     def bind_classes(self) -> None:
         """After ``restore``, before use; raises ``ClassMissing`` if this node lacks some code."""
         classes.bind(self._state)
@@ -467,11 +493,18 @@ class Tree:
                 KIND_AUDITED: object_tables.encode_level_2(state),
                 KIND_CUTS: cuts.encode_cuts(state),
             },
-            [] if state.group is None else state.group.rows(),
+            (KIND_PARKED if state.group is None else KIND_GROUP, self._rows(for_digest=False)),
             self._forget_capture,
         )
         state.set_capture(capture)
         return capture
+
+    def _rows(self, *, for_digest: bool) -> list[bytes]:
+        """The state of a group, which includes what is parked; else only that, if there is any."""
+        state = self._state
+        if state.group is not None:
+            return state.group.rows(for_digest=for_digest)
+        return state.parking.rows(for_digest=for_digest) if state.parking.sessions else []
 
     def _forget_capture(self) -> None:
         self._state.set_capture(None)
@@ -530,7 +563,5 @@ class Tree:
         state.znodes.note_changed()
         digest = state.digest_notes.fold(state.znodes.loose, state.sessions, state.zxid)
         table = object_tables.encode_level_1(state) + object_tables.encode_classes(state)
-        if state.group is not None:
-            table += b"".join(state.group.rows(for_digest=True))
-        table += cuts.encode_cuts(state)
+        table += b"".join(self._rows(for_digest=True)) + cuts.encode_cuts(state)
         return digest ^ hash_record(table) if table else digest

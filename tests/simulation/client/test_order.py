@@ -38,6 +38,7 @@ class Diary:
 
 
 CLASSES = tuple(map(register, (Diary, KeyValue, Queue)))
+CLASSES[0].is_shipped = True  # so that it rests by its steps; test_runners.py has users' classes
 HEAVY = 150
 """A call with this effort makes its method rest for about 0.1 s."""
 
@@ -88,7 +89,7 @@ async def test_writes_behind_large_answers_succeed_in_order(client):
 def test_commands_that_rest_keep_their_place_among_other_writes(groups):
     """Plain writes, transactions and commands of shipped classes; a read sees all before it."""
 
-    @catches("sends-writes-behind-a-command")
+    @catches("executes-writes-behind-a-gap")
     @in_virtual_time(objects=CLASSES, groups=groups)
     async def story(ann, bob):
         diary, store = ann.object("/diary", Diary), ann.object("/store", SharedKeyValue)
@@ -330,7 +331,8 @@ async def test_at_feature_level_2_the_client_keeps_what_order_it_can(cluster, ex
         calls += [diary.write(number, HEAVY) for number in range(6)]
         await asyncio.gather(*calls, client.create("/later"))
         assert await diary.read() == list(range(6))
-        assert (await client.exists("/diary")).mzxid < (await client.exists("/later")).czxid
+        if exactly_once is False:  # then it sends nothing behind a command
+            assert (await client.exists("/diary")).mzxid < (await client.exists("/later")).czxid
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -359,8 +361,8 @@ def lets_a_moving_queue_time_out(patches):
 @catches(lets_a_moving_queue_time_out)
 @in_virtual_time(objects=CLASSES)
 async def test_a_long_mix_of_commands_and_plain_writes_does_not_time_out(cluster):
-    """Each plain write waits for the command before it, so all take many request timeouts."""
-    async with cluster.connect(request_timeout_ms=100) as client:
+    """Without serials each write waits for the command before it, which takes many timeouts."""
+    async with cluster.connect(request_timeout_ms=100, exactly_once=False) as client:
         diary, began = client.object("/diary", Diary), asyncio.get_running_loop().time()
         await diary.write(0)
         pairs = [(diary.write(line), client.set("/", b"")) for line in range(300)]

@@ -310,11 +310,11 @@ async def test_shipped_classes_grant_no_lease_during_the_wait(cluster, ann):
 
 
 def keeps_the_counters_of_the_backup(patches):
-    patches.put(objects, "above_floor", lambda _state, instance, *_: instance)
+    patches.put(objects, "above_floor", lambda instance, *_: instance)
 
 
 def counts_from_one_in_new_objects(patches):
-    patches.put(object_calls, "above_floor", lambda _state, instance, *_: instance)
+    patches.put(object_calls, "raised_above_floor", lambda _state, instance, *_: instance)
 
 
 @pytest.mark.long

@@ -38,6 +38,7 @@ class FakeTurn:
     may_wait_for_disk: bool = False
     propose_soon: int = 0
     commit_wait_ms: int = 0
+    work: tuple[tuple[int, bytes], ...] = ()
     submitted: int = 0
     departed: int = 0
     results: list[tuple[int, Any]] = field(default_factory=list)

@@ -156,6 +156,7 @@ def test_a_planted_fault_is_found(
 ) -> None:
     """The comparison notices a lost undo, an unchecked type, and a shared value that is split."""
     plant(monkeypatch)
+    monkeypatch.setattr("support.story_replica.shadow", lambda _: None)  # it would notice first
     assert any(
         difference(expected(case, tmp_path), replicated(case, 0, tmp_path)[0], 0)
         for case in map(story, range(60))

@@ -20,8 +20,8 @@ from quorate.objects.instance import Instance
 from quorate.objects.kept.importing import import_class
 from quorate.objects.own_files import OwnFile, code_of
 from quorate.objects.raising import answer_for, error_in
+from quorate.objects.shipped_leases import withheld_answer
 from quorate.service.growth import DRAINING
-from quorate.tree.shipped_leases import withheld_answer
 from support.projects import imported, write_project
 
 PACKAGE = {
@@ -198,7 +198,7 @@ def test_a_copy_of_a_shipped_class_gets_the_rules_of_the_original() -> None:
     kind = register(cls)
     instance = Instance.new(running(kind), b"/queue", wire.NO_CALL)
     assert cls is not shipped.Queue
-    assert (kind.is_shipped, kind.interface.is_shipped) == (True, True)
+    assert kind.is_shipped
     assert withheld_answer(instance, wire.NO_CALL + b"take ") == wire.PARKED
     assert withheld_answer(instance, wire.NO_CALL + b"put ") == b""
     assert f"{cls.ack.__module__}.{cls.ack.__qualname__}" in DRAINING

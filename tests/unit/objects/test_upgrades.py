@@ -138,14 +138,19 @@ def test_many_objects_are_tried_and_converted_in_slices() -> None:
     }
 
 
-def test_objects_leave_level_1_with_their_values_and_their_stat() -> None:
-    """First with the code that they had; the newer version follows."""
+def test_objects_leave_level_1_with_their_values_and_their_stat(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """At level 2 only if the class asks: first with the code that it had, then the newer one."""
     replicas = Replicas(StockV2, level=1)
     for item in ["x" * 2_000, *"abc"]:
         replicas.call("put", item)
     parked, before = replicas.call("take", "a", 2), replicas.get()
     assert replicas.instance().history.calls
     switches = ClassSwitches(1, replicas.tree.state, ())
+    (unasked,) = ClassSwitches(1, replicas.tree.state, ()).proposals([1], 1, 2, 0)
+    assert (unasked.version, unasked.lineage) == (2, b"")
+    monkeypatch.setattr(register(StockV2), "behaviour", 2)
     (run,) = switches.proposals([1], 1, 2, 0)
     replicas.both(lambda tree: tree.switch(run, 1, DATE_MS))
     assert switches.proposals([1], 1, 2, 5_000) == []

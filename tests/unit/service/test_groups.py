@@ -25,7 +25,7 @@ from quorate.service.batch import Found
 from quorate.service.group_client import GroupClient, LockWaits
 from quorate.service.group_member import GroupMember
 from quorate.service.handshake import SUPERVISOR_SESSIONS
-from quorate.tree.group import parking
+from quorate.tree import parking
 from quorate.tree.state import check_state
 from support import group_trees
 from support.mutants import catches

@@ -87,19 +87,9 @@ class Callee:
         wire_path, path: of the object.
         name: of the class.
         acl: for missing parents.
-        is_shipped: the class comes with quorate, so no write overtakes a command that rests.
     """
 
-    def __init__(
-        self,
-        wire_path: bytes,
-        path: str,
-        name: bytes,
-        acl: Sequence[AclEntry],
-        *,
-        is_shipped: bool,
-    ) -> None:
-        self.is_shipped = is_shipped
+    def __init__(self, wire_path: bytes, path: str, name: bytes, acl: Sequence[AclEntry]) -> None:
         self._wire_path, self._path, self._name, self._acl = wire_path, path, name, acl
 
     def make_parents(self) -> list[Request[Any]]:

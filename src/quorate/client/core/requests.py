@@ -97,8 +97,6 @@ class Future(Protocol):
 class Callee(Protocol):
     """The object and class that a command goes to; ``calls.py`` documents these."""
 
-    is_shipped: bool
-
     def make_parents(self) -> list[Request[Any]]: ...
     def ask_for_class(
         self, waited_ms: int, fail: Callable[[QuorateError], None]

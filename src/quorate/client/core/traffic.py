@@ -142,7 +142,7 @@ class Traffic:
         self._unresolved = 0  # in-doubt writes whose probes are in flight
         self._rng = rng
         self._put_off: PutOff | None = None
-        self._may_rest: Request[Any] | None = None  # the last command that others could overtake
+        self._may_rest: Request[Any] | None = None  # a command without a serial, which keeps order
         self._has_waited = False  # a write has waited for that command
 
     def add_credentials(self, body: bytes) -> bool:
@@ -311,12 +311,10 @@ class Traffic:
                 if request.kind is _WRITE:
                     if not self.numbering.has_capacity(request):
                         return
-                    if self._may_rest is not None and self.could_overtake(request):
+                    if self._may_rest is not None:
                         self._has_waited = True
                         return
-                    if request.callee is not None and (
-                        not request.callee.is_shipped or self.numbering.known is False
-                    ):
+                    if request.callee is not None and self.numbering.known is False:
                         self._may_rest = request
                         if self._has_waited:
                             self._renew_deadlines(now_ms)
@@ -338,10 +336,6 @@ class Traffic:
             for request in queue:
                 if request.deadline_ms and not request.sendings:
                     request.deadline_ms = now_ms + self._timeout_ms
-
-    def could_overtake(self, write: Request[Any]) -> bool:
-        """Whether the service would execute this write although an earlier command rests."""
-        return write.callee is None or write.callee.is_shipped or self.numbering.known is False
 
     def _hold_back(
         self, state: PutOff, capacity: int, now_ms: int

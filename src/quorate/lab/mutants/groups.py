@@ -17,7 +17,7 @@ from quorate.client.core.routing.supervisor import Supervisor
 from quorate.client.values import Znode
 from quorate.lab.mutants.mutant import Group
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.service.group_state_machine import GroupStateMachine
+from quorate.service.parking_state_machine import ParkingStateMachine
 from quorate.tree.group import commit
 from quorate.tree.group import group as tree_group
 from quorate.tree.group.ledger import Ledger
@@ -91,7 +91,7 @@ def write_ignores_locks(_self: tree_group.Group, _path: bytes) -> None:
     """A write waits for the transaction that has locked its znode."""
 
 
-@GROUP.mutant(GroupStateMachine, "stays_behind", "ZooKeeper §2.3: FIFO client order")
+@GROUP.mutant(ParkingStateMachine, "stays_behind", "ZooKeeper §2.3: FIFO client order")
 def parked_write_overtaken(*_: Any) -> bool:
     """The later writes of a session wait behind its parked one."""
     return False

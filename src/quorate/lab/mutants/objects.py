@@ -13,18 +13,23 @@ from typing import Any
 from quorate.client.core import calls
 from quorate.client.core.numbering import Numbering
 from quorate.client.core.put_off import PutOff
-from quorate.client.core.traffic import Traffic
 from quorate.client.driver import Driver
 from quorate.client.recipes.objects import ObjectLink
 from quorate.errors import OutcomeUnknown
 from quorate.lab.mutants.mutant import Group
 from quorate.lab.mutants.once import forget_answer
 from quorate.objects.classes import ObjectClass
+from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.objects.instance import Instance
 from quorate.objects.metering import Meter
+from quorate.objects.runner.edits import ChangeMeter
+from quorate.objects.stored import StoredInstance
 from quorate.objects.wire import PARKED, WITHDRAWN, pack_call, unpack_call
+from quorate.objects.work import COMMAND
 from quorate.service.class_switches import ClassSwitches
 from quorate.service.object_upkeep import ObjectUpkeep
+from quorate.service.runner_lane import Lane
+from quorate.service.runner_schedule import RunnerSchedule
 from quorate.tree import classes, object_calls, once, parked_calls
 from quorate.tree.paths import parent_of
 from quorate.tree.state import State
@@ -96,18 +101,6 @@ def executes_writes_behind_a_gap() -> None:
     """No write is executed behind one that was put off, until its client knows."""
 
 
-@GROUP.mutant(object_calls, "is_behind_a_rest", _ORDER)
-def executes_commands_behind_a_rest(*_: Any) -> bool:
-    """No command of a user's class is executed behind one that rests, until its client knows."""
-    return False
-
-
-@GROUP.mutant(Traffic, "could_overtake", _ORDER)
-def sends_writes_behind_a_command(*_: Any) -> bool:
-    """A plain write waits for the answers to earlier commands of users' classes."""
-    return False
-
-
 @GROUP.mutant(PutOff, "restore", _ORDER)
 def resends_at_the_end_of_the_queue(original: Any, self: PutOff, queue: Any, now_ms: int) -> None:
     """Writes that were put off are sent again before those that were made later."""
@@ -122,19 +115,43 @@ def confirms_a_put_off_at_once(self: Numbering, request: Any) -> None:
     self.answered(request)
 
 
-@GROUP.mutant(object_calls, "rests_alike", _ORDER)
-def lets_a_users_rest_decide(*_: Any) -> bool:
-    """The rest of a user's method may differ by node, so it decides no write to the tree."""
-    return True
+# ---- runners -------------------------------------------------------------------------------------
+
+
+@GROUP.mutant(ChangeMeter, "note_removed", _DOCS)
+def sends_half_a_change(*_: Any) -> None:
+    """A change also says which keys have left their place."""
+
+
+@GROUP.mutant(Lane, "clear", _DOCS)
+def trusts_the_copies_of_an_ended_runner(_self: Lane) -> None:
+    """A new runner is sent its objects again."""
+
+
+@GROUP.mutant(RunnerSchedule, "_blame", _DOCS)
+def blames_the_first_call_of_a_work(
+    original: Any, self: RunnerSchedule, flight: Any, event: Any, answers: Any
+) -> None:
+    """Only the call that has ended a runner fails."""
+    first = next((at for at, it in enumerate(flight.items) if it[0] == COMMAND), event.item)
+    key = event.key if first == event.item else flight.items[first][2]
+    original(self, flight, event._replace(item=first, key=key), answers)
+
+
+@GROUP.mutant(ClassSwitches, "_behaviour", "documentation: compatibility")
+def changes_the_behaviour_unasked(*_: Any) -> int:
+    """A class keeps the behaviour of its release until its code asks for another."""
+    return LATEST_BEHAVIOUR
 
 
 # ---- snapshots -----------------------------------------------------------------------------------
 
 
-@GROUP.mutant(Instance, "base", _DOCS)
-def saves_only_the_base(self: Instance) -> bytes:
-    """The record of an object includes the calls since its base."""
-    return self.history.base
+@GROUP.mutant(StoredInstance, "history_in", _DOCS)
+def restores_only_the_base(original: Any, *given: Any) -> Any:
+    """The record of an object includes the changes since its base."""
+    history = original(*given[-3:])
+    return history._replace(calls=[], saved=history.base, saved_at=0)
 
 
 # ---- parked calls --------------------------------------------------------------------------------

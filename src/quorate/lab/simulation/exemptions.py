@@ -33,13 +33,11 @@ class Exemption(Enum):
     WRONG_DATES = "a job may run early or twice while the nodes' clocks are set wrong"
     DESTROYED_RECORD = "a job may run twice after an operator has changed its record"
     UNFLUSHED_UPDATES = "the last updates of a merging value that closes or is in doubt may be lost"
-    DIFFERING_COPIES = "callers of an object are not checked while a node has a wrong copy of it"
-    FIRST_COMMAND = "no node differs on whether the first command of an object succeeds"
     EXTENDED_DEADLINES = "a fault extends the time in which a lock must pass on"
     REPEATED_PAGES = "a leader that reads its log from disk may repeat a chunk with each probe"
     LOST_DELAY = "the delay of a hold that a restored cluster does not know is not kept"
     RESTORED_ENGINES = "only locks, jobs and caches are restored, and then no engine is checked"
-    INSTANT_COMPUTING = "a call of a class, and applying an entry, take no time"
+    INSTANT_COMPUTING = "applying an entry takes no time"
     OPERATING_SYSTEM = "threads, signals, forks, TLS, real files, the cap and health are not run"
 
     @property

@@ -73,7 +73,8 @@ OBJECT_SETTINGS: Final[tuple[Setting, ...]] = (
         partial(_parse_list, "[0-9a-f]{12}", "the id of a call; copy it from the log of a node"),
         "none",
         "ID,...",
-        "Commands that never return, as the log names them; the same on every node.",
+        "Commands from below feature level 3 that never return, as the log names them; the same on "
+        "every node.",
         "skipped_calls",
     ),
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import inspect
 from collections.abc import Set as AbstractSet
-from typing import TYPE_CHECKING, Any, get_origin
+from typing import TYPE_CHECKING, Any, Final, get_origin
 
 from quorate.errors import InvalidClass
 from quorate.objects import codec
@@ -19,6 +19,8 @@ from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED, RESULT, pack_call, un
 if TYPE_CHECKING:
     from quorate.objects.classes import ObjectClass
 
+UNLIMITED_STEPS: Final = 1 << 40
+
 
 class Level1Meter(Meter):
     """A meter that only journals changes for undo: level 1 has no budget and sorts no sets."""
@@ -26,7 +28,7 @@ class Level1Meter(Meter):
     __slots__ = ()
 
     def __init__(self, *, is_replay: bool = False) -> None:
-        super().__init__(1 << 40, is_replay)
+        super().__init__(UNLIMITED_STEPS, is_replay)
 
     def ordered(self, items: Any, *, is_lazy: bool = True) -> Any:  # noqa: ARG002
         """Return ``items`` unchanged: feature level 1 does not sort sets for loops."""

@@ -55,6 +55,7 @@ class Level1Instance:
     """A node's copy of one object at feature level 1; ``Instance`` explains the attributes."""
 
     is_audited: Final = False
+    is_stored: Final = False
 
     def __init__(self, active: ActiveClass, path: bytes, history: History) -> None:
         self.active, self.name, self.path = active, active.name, path
@@ -236,28 +237,9 @@ class Level1Instance:
         return failed("a query cannot wait; make it a command") if answer == PARKED else answer
 
     def _run(self, method: Method, meter: Meter, arguments: dict[str, Any], call: bytes) -> bytes:
-        kind: Level1Class = self.history.kind
-        it = self.live_object()
-        HERE.of(call).meter = meter
-        try:
-            value = meter.callee(method.function)(it, **arguments)
-        except MemoryError:
-            raise
-        except (Exception, SystemExit, GeneratorExit, OutOfSteps) as error:
-            self.error = error
-            if not isinstance(error, NotYet):
-                return kind.raised(error)
-            self.retry_ms = retry_ms_of(error)
-            return PARKED
-        finally:
-            HERE.call, HERE.meter = b"", None
-        try:
-            return kind.returned(method, value)
-        except MemoryError:
-            raise
-        except Exception as error:
-            self.error = error
-            return failed("the result cannot be encoded; check its annotation. Nothing changed")
+        return perform(
+            self, self.history.kind, self.live_object(), (method, arguments), meter, call
+        )
 
     def _undo(self, meter: Meter) -> None:
         if meter.can_undo and not meter.is_opaque and self.history.kind.owner.is_transparent:
@@ -308,6 +290,38 @@ class Level1Instance:
         self.history = History(kind, base, [])
         self._it, self._data, self._calls_bytes = decoded, base, 0
         return ""
+
+
+def perform(
+    instance: Any,
+    kind: Level1Class,
+    it: Any,
+    parsed: tuple[Method, dict[str, Any]],
+    meter: Meter,
+    call: bytes,
+) -> bytes:
+    """Call a method of ``it``; return the answer, and set ``instance.error`` or ``retry_ms``."""
+    method, arguments = parsed
+    HERE.of(call).meter = meter
+    try:
+        value = meter.callee(method.function)(it, **arguments)
+    except MemoryError:
+        raise
+    except (Exception, SystemExit, GeneratorExit, OutOfSteps) as error:
+        instance.error = error
+        if not isinstance(error, NotYet):
+            return kind.raised(error)
+        instance.retry_ms = retry_ms_of(error)
+        return PARKED
+    finally:
+        HERE.call, HERE.meter = b"", None
+    try:
+        return kind.returned(method, value)
+    except MemoryError:
+        raise
+    except Exception as error:
+        instance.error = error
+        return failed("the result cannot be encoded; check its annotation. Nothing changed")
 
 
 def _too_large(size: int) -> str:

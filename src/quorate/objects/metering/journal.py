@@ -71,7 +71,7 @@ class Journal(Budget):
                 copy = it.copy()
             else:
                 copy = list(base.items(it) if isinstance(it, dict) else base.__iter__(it))
-            self.log.append((_refill, it, copy))
+            self.log.append((refill, it, copy))
             self.backed_up[id(it)] = (len(self.log), it)
 
     def back_up_if_small(self, it: Any) -> None:
@@ -80,6 +80,12 @@ class Journal(Budget):
             self.back_up(it)
         elif id(it) not in self.backed_up:
             self.can_undo = False
+
+    def note_removed(self, it: Any, key: Any) -> None:
+        """A key leaves its place in a mapping. Only a runner notes that (``runner/edits.py``)."""
+
+    def note_rewritten(self, it: Any) -> None:
+        """A container changes in a way that is not listed item by item; likewise."""
 
     def before_set_key(self, it: Any, key: Any) -> None:
         """Record the old value of ``it[key]`` before an assignment, so that it can be undone."""
@@ -132,7 +138,8 @@ def _restore_slot(it: Any, slot: Any, old: Any) -> None:
             slot.__delete__(it)
 
 
-def _refill(it: Any, copy: Any) -> None:
+def refill(it: Any, copy: Any) -> None:
+    """Give a container the items of its backup."""
     base = builtin_base(type(it))
     base.clear(it)
     if base is OrderedDict:

@@ -43,6 +43,8 @@ def _remove_key(meter: Meter, method: Any, /, key: Any, *more: Any, **named: Any
     """
     it, base = receiver(meter, method)
     old = dict.get(it, key, MISSING)
+    if old is not MISSING:
+        meter.note_removed(it, key)
     if old is not MISSING and id(it) not in meter.backed_up:
         last = next(base.__reversed__(it))
         if dict.get(it, last) is old and (last is key or last == key):
@@ -60,12 +62,18 @@ def _pop_item(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> An
     if not all((*arguments, *named.values())):
         meter.log.append((OrderedDict.move_to_end, it, key, False))
     meter.log.append((restore_key, it, key, value))
+    meter.note_removed(it, key)
     return pair
 
 
 def _move_to_end(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> None:
-    meter.back_up_if_small(receiver(meter, method)[0])
+    it, _ = receiver(meter, method)
+    meter.back_up_if_small(it)
     method(*arguments, **named)
+    if len(arguments) == 1 and not named:
+        meter.note_removed(it, arguments[0])
+    else:
+        meter.note_rewritten(it)
 
 
 def _update(meter: Meter, method: Any, /, *sources: Any, **named: Any) -> Any:
@@ -114,6 +122,7 @@ def _count(meter: Meter, method: Any, source: Any = None, /, **named: Any) -> No
 def _combine_counts(meter: Meter, method: Any, other: Any, /) -> Any:
     it, _ = receiver(meter, method)
     meter.back_up(meter.charge_items(it))
+    meter.note_rewritten(it)
     if not isinstance(other, dict):
         return meter.mark_opaque(method)(other)
     keys = meter.charge_items(it if method.__name__ == "__iand__" else other, 3)
@@ -160,6 +169,7 @@ def _discard(meter: Meter, method: Any, value: Any, /) -> None:
             meter.log.append((set.add, it, probe.found))
         else:
             meter.back_up_if_small(it)
+            meter.note_rewritten(it)
     method(value)
 
 

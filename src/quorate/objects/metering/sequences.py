@@ -165,6 +165,7 @@ def rearrange(meter: Meter, method: Any, /) -> None:
     """Meter ``clear`` and ``reverse``, backing up the container for undo."""
     it, _ = receiver(meter, method)
     meter.back_up(meter.charge_result(it))
+    meter.note_rewritten(it)
     method()
 
 

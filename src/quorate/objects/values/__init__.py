@@ -8,6 +8,7 @@ factories       the factories of defaultdicts
 records         the user's classes; ``syntax`` reads their source
 specs           annotations, in the form in which they are checked
 tracker         checks a state against its annotations, then each change incrementally
+changes         what one command has changed, for nodes that do not run it
 plain_encoder   the plain msgpack that ``get`` returns; ``plain_decoder`` reads it for ``set``
 defaults        completes an instance that lacks attributes
 conversion      migrates a stored state to other code; ``lineage`` decides whether ``upgrade`` runs

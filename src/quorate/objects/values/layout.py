@@ -12,6 +12,7 @@ from typing import Any, Final
 from quorate.errors import InvalidClass
 from quorate.objects.declare import version_of
 from quorate.objects.values import format as f
+from quorate.objects.values.changes import apply_changes
 from quorate.objects.values.constants import collect, collect_loggers
 from quorate.objects.values.conversion import Converter
 from quorate.objects.values.format import SCALARS, Unfit, encode
@@ -163,6 +164,16 @@ class Layout:
         tracker = Tracker(self.catalog, it)
         tracker.start(self.spec, self.name, reader.forms)
         return it, tracker
+
+    def load_numbered(self, base: bytes) -> list[Any]:
+        """Decode a base that is known to be valid; return its mutable values, the object first."""
+        reader = Reader(self.catalog)
+        reader.base(f.parsed(base, self.name), self.record, self.name)
+        return reader.numbered
+
+    def apply(self, numbered: list[Any], changes: Sequence[bytes]) -> None:
+        """Apply changes (``changes.py``) to what ``load_numbered`` has returned."""
+        apply_changes(self.catalog, numbered, changes)
 
     def allow_loggers(self, it: Any) -> None:
         """Let clients name, in ``from_plain``, the loggers that the new object ``it`` holds."""

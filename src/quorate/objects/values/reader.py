@@ -105,6 +105,7 @@ class Reader:
 
     Attributes:
         forms: the class layouts and enum members that occurred, like the keys of ``Writer.forms``.
+        numbered: the mutable values, by their numbers.
         orders: with views, the members of each set in their stored order, by its id.
     """
 
@@ -119,7 +120,7 @@ class Reader:
         self._is_foreign = is_untrusted
         self._hashed = self._size = self._repeated = 0
         self._sizes: dict[int, int] = {}
-        self._numbered: list[Any] = []
+        self.numbered: list[Any] = []
         self._forms: list[tuple[Any, Any, Any]] = []
         self._unfilled: list[tuple[Any, list[Any]]] = []
         self._depth = 1
@@ -215,9 +216,9 @@ class Reader:
             return tree
         if kind is Ext:
             self._catalog.has_sharing = True
-            return self._numbered[int.from_bytes(tree.data)]
+            return self.numbered[int.from_bytes(tree.data)]
         if kind is dict:
-            self._numbered.append(tree)
+            self.numbered.append(tree)
             return self._fill_map(tree, tree, depth)
         tag, *rest = tree
         if tag >= f.FIRST_FORM:
@@ -231,15 +232,15 @@ class Reader:
             name = self._catalog.logger_name(*rest)
             return self._catalog.logger(name) if self._is_foreign else logging.getLogger(name)
         if tag == f.BYTEARRAY:
-            self._numbered.append(bytearray(memoryview(*rest)))
-            return self._numbered[-1]
+            self.numbered.append(bytearray(memoryview(*rest)))
+            return self.numbered[-1]
         return (
             self._mapping(tag, rest, depth) if tag in _MAPPINGS else self._items(tag, rest, depth)
         )
 
     def _untrusted_value(self, tree: Any, depth: int) -> Any:
         """Decode an untrusted value, refusing shared references that expand to too many values."""
-        number, before = len(self._numbered), self._size
+        number, before = len(self.numbered), self._size
         it = self._value(tree, depth)
         if type(tree) is Ext:
             size = self._sizes.get(id(it), 0)  # 0 in a cycle, at which a comparison fails
@@ -251,7 +252,7 @@ class Reader:
             self._size += len(it) // _TEXT_BYTES_PER_VALUE
         elif type(it) in self._catalog.by_class and is_by_identity(type(it)):
             self._size = before
-        if len(self._numbered) > number and self._numbered[number] is it:
+        if len(self.numbered) > number and self.numbered[number] is it:
             self._sizes[id(it)] = self._size - before
         return it
 
@@ -259,7 +260,7 @@ class Reader:
         """Decode a value; return the module's constant with this label instead if it is equal."""
         if tree[0] < f.FIRST_FORM:
             raise ValueError
-        number, it = len(self._numbered), self._value(tree, depth)
+        number, it = len(self.numbered), self._value(tree, depth)
         constant = self._catalog.constants.get(label)
         if constant is None:
             return it
@@ -273,7 +274,7 @@ class Reader:
         if not _is_same(tuple(state.items()), tuple(record.state(constant).items())):
             return it
         if record.kind == f.RECORD:
-            self._numbered[number] = constant
+            self.numbered[number] = constant
         return constant
 
     def _instance(self, form: Any, values: list[Any], depth: int) -> Any:
@@ -284,7 +285,7 @@ class Reader:
             return tuple.__new__(record.cls, self._all(values, depth))
         it = View(kind, record) if self._as_views else object.__new__(record.cls)
         if kind == f.RECORD:
-            self._numbered.append(it)
+            self.numbered.append(it)
         state = zip(names, self._all(values, depth), strict=True)
         vars(it).update(state) if self._as_views else record.fill(it, state)
         return it
@@ -299,7 +300,7 @@ class Reader:
         if tag not in (f.LIST, f.SET, f.DEQUE):
             raise ValueError
         it: Any = [] if tag == f.LIST else set() if tag == f.SET else deque(maxlen=rest.pop(0))
-        self._numbered.append(it)
+        self.numbered.append(it)
         items = self._all(rest, depth)
         if tag == f.SET:
             self._unfilled.append((self._note_order(it, items), items))
@@ -314,7 +315,7 @@ class Reader:
 
     def _mapping(self, tag: int, rest: list[Any], depth: int) -> Any:
         it = _MAPPINGS[tag]()
-        self._numbered.append(it)
+        self.numbered.append(it)
         if tag == f.DEFAULTDICT:
             it.default_factory = self.factory(rest.pop(0), depth)
         if len(rest) == 1:
@@ -382,7 +383,7 @@ class Reader:
         made = list(map(object.__new__, repeat(record.cls, len(trees))))
         for name, column in zip(names, columns, strict=True):
             record.fill_column(made, name, column)
-        self._numbered += made
+        self.numbered += made
         return made
 
 

@@ -59,6 +59,7 @@ class Tracker:
     Once ``growth`` has returned -1 it always does; ``save`` and ``load`` return a new tracker.
 
     Attributes:
+        numbers: by ``id``, the numbers that the mutable values had when the state was saved.
         shares_globals: the saved state shares a mutable value with the user's modules. Reload it
             before the next call, or that call could modify a global.
     """
@@ -66,12 +67,13 @@ class Tracker:
     __slots__ = (
         *("_catalog", "_counted", "_counted_ints", "_flat_locations", "_forms", "_held"),
         *("_locations", "_needs_full_save", "_owed_bytes", "_required", "_revisits", "_root"),
-        "shares_globals",
+        *("numbers", "shares_globals"),
     )
 
     def __init__(self, catalog: Catalog, root: Any, location: Location | None = None) -> None:
         self._catalog, self._root = catalog, root
         self._locations: dict[int, Location] = {id(root): location} if location else {}
+        self.numbers = {id(root): 0}
         self._held: list[Any] = []
         self._forms: set[Any] = set()
         self._counted: dict[Any, int] = {}
@@ -87,7 +89,7 @@ class Tracker:
         """Check the whole state, just saved or loaded, against ``spec``. Raises Unfit."""
         self._forms.update(forms)
         if writer is not None:
-            self.shares_globals = writer.shares_globals
+            self.numbers, self.shares_globals = writer.numbers, writer.shares_globals
             self._needs_full_save = writer.keys.has_unstable or writer.shares_globals
             self._owed_bytes = 2 * writer.tagged * (len(self._forms) > f.NARROW_FORMS)
         self._check_all(deque([([self._root], spec, 1, place)]))

@@ -43,6 +43,7 @@ class Writer:
 
     Attributes:
         forms: the tag of each *form* (class layout or enum member) written so far.
+        numbers: by ``id``, the number of each mutable value that was written.
         tagged: how many values have a form.
         keys: what was found out about keys and members of sets.
         shares_globals: the value contains a mutable object that the user's modules also hold.
@@ -50,7 +51,7 @@ class Writer:
 
     def __init__(self, catalog: Catalog, size_max: int, known: Collection[int] = ()) -> None:
         self._catalog, self._size_max, self._known = catalog, size_max, known
-        self._numbers: dict[int, int] = {}
+        self.numbers: dict[int, int] = {}
         self._least_bytes = 0
         self._locates_error = self._is_state = False
         self._table: list[tuple[Any, ...]] = []
@@ -89,7 +90,7 @@ class Writer:
         return data
 
     def _root(self, it: Any, record: Record) -> dict[Any, Any]:
-        self._numbers[id(it)] = 0
+        self.numbers[id(it)] = 0
         state = record.state(it)
         record.check(tuple(state))
         self._spend(sum(map(len, state)))
@@ -137,10 +138,10 @@ class Writer:
             return (f.LOGGER, *parts)
         if not (kind is frozenset or issubclass(kind, tuple)):
             key = id(value)
-            if key in self._numbers or key in self._known:
-                self._catalog.has_sharing |= key in self._numbers
-                return Ext(0, self._numbers.get(key, 0).to_bytes(4))
-            self._numbers[key] = len(self._numbers)
+            if key in self.numbers or key in self._known:
+                self._catalog.has_sharing |= key in self.numbers
+                return Ext(0, self.numbers.get(key, 0).to_bytes(4))
+            self.numbers[key] = len(self.numbers)
             self.shares_globals |= key in self._catalog.mutable_globals
         if kind is bytearray:
             self._spend(len(value))
@@ -252,8 +253,8 @@ class Writer:
                 return None
             columns: Sequence[Any] = list(zip(*values, strict=True))
         elif record is not None and record.kind == f.RECORD and not self._known:
-            numbers = dict(zip(map(id, values), count(len(self._numbers))))
-            if len(numbers) < len(values) or not self._numbers.keys().isdisjoint(numbers):
+            numbers = dict(zip(map(id, values), count(len(self.numbers))))
+            if len(numbers) < len(values) or not self.numbers.keys().isdisjoint(numbers):
                 return None
             for own in (self._catalog.labels, self._catalog.mutable_globals):
                 if not own.keys().isdisjoint(numbers.keys()):
@@ -276,7 +277,7 @@ class Writer:
             tag = self._form(record, names, len(values))
         except Unfit as error:
             raise error.under("[]") from None
-        self._numbers.update(numbers)
+        self.numbers.update(numbers)
         return list(zip(repeat(tag), *columns))
 
     def factory(self, factory: Any) -> Any:

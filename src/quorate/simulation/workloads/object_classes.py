@@ -1,8 +1,8 @@
 """The replicated class of the ``objects`` workload, in three texts.
 
 It does on purpose what is hardest to replicate: it raises after a change, and depends on the time,
-on random numbers, on the order of a dict and on a shared reference. ``spin``, ``stare`` and
-``shaky`` break the rules for such classes.
+on random numbers, on the order of a dict and on a shared reference. ``spin``, ``stare``,
+``shaky`` and ``gaze`` break the rules for such classes.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import Final, Self
 from quorate.objects import (
     NotYet,
     Refused,
+    behaviour,
     command,
     drops,
     monotonic_ms,
@@ -23,7 +24,7 @@ from quorate.objects import (
 )
 
 EFFECTS: Final[dict[int, int | str]] = {}
-"""By its tag, what the node that runs now makes of a ``shaky`` command."""
+"""By its tag, what the runner that runs now makes of a ``shaky`` command."""
 
 
 class SoldOut(Refused):
@@ -131,6 +132,11 @@ class StockV1:
         return self.spin()
 
     @query
+    def gaze(self, tag: int) -> tuple[int, str]:  # noqa: ARG002
+        """Like ``look``; by its tag, the simulator has it take long, hang or crash."""
+        return self.look()
+
+    @query
     def look(self) -> tuple[int, str]:
         """The number of changes, and what a plain object has in common with a replicated one."""
         return self.changes, f"{type(self).__name__} {self.left} {self.stamp}"
@@ -157,11 +163,15 @@ class Stock(StockV1):
         return new
 
 
+@behaviour(2)
 @version(2)
 @drops("tally", "alias", "salt")  # ``upgrade`` does not pass them on
 @dataclass
 class StockV3(Stock):
-    """A plain edit of ``Stock``: another field, another ``put``, and ``upgrade`` left in place."""
+    """A plain edit of ``Stock``: another field, another ``put``, and ``upgrade`` left in place.
+
+    It also asks for the latest behaviour, which a class that began at level 1 lacks until then.
+    """
 
     note: str = ""
 

@@ -28,7 +28,7 @@ from quorate.tree.group.cut_turns import CutTurns
 from quorate.tree.group.ledger import EXCLUSIVE, Ledger
 from quorate.tree.group.listings import Listings
 from quorate.tree.group.moves import Moves, overlap
-from quorate.tree.group.parking import Parking
+from quorate.tree.parking import Parking
 from quorate.tree.paths import parent_of
 from quorate.tree.refused import Blocked, Misplaced, Refused
 from quorate.tree.sessions import Session
@@ -68,7 +68,7 @@ class Group:
         locks: those of the ledger.
         moves: from and to this group; ``reshards`` are its requests.
         is_moving: there is a seal, or there may be strays; it follows from ``moves``.
-        parking: the writes that wait for a lock.
+        parking: that of the tree.
         shells: sorted; they follow from the map, as do the next two.
         borders: shells, spread paths and tops.
         unlisted: by spread path, its children here that another group lists.
@@ -80,7 +80,9 @@ class Group:
         released: adopted sessions whose timeouts the service has yet to start; not state.
     """
 
-    def __init__(self, znodes: Table, number: int, namespace: bytes, shards: ShardMap) -> None:
+    def __init__(
+        self, znodes: Table, parking: Parking, number: int, namespace: bytes, shards: ShardMap
+    ) -> None:
         self._loose = znodes.loose
         self.number = number
         self.namespace = namespace
@@ -90,7 +92,7 @@ class Group:
         self.moves = Moves()
         self.reshards = self.moves.requests
         self.is_moving = False
-        self.parking = Parking()
+        self.parking = parking
         self.is_freed = False
         self.commits = self.aborts = self.conflicts = 0
         self.listings = Listings()
@@ -298,9 +300,9 @@ class Group:
         )
 
 
-def read_group(znodes: Table, reader: Reader) -> Group:
+def read_group(znodes: Table, parking: Parking, reader: Reader) -> Group:
     """Decode what ``Group.rows`` made; raises ``RemoteProtocolError`` if it is malformed."""
-    group = Group(znodes, reader.int32(), reader.string(), read_map(reader))
+    group = Group(znodes, parking, reader.int32(), reader.string(), read_map(reader))
     if group.number < 1:
         raise RemoteProtocolError(f"there is no group {group.number}")
     group.directory = read_directory(reader)

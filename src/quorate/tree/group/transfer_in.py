@@ -145,9 +145,10 @@ def _add_ancestors(state: State, group: Group, txn: Transaction, path: bytes) ->
 def _require_class(state: State, group: Group, path: bytes, wanted: bytes) -> None:
     name = Reader(wanted).string()
     active, where = state.classes.get(name), f"{path.decode()} is a {name.decode()}"
-    if active is None or not active.lineage or describe_class(active) != wanted:
+    if active is None or not active.lineage or describe_class(state, active) != wanted:
         has = "lacks that class" if active is None else "runs another version of that class"
-        raise Immovable(f"{where}, and group {group.number} {has}; give all groups the same code")
+        remedy = "give all groups the same code, behaviour and feature level"
+        raise Immovable(f"{where}, and group {group.number} {has}; {remedy}")
 
 
 def _remove(state: State, group: Group, path: bytes) -> None:

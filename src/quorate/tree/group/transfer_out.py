@@ -147,12 +147,13 @@ def _continued(state: State, group: Group, shard: Shard, asker: Owner, position:
     return copying
 
 
-def describe_class(active: ActiveClass) -> bytes:
+def describe_class(state: State, active: ActiveClass) -> bytes:
     """What must be equal in both groups for an object to behave alike.
 
     Not the version, which counts switches: a group that was added later has seen fewer.
     """
-    return encode_buffer(active.name) + LONG.pack(active.shape) + LONG.pack(active.fingerprint)
+    code = encode_buffer(active.name) + LONG.pack(active.shape) + LONG.pack(active.fingerprint)
+    return code + LONG.pack(active.behaviour) if state.has_runner(active) else code
 
 
 def _row(state: State, path: bytes, is_forced: bool) -> bytes:
@@ -164,7 +165,7 @@ def _row(state: State, path: bytes, is_forced: bool) -> bytes:
         instance.base()  # only saving shows that it is lost, and then gives an earlier state
         if path in state.frozen or path in state.host.doubts or instance.is_lost:
             raise Immovable(f"the object {path.decode()} is being repaired; try again afterwards")
-        more = describe_class(instance.active)
+        more = describe_class(state, instance.active)
     elif isinstance(znode, Znode) and znode.ephemeral_owner > 0:
         owner = state.sessions[znode.ephemeral_owner]
         if not is_forced and not adoption.routes(owner):

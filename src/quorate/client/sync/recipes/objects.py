@@ -62,9 +62,8 @@ class ObjectLink:
         self._answer_bytes = 0  # a decaying maximum, for flow control
         self._callees: dict[bytes, calls.Callee] = {}
 
-    def introduce(self, name: bytes, *, is_shipped: bool) -> calls.Callee:
-        """Record whether the class ``name`` comes with quorate; by default it is a user's."""
-        callee = calls.Callee(self._wire_path, self.path, name, self._acl, is_shipped=is_shipped)
+    def _callee(self, name: bytes) -> calls.Callee:
+        callee = calls.Callee(self._wire_path, self.path, name, self._acl)
         self._callees[name] = callee
         return callee
 
@@ -74,7 +73,7 @@ class ObjectLink:
         The session resends a command that is put off. This loop is for one that was parked.
         """
         engine, due_ms = self._engine, self._begin()
-        callee = self._callees.get(name) or self.introduce(name, is_shipped=False)
+        callee = self._callees.get(name) or self._callee(name)
         while True:
             token = next(engine.core.call_tokens)
             request = calls.command(self._wire_path, self.path, name, asked, token, self._wire_acl)
@@ -192,7 +191,6 @@ class Handle(Generic[T]):
             from quorate.objects.interface import interface_of  # noqa: PLC0415
 
         self.__link, self.__interface = link, interface_of(cls)
-        link.introduce(self.__interface.name.encode(), is_shipped=self.__interface.is_shipped)
         for name, method in self.__interface.methods.items():
             setattr(self, name, _stub(link, self.__interface.name.encode(), method))
 

@@ -1,8 +1,9 @@
 """Checks replicated objects against plain ones that are never encoded, replayed or restored.
 
 The checker watches a reference replica (``object_copies.py``). It runs each command that this tries
-on a copy of its plain object, and keeps the copy if the command returns. Callers must be told what
-the checker saw, unless some node had a wrong copy of the object meanwhile.
+on a copy of its plain object, and keeps the copy if the command returns. A command that differs by
+node does what it did in the runner whose effect the log has. Callers must be told what the checker
+saw.
 """
 
 from __future__ import annotations
@@ -14,15 +15,15 @@ from typing import Any, Final, NamedTuple
 
 from quorate.client.core.calls import ParkedCall
 from quorate.errors import NotYet, Refused
-from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.properties import safety
 from quorate.objects.context import HERE
-from quorate.objects.declare import version_of
+from quorate.objects.declare import FIRST_BEHAVIOUR, version_of
 from quorate.objects.interface import interface_of
-from quorate.objects.wire import INACTIVE, OUT_OF_STEPS, PARKED, WITHDRAWN, pack_call
+from quorate.objects.running import Copy
+from quorate.objects.wire import CALL_HEAD, INACTIVE, OUT_OF_STEPS, PARKED, WITHDRAWN, pack_call
 from quorate.protocol.zookeeper import Permission
 from quorate.replication.log_state import LEVEL_WITH_ORDER
-from quorate.simulation.workloads.object_classes import TEXTS, Stock, StockV1
+from quorate.simulation.workloads.object_classes import EFFECTS, TEXTS, Stock, StockV1
 from quorate.tree.state import State
 from quorate.tree.znode import data_of
 
@@ -31,8 +32,9 @@ WAITS: Final = "waits"
 RUNS_AWAY: Final = "runs away"
 DENIED: Final = "did not happen"
 UNKNOWN: Final = "unknown"
-_OUTCOMES: Final = {OUT_OF_STEPS: RUNS_AWAY, WITHDRAWN: DENIED, INACTIVE: DENIED, b"": UNKNOWN}
-REST_MS: Final = 500
+_OUTCOMES: Final = {WITHDRAWN: DENIED, INACTIVE: DENIED, b"": UNKNOWN}
+OUT_OF_STEPS_TEXT: Final = OUT_OF_STEPS[1:].partition(b";")[0].decode()
+ENDED_TEXTS: Final = ("it crashed", "it was ended")
 DOCS: Final = "documentation: objects"
 
 
@@ -62,8 +64,6 @@ class Call:
         outcome: in the log: its result, its error as text, or ``WAITS``; None if it was not tried.
         position: of its change among all changes.
         is_denied: the caller was told that it did not happen, or the handle has sent it again.
-        is_suspect: while it was open, some node had a wrong copy of its object.
-        is_skipped: a node with a fault of the class did not try it where the reference did.
         made: its place among the writes of its client.
     """
 
@@ -78,14 +78,7 @@ class Call:
     position: int = 0
     session_id: int = 0
     is_denied: bool = False
-    is_suspect: bool = False
-    is_skipped: bool = False
     made: Made | None = None
-
-    @property
-    def is_exempt(self) -> bool:
-        """Whether what its caller is told goes unchecked."""
-        return Exemption.DIFFERING_COPIES.excuses(self.is_suspect)
 
     def __str__(self) -> str:
         arguments = ", ".join(map(repr, self.arguments))
@@ -97,6 +90,10 @@ class Call:
             return WAITS
         if answer in _OUTCOMES:
             return _OUTCOMES[answer]
+        if OUT_OF_STEPS_TEXT.encode() in answer:
+            return RUNS_AWAY
+        if any(text.encode() in answer for text in ENDED_TEXTS):
+            return DENIED
         try:
             return interface_of(Stock).methods[self.verb].read(answer)
         except Exception as error:
@@ -113,7 +110,8 @@ def _seen(it: StockV1) -> tuple[object, ...]:
 
 
 def _has_items_for(it: StockV1, call: Call) -> bool:
-    return call.verb != "hold" and it.left.get(call.arguments[0], -1) >= call.arguments[1]
+    is_plain = call.verb not in ("hold", "shaky")
+    return is_plain and it.left.get(call.arguments[0], -1) >= call.arguments[1]
 
 
 class ObjectChecker:
@@ -128,7 +126,8 @@ class ObjectChecker:
         text: of the class, in the log.
         converted: how many switches have met existing objects.
         unusable: paths whose calls may have failed without being run.
-        tried: the calls that the reference has tried in this batch.
+        effects: by its time and seed, what a runner has made of a try of a ``shaky`` command.
+        harmful: the numbers of the calls that hang or crash on some node.
     """
 
     def __init__(self, state: State) -> None:
@@ -140,15 +139,16 @@ class ObjectChecker:
         self.text: Any = None
         self.converted = 0
         self.unusable: set[bytes] = set()
-        self.tried: list[Call] = []
+        self.effects: dict[bytes, int | str] = {}
+        self.harmful: set[int] = set()
         self._state = state
+        self._copies: dict[bytes, Copy] = {}
         self._made = 0
         self._since = b""  # the switch, as a call
         self._parked: list[Call] = []  # oldest first
         self._asleep: set[bytes] = set()  # their parked calls wait for the leader's timer
         self._position = 0
         self._looks: dict[tuple[bytes, object], tuple[int, int]] = {}  # first and last position
-        self._spun_ms = -REST_MS
 
     # ---- the plain objects ---------------------------------------------------------------------
 
@@ -164,17 +164,20 @@ class ObjectChecker:
         new: StockV1 = text(**{each.name: getattr(it, each.name) for each in fields(StockV1)})
         return new
 
-    def _try(self, call: Call) -> tuple[int | str, StockV1 | None]:
+    def _try(self, call: Call, effect: int | str | None = None) -> tuple[int | str, StockV1 | None]:
         """The outcome of a call, and the object after it if that has changed."""
-        if call.verb == "spin":
+        if "spin" in (call.verb, effect):
             return RUNS_AWAY, None
         after = self.current(call.path)
+        EFFECTS.update({} if effect is None else {call.number: effect})
         try:
             return getattr(after, call.verb)(*call.arguments), after
         except NotYet:
             return WAITS, None
         except (Refused, KeyError) as error:
             return repr(error), None
+        finally:
+            EFFECTS.clear()
 
     def could_run(self, call: Call) -> bool:
         """Whether a parked call waits for items that its object has."""
@@ -203,27 +206,26 @@ class ObjectChecker:
         """The reference has tried a command."""
         self.follow()
         call = self.calls[token]
-        self.tried.append(call)
         self.commands_happen_once(call)
         if call.outcome is None and call.made is not None:  # without audits it has no zxid yet
             self.writes_keep_their_order(call.made, self._state.zxid + 0.5)
         self.calls_run_only_with_their_rights(call)
-        self.runaway_methods_rest(call)
         with HERE.of(packed):
-            expected, after = self._try(call)
+            expected, after = self._try(call, self.effects.get(packed[: CALL_HEAD.size]))
+        if call.number in self.harmful and call.read(answer) == DENIED:
+            expected, after = DENIED, None
         self.objects_behave_like_plain_ones(f"{call} gives", call.read(answer), expected)
         was_parked, call.outcome, call.session_id = call in self._parked, expected, session_id
         if was_parked:
             self._asleep.discard(path)
         if expected == WAITS and not was_parked:
-            # A node that differs can make a client repeat a call whose answer is still there.
-            if not (call.is_suspect and self._child_of(call) is not None):
-                self._parked.append(call)
+            self._parked.append(call)
             self._keep(path, self.plain.get(path) or self.text())
         elif expected != WAITS and was_parked:
             older = self._parked[: self._parked.index(call)]
+            older = [each for each in older if each.path == path and each.verb != "shaky"]
             with HERE.of(packed):
-                self.parked_calls_are_served_in_order(call, [c for c in older if c.path == path])
+                self.parked_calls_are_served_in_order(call, older)
             self._parked.remove(call)
         if after is not None:
             self._keep(path, after)
@@ -244,7 +246,7 @@ class ObjectChecker:
             instance = state.objects[path].instance
             if instance.is_outdated:
                 continue
-            if (origin := instance.live_object().origin) != it.origin:
+            if (origin := self._living(instance).origin) != it.origin:
                 self._keep(path, self.text(**set_fields(origin)))
             elif type(it) is not self.text:
                 self.plain[path] = self.current(path) or it
@@ -253,6 +255,12 @@ class ObjectChecker:
             self.parked_calls_last_as_long_as_their_session(call, child is not None)
             if child is None or (data_of(child) == WITHDRAWN and call.path in self.unusable):
                 self._parked.remove(call)
+
+    def _living(self, instance: Any) -> Any:
+        """The state of an object of the reference; a stored one is decoded only once."""
+        if not instance.is_stored or instance.history.kind is not instance.active.kind:
+            return instance.live_object()
+        return self._copies.setdefault(instance.path, Copy()).of(instance.history)
 
     def _child_of(self, call: Call) -> Any:
         return self._state.znodes.get(b"%s/call-%x-%d" % (call.path, call.session_id, call.token))
@@ -264,36 +272,20 @@ class ObjectChecker:
         self.objects_behave_like_plain_ones("the tree has", sorted(objects), sorted(self.plain))
         for path, it in self.plain.items():
             instance = objects[path].instance
-            if not instance.is_audited:  # level 1 separates shared references at every base
-                living = instance.live_object()
+            is_first = not instance.is_audited or instance.active.behaviour == FIRST_BEHAVIOUR
+            if is_first and not (instance.is_audited and instance.is_outdated):
+                # That behaviour separates shared references at every base.
+                living = self._living(instance)
                 it.alias = it.tally if living.alias is living.tally else list(living.alias)
             if not instance.is_outdated:
-                found = _seen(instance.live_object())
+                found = _seen(self._living(instance))
                 self.objects_behave_like_plain_ones(f"{path.decode()} is", found, _seen(it))
         self.no_parked_call_could_run()
-
-    def adopt(self, path: bytes, it: StockV1 | None) -> None:
-        """Go on from another copy of an object, which has won a repair."""
-        self.plain.pop(path, None)
-        self._parked = [call for call in self._parked if call.path != path]
-        if it is None:
-            return
-        self._keep(path, it)
-        self._asleep.add(path)
-        znodes = self._state.znodes
-        children: list[Any] = [(znodes[each], each) for each in self._state.children_of(path)]
-        for child, child_path in sorted(children, key=lambda pair: pair[0].czxid):
-            if child.data[:1] == PARKED:
-                call = self.calls[int(child_path.rpartition(b"-")[2])]
-                call.outcome, call.session_id, call.is_suspect = WAITS, child.ephemeral_owner, True
-                self._parked.append(call)
 
     @safety("dissertation §6.3")
     def commands_happen_once(self, call: Call) -> str | None:
         """A command is tried again only while it is parked."""
         if call.outcome is None or call in self._parked:
-            return None
-        if Exemption.DIFFERING_COPIES.excuses(call.is_skipped):  # its client was told to resend
             return None
         return f"{call} is tried again after its outcome {call.outcome!r}"
 
@@ -322,14 +314,6 @@ class ObjectChecker:
         return None if znode.acl.permits(int(Permission.WRITE), ()) else f"{call} is forbidden"
 
     @safety(DOCS)
-    def runaway_methods_rest(self, call: Call) -> str | None:
-        """A method that has used up its budget does not run again at once."""
-        if call.verb != "spin":
-            return None
-        rested_ms, self._spun_ms = self._state.time_ms - self._spun_ms, self._state.time_ms
-        return f"{call} runs after {rested_ms} ms" if rested_ms < REST_MS else None
-
-    @safety(DOCS)
     def parked_calls_are_served_in_order(self, call: Call, older: list[Call]) -> str | None:
         """A parked call is answered only if all older ones of its object still have to wait."""
         return next((f"{call} overtakes {c}" for c in older if self._try(c)[0] != WAITS), None)
@@ -349,7 +333,7 @@ class ObjectChecker:
         if call.session_id not in self._state.sessions:
             return f"{call} has outlived its session" if exists else None
         is_lost = not exists and call.number not in self.abandoned
-        return f"{call} is lost" if is_lost and not call.is_exempt else None
+        return f"{call} is lost" if is_lost else None
 
     # ---- callers -------------------------------------------------------------------------------
 
@@ -359,25 +343,27 @@ class ObjectChecker:
         if told == call.outcome:
             self.seen[call.path] = max(call.position, self.seen[call.path])
             return None
-        return None if call.is_exempt else f"{call} was told {told}, not {call.outcome}"
+        return f"{call} was told {told}, not {call.outcome}"
 
     @safety(DOCS)
     def denied_calls_never_happen(self, call: Call) -> str | None:
         """A call that was withdrawn or reported as not done has no effect, before or after."""
         has_happened = call.is_denied and isinstance(call.outcome, int)
-        return f"{call} returned {call.outcome}" if has_happened and not call.is_exempt else None
+        return f"{call} returned {call.outcome}" if has_happened else None
 
     @safety(DOCS)
     def sound_objects_are_served(self, call: Call, reason: str) -> str | None:
-        """A call fails unrun only if its own object is frozen, forbidden or cannot be converted."""
+        """A call fails only if it hangs or crashes, or its object is forbidden or unconvertible."""
         if call.is_early and "is not active" in reason:
             return None
-        return None if call.path in self.unusable or call.is_exempt else f"{call}: {reason}"
+        if any(text in reason for text in ENDED_TEXTS):
+            return None if call.number in self.harmful else f"{call}: {reason}"
+        return None if call.path in self.unusable else f"{call}: {reason}"
 
     @safety("Herlihy & Wing 1990")
     def queries_are_current(self, call: Call, told: object, least: int) -> str | None:
         """A query sees a state that existed, and none older than any caller knew when it began."""
-        if call.is_exempt or (call.verb, told) == ("stare", RUNS_AWAY):
+        if (call.verb, told) == ("stare", RUNS_AWAY):
             return None
         first, last = self._looks.get((call.path, told), (0, -1))
         if told in [text().look() for text in TEXTS]:  # also before the object exists

@@ -58,6 +58,7 @@ from quorate.lab.simulation.model.clocks import DiskTiming, VirtualClock
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.peer_ports import PeerPorts
 from quorate.lab.simulation.model.runner import VirtualRunner
+from quorate.lab.simulation.model.runners import Runners
 from quorate.lab.simulation.model.start_up import (
     BACKFILL_TIMEOUTS,
     backfill,
@@ -70,7 +71,7 @@ from quorate.replication.controls import ReplicaControl, SnapshotFailed
 from quorate.replication.marks import last_marks_note
 from quorate.replication.replica import Replica
 from quorate.replication.turn import Channel, SnapshotJob, Turn
-from quorate.service.controls import CommitWaitOver
+from quorate.service.controls import CommitWaitOver, Control
 from quorate.service.server import CoordinationServer
 from quorate.storage.identity import Identity, load_identity
 from quorate.storage.last_group import DOUBT_NAME
@@ -234,6 +235,7 @@ class Host:
         self._queue: list[Persist] = []
         self._disk_busy = False
         self._seal_at_us = 0  # 0: no closing group is due
+        self._runners: tuple[Any, Runners] | None = None
         self._driving = False
         self._job: SnapshotJob | None = None
         self._backlog: deque[Callable[[], None]] = deque()
@@ -760,6 +762,9 @@ class Host:
             self._soon(MOMENT_US, partial(self._end_commit_delay, turn.propose_soon))
         if wait_ms := getattr(turn, "commit_wait_ms", 0):
             self._soon(self.clock.true_us(1_000 * wait_ms), self._end_commit_wait)
+        for lane, work in getattr(turn, "work", ()):
+            taken_us, event = self.runners_of(core).perform(lane, work)
+            self._soon(taken_us, partial(self._on_runner, event))
         if turn.abandon_snapshot:
             self._job = None
         if turn.install is not None and not self._guarded(
@@ -789,6 +794,17 @@ class Host:
 
     def _install(self, core: Core, store: Store, meta: SnapshotMeta) -> None:
         core.install(meta, store.open_snapshot(meta))
+
+    def runners_of(self, core: Any) -> Runners:
+        """The runners of this server, which is the node's present one."""
+        if self._runners is None or self._runners[0] is not core:
+            self._runners = (core, Runners(core.service.tree.host))
+        return self._runners[1]
+
+    def _on_runner(self, event: Control) -> None:
+        core: Any = self.core
+        core.control(event)
+        self.drive()
 
     def _end_commit_wait(self) -> None:
         core: Any = self.core

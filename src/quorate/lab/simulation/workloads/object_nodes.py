@@ -15,9 +15,13 @@ from quorate.lab.simulation.checks.object_copies import CopyChecker
 from quorate.lab.simulation.checks.objects import NAME, Call
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.host import Host
+from quorate.lab.simulation.model.runners import CONDUCT
 from quorate.lab.simulation.workloads.node_settings import server_settings
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.objects.classes import register
+from quorate.objects.host import Host as ClassHost
+from quorate.objects.host import Running, run_query
+from quorate.objects.wire import CALL_HEAD
 from quorate.replication.log_state import LEVEL_MAX, LEVEL_WITH_OBJECTS
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Run
@@ -25,6 +29,7 @@ from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.simulation.workloads.object_classes import EFFECTS, TEXTS
 
 RETRY_US: Final = 200 * MS
+HARM_US: Final = {"slow": 600 * MS, "hang": 60_000 * MS}
 
 
 class ObjectNodes:
@@ -43,10 +48,8 @@ class ObjectNodes:
         is_old = any(step.words[0] == "renew" for step in stage.scenario.steps)
         self._old = set(range(1, stage.scenario.nodes + 1) if is_old else ())
         self._kept: dict[int, set[int]] = defaultdict(set)
-        self._effects: dict[int, dict[int, int | str]] = defaultdict(dict)  # by node and tag
-        self._next_effects: dict[tuple[int, int], int | str | None] = {}
-        self._tokens: list[int] = []  # of the calls that a node has tried in this batch
-        self._checkers.application.on_first = self._on_first
+        self._effects: dict[tuple[int, int], list[int | str | None]] = {}  # by node and tag
+        self._checkers.application.on_first = self.checker.on_first
 
     def settings(self, host: Host, *, is_own: bool) -> ServerSettings:
         """Settings with the code on a node's machine; without ``is_own`` it has another history."""
@@ -67,72 +70,80 @@ class ObjectNodes:
         )
         return replace(settings, replica=replace(settings.replica, level_max=level))
 
-    def watch(self, node: int, server: CoordinationServer) -> None:
-        """Show the checker what a new server does."""
+    def watch(self, host: Host, server: CoordinationServer) -> None:
+        """Show the checker what a new server does, and give its runners their faults."""
+        node = host.node_id
+        host.runners_of(server).on_start = partial(self._hook_into, node)
         self.checker.offered[self._kinds[self.texts[node]].cls].add(node)
         state_machine: Any = server.replica.state_machine
         tree, apply = server.service.tree, state_machine.apply
 
         def checked_apply(payload: bytes, context: ApplyContext) -> Any:
-            EFFECTS.update(self._effects[node])
-            self._tokens.clear()
-            try:
-                result = apply(payload, context)
-            finally:
-                EFFECTS.clear()
-            self.checker.on_applied(node, tree, context, self._tokens)
+            result = apply(payload, context)
+            self.checker.on_applied(node, tree, context)
             return result
 
         def ticked(runs: list[Run]) -> None:
             self.checker.on_tick(node, tree, server.replica.applied_index, runs)
             reports = tree.host.reports
-            self._counts["repaired"] += sum(event == "object_repaired" for event, _ in reports)
+            self._counts["runners_ended"] += sum(event == "call_ended" for event, _ in reports)
             reports.clear()
 
         state_machine.apply, tree.host.tick_observer = checked_apply, ticked
-        tree.host.observer = partial(self._on_tried, node)
-        self._restored(node, server, is_own=True)
+        self._restored(node, server)
 
-    def _restored(self, node: int, server: CoordinationServer, *, is_own: bool) -> None:
+    def _restored(self, node: int, server: CoordinationServer) -> None:
         tree = server.service.tree
         self._counts["restored"] += bool(tree.host.instances)
         if tree.zxid:  # a witness keeps no state
-            self.checker.on_restored(node, tree, server.replica.applied_index, is_own=is_own)
-
-    def _on_first(self, payload: bytes, context: ApplyContext) -> None:
-        effects = dict(EFFECTS)
-        EFFECTS.clear()
-        self.checker.on_first(payload, context)
-        EFFECTS.update(effects)
+            self.checker.on_restored(node, tree, server.replica.applied_index)
 
     def on_turn(self, host: Host, turn: Any) -> None:
         """Note new configurations and installed snapshots."""
         if turn.configuration is not None and (now := turn.configuration.configuration).voters:
-            witnesses = set(now.witnesses)
-            self.checker.on_members(set(now.members) - witnesses, len(set(now.voters) - witnesses))
+            self.checker.stayers &= set(now.members) - set(now.witnesses)
         if turn.install is not None:
-            self._restored(host.node_id, host.core, is_own=False)
+            self._restored(host.node_id, host.core)
 
     # ---- faults of the class -------------------------------------------------------------------
 
     def spoil(self, call: Call, node: int, effect: str, when: str) -> None:
-        """Have a node make something else of a ``shaky`` call: at first, later, or always."""
+        """Have a node make something else of a call: at its first try there, later, or always."""
         what = node if effect == "value" else effect
-        if when != "replay":
-            self._effects[node][call.number] = what
-        if when != "always":
-            self._next_effects[node, call.number] = what if when == "replay" else None
-        # A method that rests on one node is put off there for every object.
-        self.checker.spoiled[b"" if effect == "spin" else call.path].add(node)
+        self._effects[node, call.number] = [
+            None if when == "replay" else what,
+            None if when == "live" else what,
+        ]
+        if effect in ("hang", "crash"):
+            self.checker.objects.harmful.add(call.number)
 
-    def _on_tried(self, node: int, *tried: Any) -> None:
-        self._tokens.append(tried[-1])
-        tag = self.checker.objects.calls[tried[-1]].number
-        if (node, tag) in self._next_effects:
-            effect = self._next_effects.pop((node, tag))
-            for effects in (self._effects[node], EFFECTS):
-                effects.pop(tag, None)
-                effects.update({} if effect is None else {tag: effect})
+    def _hook_into(self, node: int, host: ClassHost) -> None:
+        def run_command(running: Running, command: Any, *arguments: Any) -> bytes:
+            self._take_effect(node, running[3])
+            try:
+                return bytes(command(*arguments))
+            finally:
+                EFFECTS.clear()
+
+        def query(instance: Any, call: bytes) -> bytes:
+            self._take_effect(node, call)
+            return run_query(instance, call)
+
+        host.label, host.run_query = run_command, query
+
+    def _take_effect(self, node: int, call: bytes) -> None:
+        method, body = self._kinds[0].method_of(call)
+        tag = None if method is None else method.take(body).get("tag")
+        if (effects := self._effects.get((node, tag or 0))) is None or tag is None:
+            return
+        effect = effects.pop(0) if len(effects) > 1 else effects[0]
+        if effect == "crash":
+            CONDUCT.crash()
+        elif effect in HARM_US:
+            CONDUCT.spend(HARM_US[str(effect)])
+        elif effect is not None:
+            EFFECTS[tag] = self.checker.objects.effects[call[: CALL_HEAD.size]] = effect
+            self._counts["differed"] += 1
 
     # ---- the operator --------------------------------------------------------------------------
 
@@ -151,7 +162,6 @@ class ObjectNodes:
     def finish(self) -> None:
         """End the faults of the class; give all nodes this release, and the newest text of one."""
         self._effects.clear()
-        self._next_effects.clear()
         newest = max(self.texts.values())
         for node, text in self.texts.items():
             if text != newest or node in self._old:

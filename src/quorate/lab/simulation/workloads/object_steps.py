@@ -20,7 +20,9 @@ from quorate.lab.simulation.world import Rng
 FAULTS: Final = ("kill", "pause", "deafen")
 INSTALLS: Final = ("downgrade", "upgrade", "edit")
 """In the order of ``object_classes.TEXTS``."""
-EFFECTS: Final = ("value", "refusal", "wait", "spin")
+HARMS: Final = ("slow", "hang", "crash")
+"""What a call does to its runner."""
+EFFECTS: Final = ("value", "refusal", "wait", "spin", *HARMS)
 WHENS: Final = ("live", "replay", "always")
 USAGE: Final = {
     **dict.fromkeys(("put", "take", "grab"), "PATH ITEM COUNT"),
@@ -29,7 +31,8 @@ USAGE: Final = {
     **dict.fromkeys(("seal", "look", "withdraw", "spin", "stare", "split"), "PATH"),
     **dict.fromkeys(("set", "forbid", "permit", "nest"), "PATH"),
     "note": "PATH",
-    **dict.fromkeys(("shaky", "first"), "PATH ITEM COUNT NODE EFFECT WHEN"),
+    **dict.fromkeys(("shaky", "first"), "PATH ITEM COUNT NODES EFFECT WHEN"),
+    "gaze": "PATH NODES HARM",
     **dict.fromkeys(FAULTS, "TIME"),
     **dict.fromkeys((*INSTALLS, "renew"), "NODE TIME"),
 }
@@ -39,6 +42,8 @@ STEPS: Final = Syntax(
     PATH=PATH,
     ITEM=".+",
     TIME=at_least("0s"),
+    NODES="[0-9]{1,5}(,[0-9]{1,5})*  # ids, such as 1,3",
+    HARM="|".join(HARMS),
     EFFECT="|".join(EFFECTS),
     WHEN="|".join(WHENS),
     **dict.fromkeys(_NUMBERS, "0*([0-9]{1,5}|100000)  # 0 to 100000"),
@@ -96,7 +101,7 @@ def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
 
 
 def _mishaps(rng: Rng, scenario: Scenario) -> Iterator[tuple[int, list[str]]]:
-    """Runaways, changes by an operator, and commands that differ on all nodes or on one."""
+    """Runaways, changes by an operator, and calls that differ or do harm on any set of nodes."""
     moment = partial(rng.draw, max(1, scenario.duration_us))
     for verb in ("spin", "stare", "set", "split"):
         for _ in range(rng.pick((0, 0, 0, 1, 2))):
@@ -104,18 +109,23 @@ def _mishaps(rng: Rng, scenario: Scenario) -> Iterator[tuple[int, list[str]]]:
     if rng.chance(0.3):
         yield (at_us := moment()), ["hold /a 100", "hold /a 1", "forbid /a"]
         yield at_us + rng.draw(SECOND // 2), ["permit /a"]
-    odd, effects = rng.between(1, scenario.nodes), rng.some(EFFECTS, 3)
-    for number in range(scenario.duration_us * rng.pick((0, 0, 1, 4, 4)) // (2 * SECOND)):
+    everyone, effects = range(1, scenario.nodes + scenario.spares + 1), rng.some(EFFECTS, 4)
+
+    def nodes() -> str:
+        return ",".join(map(str, sorted(rng.some(everyone, rng.between(1, len(everyone))))))
+
+    for number in range(scenario.duration_us * rng.pick((0, 1, 1, 4, 4)) // (2 * SECOND)):
         what = f"{rng.pick(_PATHS)} {rng.pick('xy')} {rng.pick((0, 0, 1, 9))}"
         when = rng.pick(WHENS)
-        yield moment(), [f"shaky {what} {odd} {rng.pick(effects)} {when}"]
-        # A node that alone does not create an object has another parent znode, and stops.
-        if "spin" not in effects and rng.chance(0.3):
-            yield moment(), [f"first /new{number} x 0 {odd} {rng.pick(('value', 'wait'))} {when}"]
+        yield moment(), [f"shaky {what} {nodes()} {rng.pick(effects)} {when}"]
+        if rng.chance(0.3):
+            yield moment(), [f"first /new{number} x 0 {nodes()} {rng.pick(effects)} {when}"]
+        if rng.chance(0.3):
+            yield moment(), [f"gaze {rng.pick(_PATHS)} {nodes()} {rng.pick(HARMS)}"]
     for number in range(rng.pick((0, 1, 1, 2))):
-        # Writes behind a command that is put off: its method rests, or its parent is missing.
-        is_nested = "spin" not in effects and rng.chance(0.5)
-        first = [f"nest /nest{number}"] if is_nested else [f"spin {rng.pick(_PATHS)}"] * 2
+        # Writes behind a command that is put off: its session has waited, or its parent is missing.
+        slow = f"shaky {rng.pick(_PATHS)} x 0 {','.join(map(str, everyone))} slow always"
+        first = [f"nest /nest{number}"] if rng.chance(0.5) else [slow] * 3
         later = [rng.pick((_call(rng), "put /a x 1", "note /a")) for _ in range(rng.between(2, 5))]
         fault = [f"deafen {rng.draw(300)}ms"] if rng.chance(0.3) else []
         yield moment(), [*first, *later, *fault]

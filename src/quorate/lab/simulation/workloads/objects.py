@@ -3,24 +3,31 @@
 Programs call the handles of ``Client.object``. ``object_steps.py`` defines the steps.
 
 Invariant: when the faults end, callers withdraw the calls that wait for a change. The operator
-completes an upgrade that has started, and sets the objects that the nodes cannot repair or convert.
+completes an upgrade that has started, and sets the objects that cannot be converted.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
 from quorate.client.errors import NoAuth
 from quorate.client.values import OPEN_ACL, AclEntry
-from quorate.errors import CallFailed, DidNotHappen, OutcomeUnknown, UsageError
+from quorate.errors import CallFailed, DidNotHappen, OutcomeUnknown
 from quorate.lab.simulation.checks.object_copies import ending_of
-from quorate.lab.simulation.checks.objects import DENIED, RUNS_AWAY, UNKNOWN, Call, Made, set_fields
-from quorate.lab.simulation.exemptions import Exemption
+from quorate.lab.simulation.checks.objects import (
+    DENIED,
+    OUT_OF_STEPS_TEXT,
+    RUNS_AWAY,
+    UNKNOWN,
+    Call,
+    Made,
+    set_fields,
+)
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess, sleep
 from quorate.lab.simulation.model.host import Host
@@ -33,7 +40,7 @@ from quorate.lab.simulation.workloads.programs import ProgramWorkload
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.objects import codec
-from quorate.objects.wire import OUT_OF_STEPS
+from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.protocol.zookeeper import Permission
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.simulation.workloads.object_classes import TEXTS, SoldOut, Stock
@@ -45,8 +52,10 @@ IMPATIENT: Final = 3
 TIMED: Final = ("take", "grab", "hold", "look")
 PATIENCE_MS: Final = 200
 FORBIDDING_ACL: Final = (AclEntry(Permission.READ | Permission.ADMIN, "world", "anyone"),)
-NEED_LEVEL_2: Final = ("spin", "stare", "shaky", "first", "split")
-"""At feature level 1 these would hang or stop the nodes."""
+NEED_RUNNERS: Final = ("shaky", "first", "split", "gaze")
+"""Below feature level 3 these would hang or stop the nodes."""
+NEED_BUDGET: Final = ("spin", "stare")
+"""Without one they would hang the simulator."""
 OPEN_CALLS_MAX: Final = 50
 
 
@@ -79,15 +88,11 @@ class ObjectsWorkload(ProgramWorkload):
 
     def _watch(self, host: Host, server: CoordinationServer) -> None:
         if not self._is_for_outsiders:
-            self._nodes.watch(host.node_id, server)
+            self._nodes.watch(host, server)
 
     def on_turn(self, host: Host, turn: Any) -> None:
         self._nodes.on_turn(host, turn)
         super().on_turn(host, turn)
-
-    def on_down(self, host: Host) -> None:
-        self._copies.odd.pop(host.node_id, None)
-        super().on_down(host)
 
     # ---- clients -------------------------------------------------------------------------------
 
@@ -134,19 +139,18 @@ class ObjectsWorkload(ProgramWorkload):
                 await self._note(process, path)
         elif verb == "nest":
             await self._call(process, self._new_call("put", f"{path}/in/it", ["x", 1]))
-        elif verb in NEED_LEVEL_2 and not self._copies.reference.state.is_audited:
+        elif not self._can_bear(verb, arguments):
             return
-        elif verb in ("shaky", "split") and self._may_split_a_creation(path, arguments):
-            Exemption.FIRST_COMMAND.excuses()
-            return  # ``first`` is for that
         elif len(self._open) < OPEN_CALLS_MAX or verb == "put":
             await self._call(process, self._new_call(verb, path, arguments))
 
-    def _may_split_a_creation(self, path: str, arguments: Sequence[Any]) -> bool:
-        """A method that rests on one node is also put off there for other objects."""
-        steps = self._scenario.steps if "spin" in arguments else ()
-        paths = {path, *(step.words[1] for step in steps if step.words[1].startswith("/"))}
-        return any(each.encode() not in self._checker.plain for each in paths)
+    def _can_bear(self, verb: str, arguments: list[Any]) -> bool:
+        state = self._copies.reference.state
+        active = state.classes.get(b"Stock")
+        has_runner = active is not None and state.has_runner(active)
+        if verb in NEED_BUDGET or "spin" in arguments:
+            return has_runner and active is not None and active.behaviour == LATEST_BEHAVIOUR
+        return has_runner or verb not in NEED_RUNNERS
 
     async def _write(self, process: ClientProcess, verb: str, path: str) -> None:
         if verb == "set":
@@ -172,9 +176,13 @@ class ObjectsWorkload(ProgramWorkload):
         self._counts["calls"] += 1
         call = Call(self._counts["calls"], path.encode(), verb, arguments, not self._checker.text)
         if verb in ("shaky", "first"):
-            Exemption.FIRST_COMMAND.excuses(verb == "first")
             call.verb, call.arguments = "shaky", [*arguments[:2], call.number]
-            self._nodes.spoil(call, *arguments[2:])
+            for node in arguments[2].split(","):
+                self._nodes.spoil(call, int(node), *arguments[3:])
+        elif verb == "gaze":
+            call.arguments = [call.number]
+            for node in arguments[0].split(","):
+                self._nodes.spoil(call, int(node), arguments[1], "always")
         elif verb == "split":
             call.verb, call.arguments = "shaky", ["x", 0, call.number]
             for node in self._cluster.hosts:
@@ -184,7 +192,7 @@ class ObjectsWorkload(ProgramWorkload):
     async def _call(self, process: ClientProcess, call: Call) -> None:
         """Call a method through a handle, and check what the caller is told."""
         task, least = asyncio.current_task(), self._checker.seen[call.path]
-        self._copies.on_open(task, call)
+        self._open[task] = call
         timeout_ms, cancel_s = None, None
         if process is self._processes.get(IMPATIENT) and call.verb in TIMED:
             timeout_ms, cancel_s = ((PATIENCE_MS, None), (None, PATIENCE_MS / 1e3))[call.number % 2]
@@ -196,18 +204,14 @@ class ObjectsWorkload(ProgramWorkload):
         except (SoldOut, KeyError) as error:
             told = repr(error)
         except (CallFailed, NoAuth) as error:
-            told = RUNS_AWAY if str(error).endswith(OUT_OF_STEPS[1:].decode()) else DENIED
+            told = RUNS_AWAY if OUT_OF_STEPS_TEXT in str(error) else DENIED
             if told == DENIED:
                 self._counts["failed"] += 1
                 self._checker.sound_objects_are_served(self._open[task], str(error))
         except DidNotHappen:
             told = DENIED
-        except UsageError:  # its own node had it sent again, and the others had parked it
-            if not Exemption.DIFFERING_COPIES.excuses(self._open[task].is_skipped):
-                raise
-            told = UNKNOWN
-        except OutcomeUnknown as error:
-            self._counts["unsure" if "under repair" in str(error) else "unknown"] += 1
+        except OutcomeUnknown:
+            self._counts["unknown"] += 1
             told = await self._withdrawal(process, self._open[task])
         except (asyncio.CancelledError, TimeoutError):
             # Once a node has answered the withdrawal, a command that happened returns its result.
@@ -231,8 +235,7 @@ class ObjectsWorkload(ProgramWorkload):
         call = self._open[task := asyncio.current_task()]
         if call.token >= 0:  # the nodes have given the parked command back
             self._check(call, DENIED)
-            call = Call(call.number, call.path, call.verb, call.arguments)
-            self._copies.on_open(task, call)
+            call = self._open[task] = Call(call.number, call.path, call.verb, call.arguments)
         call.token = len(self._checker.calls)
         call.made = self._checker.make_write(self._done[asyncio.get_running_loop()])
         self._checker.calls.append(call)
@@ -280,16 +283,9 @@ class ObjectsWorkload(ProgramWorkload):
             await sleep(RETRY_US)
 
     def _lost_objects(self) -> list[str]:
-        """Those that cannot be converted, or stay frozen and have no majority."""
-        checker, members = self._checker, self._cluster.members()
-        lost = [path.decode() for path in checker.plain if checker.current(path) is None]
-        if members and self._copies.reference.state.frozen:
-            now = members[0].core.configuration()
-            trees = [host.core.service.tree for host in members if host.node_id in now.voters]
-            voters = len(set(now.voters) - set(now.witnesses))
-            frozen = members[0].core.health()["objects_frozen"]
-            lost += [p for p in frozen if self._copies.is_hopeless(p.encode(), trees, voters)]
-        return lost
+        """Those that cannot be converted."""
+        checker = self._checker
+        return [path.decode() for path in checker.plain if checker.current(path) is None]
 
     def _is_upgrade_due(self) -> bool:
         """Whether nothing holds a switch back; a member that is gone for good does."""
@@ -306,10 +302,10 @@ class ObjectsWorkload(ProgramWorkload):
         return all(checker.current(path, text) for path in checker.plain)
 
     def _children(self) -> list[str]:
-        """The znodes of calls; a wrong answer may have kept a caller from removing its own."""
+        """The znodes of calls."""
         trees = [server.service.tree for server in self._cores()]
         paths = {path.decode() for tree in trees for path in tree.znodes if b"/call-" in path[1:]}
-        return sorted(p for p in paths if not self._checker.calls[int(p.split("-")[-1])].is_suspect)
+        return sorted(paths)
 
     def _are_copies_equal(self) -> bool:
         trees = [server.service.tree for server in self._cores()]
@@ -329,7 +325,7 @@ class ObjectsWorkload(ProgramWorkload):
 
     @liveness("documentation: objects")
     def copies_become_equal_again(self) -> str | None:
-        """Once faults stop, all copies are repaired; one without a majority is thawed by a set."""
+        """Once faults stop, all nodes have the same objects, and none doubts its copy."""
         return None if self._are_copies_equal() else self._describe_overdue()
 
     @liveness("Paxos Made Live §5.1")
@@ -343,12 +339,12 @@ class ObjectsWorkload(ProgramWorkload):
             tree, node = host.core.service.tree, host.node_id
             nodes.append(
                 f"node {node}: zxid {tree.zxid}, {host.replica.leadership}, "
-                f"{host.core.health()['objects']}, wrong {sorted(self._copies.odd.get(node, ()))}, "
+                f"{host.core.health()['objects']}, "
                 f"doubted {list(tree.host.doubts)}, frozen {list(tree.state.frozen)}"
             )
         waiting = [f"{call}: {call.outcome}" for call in self._open.values()]
         return "\n".join([*nodes, *waiting, *self._children()])
 
     def counters(self) -> dict[str, int]:
-        observed = {"upgraded": self._checker.converted, "overruled": self._copies.overruled}
-        return {**self._counts, **observed, "put_off": len(self._copies.rests)}
+        observed = {"upgraded": self._checker.converted, "put_off": self._copies.put_off}
+        return {**self._counts, **observed}

@@ -1,4 +1,4 @@
-"""Applies clients' frames to a group's tree: parks those that meet a lock, and resumes them.
+"""Applies clients' frames where they may have to wait for a lock or a runner, and resumes them.
 
 It goes by the tree, never by the settings, so that every member applies alike.
 
@@ -13,21 +13,22 @@ from typing import Final
 
 from quorate.protocol.connection import FrameKind
 from quorate.replication.state_machine import ApplyContext
+from quorate.service.batch import Ran
 from quorate.service.client import Client, Due, RequestHandler
 from quorate.service.connections import Connections
 from quorate.service.data_cap import DataCap
-from quorate.service.group_client import GroupClient
 from quorate.service.group_member import GroupMember
+from quorate.service.runner_schedule import RunnerSchedule
 from quorate.service.session_tracker import SessionTracker
 from quorate.service.submissions import Submissions
-from quorate.tree.group.group import Group
+from quorate.tree.parking import RUNNER
 from quorate.tree.tree import Tree
 
 _CLOSE: Final = FrameKind.CLOSE  # enum member lookup is slow in Python 3.11
 
 
-class GroupStateMachine:
-    """The part of ``TreeStateMachine`` for groups."""
+class ParkingStateMachine:
+    """The part of ``TreeStateMachine`` for groups and for users' classes."""
 
     def __init__(
         self,
@@ -38,6 +39,7 @@ class GroupStateMachine:
         tracker: SessionTracker,
         member: GroupMember,
         data_cap: DataCap,
+        schedule: RunnerSchedule,
     ) -> None:
         self._handler = handler
         self._tree = tree
@@ -47,29 +49,51 @@ class GroupStateMachine:
         self._tracker = tracker
         self._member = member
         self._data_cap = data_cap
+        self._schedule = schedule
 
     def apply_frames(
         self, session_id: int, number: int, frames: bytes, context: ApplyContext
     ) -> None:
         """Apply a run from the log, and then what it has freed."""
-        group, date_ms = self._state.group, context.date_ms
-        assert group is not None
-        group.cut_turns.epoch = context.epoch
+        group = self._state.group
+        if group is not None:
+            group.cut_turns.epoch = context.epoch
         self._tracker.applied(session_id)
-        client: GroupClient | None = None
+        self._schedule.on_frames(session_id, frames)
+        client: Client | None = None
         if context.local:  # parked bytes do not count, or they could keep a finish out of the log
             submissions = self._submissions
             submissions.in_log_bytes = max(0, submissions.in_log_bytes - len(frames))
             submissions.in_log_runs = max(0, submissions.in_log_runs - 1)
-            sender = self._connections.clients.get(number)
-            client = sender if isinstance(sender, GroupClient) else None
+            client = self._connections.clients.get(number)
         owner = (context.node, context.incarnation, number)
-        self._apply(group, session_id, owner, frames, date_ms, client)
+        self._apply(session_id, owner, frames, context.date_ms, client)
+        self._resume_freed(context.date_ms)
+
+    def apply_outcome(self, run: Ran, context: ApplyContext) -> None:
+        """Resume the sessions of an outcome, with its effects at hand."""
+        state, zxid = self._state, self._state.zxid
+        if state.group is not None:
+            state.group.cut_turns.epoch = context.epoch
+        if is_of_its_epoch(run, context):
+            for session_id in self._tree.open_outcome(run.outcome, context.date_ms):
+                parked = state.parking.sessions.get(session_id)
+                if parked is not None and parked.needs_runner:
+                    self._resume(session_id, context.date_ms)
+        effects = self._tree.close_outcome()
+        self._resume_freed(context.date_ms)
+        if context.local:
+            self._schedule.on_applied(run.number, effects, state.zxid != zxid)
+
+    def _resume_freed(self, date_ms: int) -> None:
+        group = self._state.group
+        if group is None:
+            return
         while group.is_freed:
             group.is_freed = False
             self._connections.lock_waits.wake_reads(self._handler)
             for freed_id in group.parking.freed(group.locks):
-                self._resume(group, freed_id, date_ms)
+                self._resume(freed_id, date_ms)
         while group.released:
             adopted = group.released.pop()
             if adopted.session_id in self._tree.sessions:  # or a freed write has claimed it
@@ -77,17 +101,18 @@ class GroupStateMachine:
 
     def _apply(
         self,
-        group: Group,
         session_id: int,
         owner: tuple[int, int, int],
         frames: bytes,
         date_ms: int,
-        client: GroupClient | None,
+        client: Client | None,
     ) -> None:
-        parking, shards, directory = group.parking, group.shards, group.directory
-        if parking.sessions and self.stays_behind(group, session_id, owner, frames):
-            self._close_if_dropped(group, session_id, client)
+        parking, group = self._state.parking, self._state.group
+        if parking.sessions and self.stays_behind(session_id, owner, frames):
+            self._close_if_dropped(session_id, client)
+            self._schedule.is_due = True
             return
+        shards, directory = (None, None) if group is None else (group.shards, group.directory)
         request = client.begin_apply(self._handler) if client is not None else None
         out: list[bytes] | None = None
         before = 0
@@ -98,8 +123,11 @@ class GroupStateMachine:
         blocked = self._tree.apply_frames(session_id, owner, frames, date_ms, out)
         if blocked is not None:
             parking.park(session_id, frames[blocked[0] :], blocked[1])
-            self._data_cap.checks_all = True
-        if group.shards is not shards or group.directory is not directory:
+            if blocked[1] == RUNNER:
+                self._schedule.is_due = True
+            else:
+                self._data_cap.checks_all = True
+        if group is not None and (group.shards is not shards or group.directory is not directory):
             self._member.tell_layout(client, before)
         if client is None or request is None:
             return
@@ -108,27 +136,26 @@ class GroupStateMachine:
             client.traffic.count_writes(len(client.out) - before, self._handler.now_ms - request[3])
         if blocked is not None:
             client.park(request, blocked[0])
-            self._close_if_dropped(group, session_id, client)
+            self._connections.lock_waits.clients[client.number] = client
+            self._close_if_dropped(session_id, client)
         elif request[1] is _CLOSE:
             self._connections.close(client, "the client closed its session")
         elif client.outstanding_bytes:
             client.advance(self._handler)
 
-    def stays_behind(
-        self, group: Group, session_id: int, owner: tuple[int, int, int], frames: bytes
-    ) -> bool:
+    def stays_behind(self, session_id: int, owner: tuple[int, int, int], frames: bytes) -> bool:
         """Park these frames if earlier ones of their connection are parked."""
         session = self._tree.sessions.get(session_id)
         is_owner = session is not None and session.owner == owner
-        return is_owner and group.parking.keeps_behind(session_id, frames)
+        return is_owner and self._state.parking.keeps_behind(session_id, frames)
 
-    def _close_if_dropped(self, group: Group, session_id: int, client: Client | None) -> None:
-        if client is not None and not group.parking.sessions[session_id].runs:
+    def _close_if_dropped(self, session_id: int, client: Client | None) -> None:
+        if client is not None and not self._state.parking.sessions[session_id].runs:
             self._connections.close(client, "too many writes wait for locks")
 
-    def _resume(self, group: Group, session_id: int, date_ms: int) -> None:
+    def _resume(self, session_id: int, date_ms: int) -> None:
         """A local client's frames go in its own runs, since its reads lie between those."""
-        parked = group.parking.drop(session_id)
+        parked = self._state.parking.drop(session_id)
         assert parked is not None
         owner, frames = self._tree.sessions[session_id].owner, b"".join(parked.runs)
         client = self._member.client_of(owner)
@@ -142,6 +169,11 @@ class GroupStateMachine:
         for size in sizes or [len(frames)]:
             if at < len(frames):
                 local = client if client is not None and not client.ended else None
-                self._apply(group, session_id, owner, frames[at : at + size], date_ms, local)
+                self._apply(session_id, owner, frames[at : at + size], date_ms, local)
             at += size
-        group.parking.keep_waits(session_id, parked)
+        self._state.parking.keep_waits(session_id, parked)
+
+
+def is_of_its_epoch(run: Ran, context: ApplyContext) -> bool:
+    """A later leader does not know which objects the outcomes of an earlier one are about."""
+    return run.epoch == context.epoch

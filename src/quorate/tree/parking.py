@@ -1,8 +1,9 @@
-"""Writes that wait for a prepared transaction, as replicated state (docs/groups-protocol.md).
+"""Writes that wait for a prepared transaction or for a runner, as replicated state.
 
-A write that meets a lock is *parked* with all later writes of its session, and so is the end of a
-session. ``service/group_state_machine.py`` applies them once the lock is gone, session by session,
-in the order of parking. An attachment drops them: they were not answered, so they may be lost.
+A write that meets a lock (docs/groups-protocol.md) is *parked* with all later writes of its
+session, and so is the end of a session. So is a write that needs users' code, until the log has its
+effect (``effects.py``). ``service/parking_state_machine.py`` then applies them, session by session.
+An attachment drops them: they were not answered, so they may be lost.
 
 Invariants:
     * a session's parked frames are from its present owner, in the order in which they were sent
@@ -26,6 +27,9 @@ long before (``service/parking_room.py``). A session that would pass it loses it
 its connection.
 """
 
+RUNNER: Final = b"runner"
+"""Stands in place of a locked path for a write that waits for its effect."""
+
 _CLOSE: Final = int(OpCode.CLOSE_SESSION)
 _OPCODE_AT: Final = 8
 END_FRAME: Final = encode_request(0, _CLOSE)
@@ -41,14 +45,20 @@ class Parked:
         size_bytes: of the frames.
         checksum: of the frames, for the digest.
         growth_bytes: its part of ``Parking.growth_bytes``.
+        applied_bytes: of the frames before these that were parked with them; not replicated.
     """
 
-    __slots__ = ("checksum", "growth_bytes", "paths", "runs", "size_bytes")
+    __slots__ = ("applied_bytes", "checksum", "growth_bytes", "paths", "runs", "size_bytes")
 
     def __init__(self) -> None:
         self.paths: list[bytes] = []
         self.runs: list[bytes] = []
-        self.size_bytes = self.checksum = self.growth_bytes = 0
+        self.size_bytes = self.checksum = self.growth_bytes = self.applied_bytes = 0
+
+    @property
+    def needs_runner(self) -> bool:
+        """Whether the first write waits for its effect."""
+        return bool(self.paths) and self.paths[0] == RUNNER
 
     @property
     def is_ending(self) -> bool:
@@ -115,13 +125,16 @@ class Parking:
         return [
             session_id
             for session_id, parked in self.sessions.items()
-            if parked.paths and parked.paths[0] not in locks
+            if parked.paths and parked.paths[0] not in locks and not parked.needs_runner
         ]
 
     def keep_waits(self, session_id: int, before: Parked) -> None:
         """A write that is parked again keeps its claims, or two locks could starve it in turn."""
         parked = self.sessions.get(session_id)
-        if parked is not None and parked.size_bytes == before.size_bytes:
+        if parked is None:
+            return
+        parked.applied_bytes = before.applied_bytes + before.size_bytes - parked.size_bytes
+        if parked.size_bytes == before.size_bytes:
             for path in before.paths:
                 if path not in parked.paths:
                     self._wait_for(parked, path)

@@ -1,8 +1,8 @@
 """The leases and numbers of the shipped classes after a restore (docs/backups.md#restoring).
 
 The old cluster gave out permits, tickets, fences, ids and revisions that the backup does not know.
-The source of those classes is their fingerprint, so the rules are here and not in them. They also
-apply to subclasses.
+The rules are here and not in those classes, so that they also hold for the code of earlier
+releases. They also apply to subclasses.
 
 Invariants:
     * while holds are withheld, a command that begins or extends a lease is not run
@@ -19,8 +19,6 @@ from typing import Any, Final
 
 from quorate.objects.running import Unusable
 from quorate.objects.wire import CALL_HEAD, PARKED, RESULT
-from quorate.replication.log_state import LEVEL_WITH_FLOORS
-from quorate.tree.state import State
 
 RETRY_MS: Final = 500
 """How often a parked command finds out whether the wait is over."""
@@ -63,13 +61,13 @@ def withheld_answer(instance: Any, call: bytes) -> bytes:
     return answer
 
 
-def above_floor(state: State, instance: Any, zxid: int, call: bytes) -> Any:
+def above_floor(instance: Any, floor: int, zxid: int, call: bytes) -> Any:
     """A copy of an object with raised counters; the object itself if it needs none."""
     name = _shipped_class(instance)
-    if state.level < LEVEL_WITH_FLOORS or name not in _COUNTERS:
+    if name not in _COUNTERS:
         return instance
     try:
-        if getattr(instance.live_object(), _COUNTERS[name][0]) >= state.floor:
+        if getattr(instance.live_object(), _COUNTERS[name][0]) >= floor:
             return instance
         change: Callable[[Any], None] = partial(_raise_counters, name, zxid)
         return instance.amended(call, change)
