@@ -60,7 +60,7 @@ def answers(release: str, tmp_path_factory: pytest.TempPathFactory) -> Any:
         cluster.wait_quiet_log()
         kept = [it["name"] for it in node.status()["objects"] if it["behaviour"] == 1]
         assert kept == (list(OWN) if release == "7f81bcd" else [])
-        assert ("Guarded" in run_quorate("status", "--hosts", node.server).stdout) == bool(kept)
+        assert ("Guarded" in run_quorate("status", "--servers", node.server).stdout) == bool(kept)
         return [first, second], ask(node, "/new", "/stored")
 
 

@@ -45,16 +45,11 @@ SCRIPTS = {
         "1 0s hold /a 2000; 1 1s hold /a 1; 1 1.5s forbid /a",
     ),
     "switches-without-a-trial": (UPGRADES, "1 0s seal /a; 1 1s upgrade 1 10ms"),
-    "switches-during-a-sweep": (UPGRADES, f"{ONE_ITEM}2 1s upgrade 1 10ms; 2 1026ms edit 1 10ms"),
     "runs-an-upgrade-twice": (PLAIN, f"{ONE_ITEM}2 1s upgrade 1 10ms; 2 2s edit 1 10ms"),
     "converts-at-the-present-time": (PLAIN, f"{ONE_ITEM}2 1s upgrade 1 10ms"),
-    "wakes-no-call-at-a-switch": (
-        FINISH,
-        f"{THREE}{ONE_ITEM}1 1.2s take /a x 3; {roll('upgrade', 1500, 300)}",
-    ),
     "converts-the-living-object": (
-        "replicas have equal objects",
-        "1 0s put /a x 1; 1 0s seal /a; 2 1s upgrade 1 10ms; 2 3.9s renew 1 10ms",
+        "queries are current",
+        "1 0s put /a x 1; 1 0s seal /a; 2 1s upgrade 1 10ms; 1 3s look /a; 2 3.9s renew 1 10ms",
     ),
     "queries-without-sync": (
         "queries are current",
@@ -127,7 +122,7 @@ def test_a_call_may_differ_or_do_harm_on_any_nodes(nodes, effect):
     calls = [f"1 {at}s {verb} x 0 {nodes} {effect} always; " for at, verb in SHAKY]
     figures = passed(scenario(THREE + ONE_ITEM + "".join(calls) + KILL)).figures
     assert figures.get("mended") is None
-    assert figures.get("differed" if effect not in HARMS else "runners_ended") or effect == "slow"
+    assert figures.get("differed" if effect not in HARMS else "runners_ended")
 
 
 def test_an_object_that_was_set_at_level_1_has_all_its_fields_at_level_2():

@@ -9,13 +9,13 @@ from quorate.lab.mutants.mutant import Group, Patches
 from quorate.objects.instance import Instance
 from quorate.objects.level1.instance import Level1Instance
 from quorate.objects.metering import Meter
+from quorate.objects.runner.core import Runner
 from quorate.objects.timers import Timers
 from quorate.objects.values.lineage import Lineage
 from quorate.objects.wire import pack_call
-from quorate.service.class_switches import ClassSwitches, Trial
-from quorate.tree import classes, objects, parked_calls
+from quorate.service.class_switches import Trial
+from quorate.tree import classes, parked_calls
 from quorate.tree.state import State
-from quorate.tree.znode import ObjectZnode
 
 SCRIPTED = Group("objects, by script", workload="objects")
 _DOCS = "documentation: objects"
@@ -52,33 +52,18 @@ def switches_without_a_trial(_self: Trial) -> bool:
     return True
 
 
-@SCRIPTED.mutant(ClassSwitches, "_is_converting", _DOCS)
-def switches_during_a_sweep(*_: Any) -> bool:
-    """The next switch waits until the objects have been converted for the last one."""
-    return False
-
-
 @SCRIPTED.mutant(Lineage, "runs_upgrade", _DOCS)
 def runs_an_upgrade_twice(*_: Any, **__: Any) -> bool:
     """An upgrade method that is left in the source never meets data that it has converted."""
     return True
 
 
-@SCRIPTED.mutant(objects, "current", _DOCS)
-def converts_at_the_present_time(original: Any, state: State, path: bytes, it: ObjectZnode) -> Any:
+@SCRIPTED.mutant(Runner, "_converted", _DOCS)
+def converts_at_the_present_time(original: Any, self: Runner, old: Any, key: int) -> Any:
     """A conversion sees the time of its switch, whenever it runs."""
-    active = it.instance.active
     with Patches() as meanwhile:
-        meanwhile.put(active, "since", pack_call(b"", state.time_ms, 0, 0))
-        return original(state, path, it)
-
-
-@SCRIPTED.mutant(classes, "switch", _DOCS)
-def wakes_no_call_at_a_switch(original: Any, *given: Any) -> None:
-    """Parked calls are tried again under the new code."""
-    with Patches() as meanwhile:
-        meanwhile.put(Timers, "set", lambda *_: None)
-        original(*given)
+        meanwhile.put(old.active, "since", pack_call(b"", self._work.moment.time_ms, 0, 0))
+        return original(self, old, key)
 
 
 @SCRIPTED.mutant(Level1Instance, "upgraded", _DOCS)

@@ -13,10 +13,9 @@ from quorate.objects.work import ClassRow, Moment, Opening, Work
 from quorate.service.parked_requests import Need
 from quorate.tree.objects import method_key, size_limit
 from quorate.tree.outcomes import needs_conversion
-from quorate.tree.parked_calls import may_wait, waiting_calls
+from quorate.tree.parked_calls import calls_to_try
 from quorate.tree.queries import Held, Query, row_of
 from quorate.tree.state import State
-from quorate.tree.znode import czxid_of
 
 ITEMS_MAX: Final = 2_000
 WORK_BYTES_MAX: Final = 4 << 20
@@ -149,21 +148,14 @@ class Flight:
         znode = state.objects.get(path)
         self._send(path, False, row, None if znode is None else Held(znode.instance))
         self.lane.doubt((path, False))  # until the log has its effects
-        kinds: list[bytes] = []
-        ages: list[tuple[int, int]] = []
-        if znode is not None and znode.children:
-            for asked, paths in waiting_calls(state, znode).items():
-                children = [state.znodes.shown(each) for each in paths]
-                allowed = [it for it in children if it is not None and may_wait(state, znode, it)]
-                ages += [(czxid_of(child), len(kinds)) for child in allowed]
-                kinds.append(asked)
-                self._size_bytes += len(asked)
+        kinds, waiting = calls_to_try(state, znode) if znode and znode.children else ([], [])
+        self._size_bytes += sum(map(len, kinds))
         opening = Opening(
             size_limit(state, path),
             state.quotas is not None and state.quotas.covers(path),
             znode is not None and needs_conversion(znode.instance),
             kinds,
-            [index for _, index in sorted(ages)],
+            waiting,
             wakes_first and bool(kinds),
         )
         self.opened[path], self._names[path] = len(self.items), active.name

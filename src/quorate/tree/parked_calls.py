@@ -137,6 +137,18 @@ def oldest_first(state: State, waiting: dict[bytes, list[bytes]]) -> list[bytes]
     return [asked for _, asked in sorted(ages)]
 
 
+def calls_to_try(state: State, znode: ObjectZnode) -> tuple[list[bytes], list[int]]:
+    """What the parked calls ask; and for each that may run, oldest first, its index there."""
+    kinds: list[bytes] = []
+    ages: list[tuple[int, int]] = []
+    for asked, paths in waiting_calls(state, znode).items():
+        children = [state.znodes.shown(each) for each in paths]
+        allowed = [it for it in children if it is not None and may_wait(state, znode, it)]
+        ages += [(czxid_of(child), len(kinds)) for child in allowed]
+        kinds.append(asked)
+    return kinds, [index for _, index in sorted(ages)]
+
+
 def retry(state: State, watches: EventSink, path: bytes, date_ms: int) -> bool:
     """Try an object's parked calls because time has passed; return whether one was answered."""
     state.host.timers.cancel(path)

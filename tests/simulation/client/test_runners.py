@@ -52,7 +52,7 @@ def runs_a_bad_call_again(patches):
     original = patches.put(RunnerSchedule, "_blame", forgetting)
 
 
-@pytest.mark.parametrize("groups", [1, 2])
+@pytest.mark.parametrize("groups", [1, pytest.param(2, marks=pytest.mark.long)])
 def test_a_call_that_hangs_or_crashes_fails_alone(groups):
     """The calls around it in the same work happen once, and its own client keeps its lock."""
 
@@ -74,6 +74,7 @@ def has_one_runner(patches):
     patches.put(RunnerSchedule, "_lane_of", lambda self, *_: int(bool(self._slow_until_ms)))
 
 
+@pytest.mark.long
 @catches(has_one_runner)
 @in_virtual_time(objects=CLASSES, nodes=3)
 async def test_a_repeated_bad_call_delays_other_methods_once(ann, bob):
@@ -105,10 +106,12 @@ def never_puts_off(patches):
 @catches(never_puts_off)
 @in_virtual_time(objects=CLASSES)
 async def test_a_client_keeps_its_lock_and_its_order_behind_many_slow_calls(cluster):
-    """They take longer than its session lasts."""
+    """And its connection, although they take longer than its session lasts."""
     ann = await cluster.connect(session_timeout_ms=10_000).open()
     (diary,) = await diaries(ann)
     hold = await ann.lock("/lock").acquire()
+    (session,) = cluster.tree().sessions.values()
+    owner = session.owner
     calls = [call for n in range(1, 11) for call in (diary.write(n, 1_500), ann.set("/", b""))]
     work, is_sure = asyncio.gather(*calls, return_exceptions=True), True
     while not work.done():
@@ -116,7 +119,7 @@ async def test_a_client_keeps_its_lock_and_its_order_behind_many_slow_calls(clus
         await asyncio.sleep(0.1)
     results = await work
     await ann.close()
-    assert is_sure
+    assert (is_sure, session.owner) == (True, owner)
     assert results[-2] == list(range(11))
     assert [stat.version for stat in results[1::2]] == list(range(1, 11))
 
@@ -369,6 +372,8 @@ async def test_a_query_sees_the_writes_before_it_and_none_after(ann):
         calls = [call for line in (1, 2, 3) for call in (diary.note(line), diary.read(60))]
         assert (await asyncio.gather(*calls))[1::2] == [[0, 1], [0, 1, 2], [0, 1, 2, 3]]
         assert await snapshot.object("/diary", Diary).read() == [0]
+    for line in (4, 5):
+        assert await diary.note(line) == await diary.read()
 
 
 def pings_with_the_present_zxid(patches):

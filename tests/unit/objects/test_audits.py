@@ -13,6 +13,8 @@ from quorate.objects import codec, wire
 from quorate.service.auditor import VOTES, Vote, winner
 from quorate.tree import audits
 from quorate.tree.audits import FREEZE, NO_HASH, SETTLE, Audit
+from support.audit_mutants import mutant
+from support.mutants import catches
 from support.object_members import RUNNING, Members
 from support.object_replicas import DATE_MS, Later, Parked
 
@@ -69,6 +71,7 @@ def test_the_odd_one_takes_the_copy_of_the_majority(odd: int, amount: int, is_fi
     assert members.call("add", [1, 1, 1]) == total + 1
 
 
+@catches(mutant("settles-with-a-stale-copy"))
 def test_a_parked_call_survives_a_repair_and_a_withdrawn_one_does_not_return() -> None:
     """A copy from before the withdrawal is not taken."""
     members = Members(Moody)
@@ -86,6 +89,7 @@ def test_a_parked_call_survives_a_repair_and_a_withdrawn_one_does_not_return() -
     assert members.agree()
 
 
+@catches(mutant("keeps-objects-in-the-digest"), mutant("stays-frozen-after-a-set"))
 def test_without_a_majority_only_that_object_is_frozen_until_it_is_set() -> None:
     """Digests stay equal, so no node stops."""
     members = Members(Moody)
@@ -101,6 +105,7 @@ def test_without_a_majority_only_that_object_is_frozen_until_it_is_set() -> None
     assert totals(members) == [1, 2, 3]
     members.send(requests.set_data(b"/o", "/o", codec.encode({"total": 2}), None))
     members.wait()
+    assert not members.tree.state.frozen
     assert (members.call("add", [1, 1, 1]), members.agree()) == (3, True)
 
 
@@ -178,6 +183,10 @@ def test_a_replay_that_differs_is_outvoted_even_by_one_node(
     assert (totals(members), members.repaired()) == ([2] * 3, restarted)
 
 
+@catches(
+    *map(mutant, ("settles-from-the-odd-node", "seals-any-hash", "ignores-a-seal")),
+    *map(mutant, ("never-rests", "refuses-a-call-without-a-zxid")),
+)
 def test_a_follower_has_a_call_audited_that_the_leader_has_put_off() -> None:
     """The method rests on the leader alone, which therefore knows of no change."""
     members = Members(Moody)
@@ -190,6 +199,7 @@ def test_a_follower_has_a_call_audited_that_the_leader_has_put_off() -> None:
     assert not any(tree.host.unsealed for tree in members.trees)
 
 
+@catches(mutant("lets-a-doubted-copy-vote"), mutant("thaws-at-a-restore"))
 def test_a_vote_does_not_outlive_the_copy_that_a_snapshot_replaces() -> None:
     """Node 1 has voted for the right copy when it gets the wrong one of node 3."""
     members = Members(Moody)

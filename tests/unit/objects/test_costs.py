@@ -16,6 +16,8 @@ from quorate.objects.shipped import Conflict, KeyValue, LeaseLost, Queue, RateLi
 from quorate.objects.throttle import Throttle
 from quorate.objects.timers import Timers
 from quorate.objects.values import Layout
+from support.audit_mutants import mutant
+from support.mutants import catches
 from support.object_members import Members
 from support.object_replicas import DATE_MS, Later, Parked, Replicas
 
@@ -124,6 +126,7 @@ def test_a_command_that_changes_nothing_tries_no_parked_call(work: Counter[str])
     assert work == {"command": 1}
 
 
+@catches(mutant("forgets-rests-at-a-restore"))
 def test_a_method_that_ran_out_of_steps_rests_while_others_run() -> None:
     """On every replica alike, also after a restore; queries have their own account."""
     replicas = Replicas(Greedy)

@@ -17,6 +17,7 @@ from quorate.service.class_switches import FRESH_MS, OFFERS, ClassSwitches
 from quorate.tree.audits import MARK, Audit
 from quorate.tree.classes import Switch, switch_to
 from quorate.tree.tree import Tree
+from support.mutants import catches
 from support.object_members import Members
 from support.object_replicas import DATE_MS, Replicas, host_with, level_1_switch
 from support.shop import Stock, StockV2
@@ -101,6 +102,23 @@ def test_an_object_that_was_spoilt_after_its_trial_waits_unchanged_for_a_rollbac
     assert codec.decode(replicas.get().data) == {"left": {"poison": 1}}
     replicas.switch(Stock)
     assert replicas.call("put", "poison") == 2
+
+
+def switches_during_a_sweep(patches) -> None:
+    patches.put(ClassSwitches, "_is_converting", lambda *_: False)
+
+
+@catches(switches_during_a_sweep)
+def test_the_next_switch_waits_for_the_conversions_of_the_last() -> None:
+    """Its code may lack them."""
+    replicas = Replicas(Stock, StockV7)
+    replicas.call("put", "apple")
+    replicas.switch(StockV7)
+    replicas.tree.host.classes[b"Stock"] = register(Stock)
+    switches = ClassSwitches(1, replicas.tree.state, ())
+    assert switches.proposals([1], 1, 2, 0) == []
+    replicas.mark()
+    assert len(switches.proposals([1], 1, 2, 1)) == 1
 
 
 def test_a_rollback_is_one_more_switch_and_drops_no_value() -> None:

@@ -51,10 +51,12 @@ class Runners:
 
     Attributes:
         on_start: is shown the host of each new runner, to hook into its calls.
+        on_end: is called when a call has ended a runner.
     """
 
     def __init__(self, host: Host) -> None:
         self.on_start: Callable[[Host], None] = lambda _: None
+        self.on_end: Callable[[], None] = lambda: None
         self._host = host
         self._runners: dict[int, Any] = {}
         self._place = (0, 0)
@@ -76,6 +78,7 @@ class Runners:
             done = runner.perform()
         except _Ended:
             del self._runners[lane]
+            self.on_end()
             is_late = CONDUCT.spent_us > self._limit_us
             reason = "was ended after its time" if is_late else "crashed"
             ended = RunnerEnded(lane, *self._place, is_late, reason, ())

@@ -73,7 +73,9 @@ class ObjectNodes:
     def watch(self, host: Host, server: CoordinationServer) -> None:
         """Show the checker what a new server does, and give its runners their faults."""
         node = host.node_id
-        host.runners_of(server).on_start = partial(self._hook_into, node)
+        runners = host.runners_of(server)
+        runners.on_start = partial(self._hook_into, node)
+        runners.on_end = partial(self._counts.update, ["runners_ended"])
         self.checker.offered[self._kinds[self.texts[node]].cls].add(node)
         state_machine: Any = server.replica.state_machine
         tree, apply = server.service.tree, state_machine.apply
@@ -85,9 +87,7 @@ class ObjectNodes:
 
         def ticked(runs: list[Run]) -> None:
             self.checker.on_tick(node, tree, server.replica.applied_index, runs)
-            reports = tree.host.reports
-            self._counts["runners_ended"] += sum(event == "call_ended" for event, _ in reports)
-            reports.clear()
+            tree.host.reports.clear()
 
         state_machine.apply, tree.host.tick_observer = checked_apply, ticked
         self._restored(node, server)
