@@ -20,6 +20,8 @@ from quorate.late_imports import late_import
 SLICE_MS: Final = 50
 """A runner begins no further request of its work after this time, or after ``SLICE_BYTES``."""
 SLICE_BYTES: Final = 1 << 20
+SETS_BYTES_MAX: Final = 16 << 20
+"""For the states that one transaction sets; they all go into one entry of the log."""
 SLOW_MS: Final = 100
 """A call that takes longer is reported, and the next ones of its method go to the slow runner."""
 

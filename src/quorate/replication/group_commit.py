@@ -49,7 +49,7 @@ class GroupCommitDelay:
         self._in_flight_bytes = 0
         self._peak_bytes = 0  # peak of in-flight plus queued bytes in this round
         self._expected_bytes = 0  # the same for the last round
-        self._is_hurried = self.is_held = False
+        self._is_hurried = self.is_held = self._was_held = False
 
     def is_enough(self, queued_bytes: int, *, is_round_over: bool) -> bool:
         """Whether to propose now.
@@ -64,10 +64,11 @@ class GroupCommitDelay:
 
     def hold(self) -> None:
         """Wait for a batch that belongs with those queued, until ``hurry`` or the timer."""
-        self.is_held = True
+        self.is_held = not self._was_held  # or a stream of such batches could keep them for ever
 
     def hurry(self) -> None:
         """Neither delay nor measure this round: it has a batch that those clients wait for."""
+        self._was_held |= self.is_held
         self._is_hurried, self.is_held, self.waiting = True, False, 0
 
     def wait(self) -> int:
@@ -93,6 +94,7 @@ class GroupCommitDelay:
 
     def proposed(self, size_bytes: int) -> None:
         """Record a proposed entry."""
+        self._was_held = False
         self._in_flight_bytes += size_bytes
         self._peak_bytes = max(self._peak_bytes, self._in_flight_bytes)
         if self.waiting:  # the delay succeeded

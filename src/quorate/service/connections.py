@@ -161,6 +161,7 @@ class Connections:
     def defer(self, client: Client, frame: bytes, query: Query) -> None:
         """Keep the place of a query's reply; all later output waits behind it."""
         query.connection, query.xid = client.number, REQUEST_HEADER.unpack_from(frame)[1]
+        query.session_id = 0 if client.session is None else client.session.session_id
         if client.queries is None:
             client.queries = deque()
         client.queries.append(query)
@@ -208,6 +209,7 @@ class Connections:
         client.out_bytes = sum([QUERY_BYTES + len(it.call) + len(it.reply) for it in queries])
         ready = out[:at]
         del out[:at]
+        client.out_bytes += sum(map(len, out))
         return ready
 
     # ---- closing -------------------------------------------------------------------------------

@@ -48,6 +48,8 @@ class RestoreGap:
         """
         state = self._tree.state
         for session in state.sessions.values():
+            if not state.parking.is_ending(session.session_id):
+                state.parking.drop(session.session_id)
             state.touch_session(session)
             kind = session.password[: len(OWN_SESSION_PREFIX)]
             session.password = (kind + sha256(session.password).digest())[:PASSWORD_BYTES]

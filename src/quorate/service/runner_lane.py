@@ -23,6 +23,8 @@ COPY_BYTES: Final = 200
 """What a copy counts besides its state."""
 SETS: Final = b"set"
 """Stands for the method of every setData: those of one request must go to the same runner."""
+TRIALS: Final = b"upgrade"
+"""The same for conversions on trial: the object itself, with the old code, is not slow."""
 
 
 class Known(NamedTuple):
@@ -41,12 +43,14 @@ class Lane:
         flight: the work that it is doing.
         failures: how often in a row it has ended outside any request.
         resume_ms: it gets no work before this time.
+        works: how many it has been given.
+        suspect: that of its last work.
     """
 
     def __init__(self, number: int) -> None:
         self.number = number
         self.flight: Flight | None = None
-        self.failures = self.resume_ms = self._size_bytes = 0
+        self.failures = self.resume_ms = self.works = self.suspect = self._size_bytes = 0
         self.known: dict[tuple[bytes, bool], Known] = {}  # the least recently used first
 
     def remember(self, slot: tuple[bytes, bool], known: Known) -> None:
@@ -85,6 +89,8 @@ class Flight:
     Attributes:
         epoch: in which this node led when it was planned; 0 if it did not.
         sessions, opened, woken: each with the index of its first item.
+        names: the class of each opened object.
+        suspect: the only session that it is for; or 0.
         queries: by key.
         refusals: for the outcome.
         trial: whose conversions it tries.
@@ -96,12 +102,13 @@ class Flight:
         self.sessions: dict[int, int] = {}
         self.opened: dict[bytes, int] = {}
         self.woken: dict[bytes, int] = {}
+        self.names: dict[bytes, bytes] = {}
+        self.suspect = 0
         self.queries: dict[int, Query] = {}
         self.refusals: dict[int, bytes] = {}
         self.trial: Any = None
         self._state = state
         self._rows: dict[ClassRow, int] = {}
-        self._names: dict[bytes, bytes] = {}
         self._size_bytes = 0
 
     @property
@@ -158,7 +165,7 @@ class Flight:
             waiting,
             wakes_first and bool(kinds),
         )
-        self.opened[path], self._names[path] = len(self.items), active.name
+        self.opened[path], self.names[path] = len(self.items), active.name
         if wakes_first:
             self.woken[path] = len(self.items)
         self.items.append((w.OPEN, path, self._class(row), opening))
@@ -188,8 +195,16 @@ class Flight:
         if item[0] == w.QUERY:
             return self.queries[item[2]].method
         if item[0] == w.COMMAND and item[2] == key:
-            return method_key(self._names[path], item[3])
-        return SETS if item[0] == w.SET else path
+            return method_key(self.names[path], item[3])
+        return {w.SET: SETS, w.TRY: TRIALS}.get(item[0], path)
+
+    def session_of(self, index: int) -> int:
+        """The session that has asked for this item; 0 if none has."""
+        item = self.items[index]
+        if item[0] == w.QUERY:
+            return self.queries[item[2]].session_id
+        before = [(at, session_id) for session_id, at in self.sessions.items() if at <= index]
+        return max(before)[1] if item[0] in (w.COMMAND, w.SET) else 0
 
     def class_name_of(self, index: int) -> bytes:
         """The class whose code runs for this item."""
@@ -197,18 +212,17 @@ class Flight:
         if item[0] in (w.SET, w.QUERY, w.TRY):
             number: int = item[3]
             return list(self._rows)[number].name
-        return self._names[item[1]]
+        return self.names[item[1]]
 
     def method_of(self, index: int, key: int) -> str:
         """The class and the method of a request, for the log."""
         item, name = self.items[index], self.class_name_of(index)
         method = self.mark_of(index, key)
-        if item[0] == w.SET:
-            method = name + b".set"
+        if item[0] in (w.SET, w.TRY):
+            method = name + b"." + method
         elif method == item[1]:
             asked = [each[3] for each in self.items if each[0] == w.COMMAND]
-            if item[0] != w.TRY:
-                asked += self.items[self.opened[item[1]]][3].kinds
+            asked += self.items[self.opened[item[1]]][3].kinds
             waiting = [each for each in asked if w.waiting_key(item[1], each) == key]
             method = method_key(name, waiting[0] if waiting else b"upgrade")
         return method.decode(errors="replace")

@@ -8,6 +8,9 @@ ended a runner. So a bad method holds up other calls only once, and briefly.
     slow runner   ended after 3 s: the call fails
     either        crashes: the call fails
 
+The end of a runner undoes all of its work. So a session that has ended one shares no work in the
+slow runner, and takes turns there with all others.
+
 A command is run as soon as the leader has queued it for the log, and its entry waits a moment for
 the outcome. Then both take one round. Otherwise the command is parked, and its outcome follows.
 
@@ -32,6 +35,7 @@ from quorate.service.connections import Connections
 from quorate.service.controls import RunnerEnded
 from quorate.service.parked_requests import Need, may_have_commands, needs_of
 from quorate.service.runner_lane import SETS, Flight, Known, Lane
+from quorate.service.runner_marks import Marks
 from quorate.service.submissions import Submissions
 from quorate.tree.effects import Effects
 from quorate.tree.objects import method_key
@@ -40,13 +44,10 @@ from quorate.tree.queries import Held, Query
 from quorate.tree.state import State
 
 PATIENCE_MS: Final = 1_000
-"""A call that has waited so long for a runner is put off: its session has more to send."""
-MEMORY_MS: Final = 30_000
-"""How long a method counts as slow, and a request as one that ends runners."""
+"""A command that has waited so long for a runner is put off: its session has more to send."""
 RETRY_MS: Final = 200
 CHECK_MS: Final = 100
 CONVERSIONS_MAX: Final = 200
-_MARKS_MAX: Final = 10_000
 
 
 class RunnerSchedule:
@@ -79,19 +80,17 @@ class RunnerSchedule:
         self._proposed: dict[int, Flight] = {}
         self._busy: dict[bytes | int, None] = {}  # paths and sessions
         self._wakes: dict[bytes, None] = {}
-        self._slow_until_ms: dict[bytes, int] = {}
-        self._verdicts: dict[int, tuple[str, int]] = {}  # how it has ended a runner, and until when
+        self._marks = Marks()
         self._since: dict[int, tuple[int, int]] = {}  # by session: since when, and up to which byte
         self._overdue: dict[int, None] = {}
         self._converting: dict[bytes, None] = {}
-        self._epoch = self._number = self._now_ms = self._check_ms = self._plans = 0
+        self._epoch = self._number = self._now_ms = self._check_ms = 0
         self._is_stuck = self._leads = self._holds = False
 
     # ---- input ---------------------------------------------------------------------------------
 
     def add_query(self, query: Query) -> None:
         """A client waits for this query."""
-        query.since_ms = self._now_ms
         self._queries.append(query)
         self.is_due = True
 
@@ -125,7 +124,7 @@ class RunnerSchedule:
         self.is_due |= bool(self._state.parking.sessions)
         if epoch != self._epoch:
             self._epoch, self._queued = epoch, {}
-            self._proposed, self._busy, self._wakes, self._since, self._overdue = {}, {}, {}, {}, {}
+            self._proposed, self._busy, self._since, self._overdue = {}, {}, {}, {}
 
     def tick(self, now_ms: int) -> None:
         """Put off what has waited too long, and try again what could not be planned."""
@@ -162,13 +161,7 @@ class RunnerSchedule:
                 self._since[session_id] = (since_ms, end)
                 if now_ms - since_ms > PATIENCE_MS:
                     self._overdue[session_id] = None
-        for query in self._queries:
-            if now_ms - query.since_ms > PATIENCE_MS:
-                self._connections.answer_query(query, RESTING)
-        if self._slow_until_ms or self._verdicts:
-            slow, verdicts = self._slow_until_ms.items(), self._verdicts.items()
-            self._slow_until_ms = {mark: ms for mark, ms in slow if ms > now_ms}
-            self._verdicts = {key: each for key, each in verdicts if each[1] > now_ms}
+        self._marks.expire(now_ms)
 
     # ---- planning ------------------------------------------------------------------------------
 
@@ -183,48 +176,70 @@ class RunnerSchedule:
     def _plan(self, leads: bool, time_ms: int, date_ms: int) -> list[tuple[int, bytes]]:
         state = self._state
         self.is_due = False
-        self._leads = leads = leads and all(it.kind is not None for it in state.classes.values())
-        leads = leads and not self._is_stuck
-        has_commands = leads and bool(self._queued or state.parking.sessions or self._wakes)
-        has_upkeep = leads and bool(state.host.unconverted or self.trials)
+        self._leads = leads and all(it.kind is not None for it in state.classes.values())
+        is_ready = self._leads and not self._is_stuck
+        has_commands = is_ready and bool(self._queued or state.parking.sessions or self._wakes)
+        has_upkeep = (is_ready and bool(state.host.unconverted)) or (leads and bool(self.trials))
         if not (self._queries or has_commands or has_upkeep):
             return []
-        self._plans += 1
         facts = (state.zxid, state.floor, state.withholds)
         moment = Moment(time_ms, date_ms, 0, facts[0], facts[1], facts[2])
         if has_commands and self._overdue:
             self._put_off(moment)
         planned: list[tuple[int, bytes]] = []
         for lane in reversed(self._lanes):
-            is_needed = lane.number == FAST or bool(self._slow_until_ms) or has_upkeep
+            is_needed = lane.number == FAST or bool(self._marks.slow) or has_upkeep
             if is_needed and lane.flight is None and self._now_ms >= lane.resume_ms:
                 flight = Flight(state, lane, moment, self._epoch, self._copies_bytes_max)
-                self._fill(flight, has_commands, has_upkeep and lane.number == SLOW)
+                if lane.number == SLOW and self._marks.suspects:
+                    self._fill_in_turn(flight, has_commands, has_upkeep)
+                else:
+                    self._fill(flight, has_commands, has_upkeep and lane.number == SLOW)
                 if flight.items:
                     planned.append((lane.number, self._send(flight)))
                 elif flight.sessions:
                     self._propose(flight, None)
         return planned
 
+    def _fill_in_turn(self, flight: Flight, has_commands: bool, has_upkeep: bool) -> None:
+        """Give the work to one suspect, or to all other sessions."""
+        lane, waiting = flight.lane, {*self._state.parking.sessions, *self._queued}
+        waiting.update([query.session_id for query in self._queries])
+        suspects = [each for each in self._marks.suspects if each in waiting]
+        for suspect in [0, *suspects] if lane.suspect else [*suspects, 0]:
+            flight.suspect = suspect
+            self._fill(flight, has_commands, has_upkeep and not suspect)
+            if flight.sessions or flight.queries or flight.opened or flight.trial is not None:
+                lane.suspect = suspect
+                return
+
+    def _admits(self, flight: Flight, session_id: int) -> bool:
+        if flight.suspect:
+            return session_id == flight.suspect
+        return flight.lane.number == FAST or session_id not in self._marks.suspects
+
     def _fill(self, flight: Flight, has_commands: bool, has_upkeep: bool) -> None:
         """A runner may do only the beginning of its work, so each kind comes first in turn."""
-        for turn in range(self._plans, self._plans + 3):
-            if turn % 3 == 0:
+        first = flight.lane.works
+        for turn in range(first, first + 4):
+            if turn % 4 == 0:
                 self._add_queries(flight)
-            elif turn % 3 == 1 and has_commands:
-                self._add_wakes(flight)
+            elif turn % 4 == 1 and has_commands:
                 self._add_sessions(flight)
-            elif turn % 3 == 2 and has_upkeep:
+            elif turn % 4 == 2 and has_commands and not flight.suspect:
+                self._add_wakes(flight)
+            elif turn % 4 == 3 and has_upkeep:
                 self._add_conversions(flight)
 
     def _send(self, flight: Flight) -> bytes:
         flight.lane.flight = flight
+        flight.lane.works += 1
         flight.moment = flight.moment._replace(seed=int.from_bytes(self._random_bytes(7)))
         self._hold(flight)
-        return flight.encode({key: each[0] for key, each in self._verdicts.items()})
+        return flight.encode({key: each[0] for key, each in self._marks.verdicts.items()})
 
     def _lane_of(self, method: bytes, path: bytes) -> int:
-        return SLOW if method in self._slow_until_ms or path in self._slow_until_ms else FAST
+        return SLOW if method in self._marks.slow or path in self._marks.slow else FAST
 
     def _add_queries(self, flight: Flight) -> None:
         left: list[Query] = []
@@ -233,6 +248,7 @@ class RunnerSchedule:
             if query.reply or client is None:
                 continue
             is_here = self._lane_of(query.method, query.path) == flight.lane.number
+            is_here = is_here and self._admits(flight, query.session_id)
             if is_here and not flight.is_full and self._connections.takes_answer(client, query):
                 flight.add_query(query)
             else:
@@ -273,7 +289,8 @@ class RunnerSchedule:
             if flight.is_full:
                 return
             parked, first = parking.get(session_id), len(flight.items)
-            if session_id not in self._busy and (parked is None or parked.needs_runner):
+            is_free = session_id not in self._busy and self._admits(flight, session_id)
+            if is_free and (parked is None or parked.needs_runner):
                 count = self._add_session(flight, session_id)
                 if count > 0 or (count == 0 and parked is not None):
                     flight.sessions[session_id] = first
@@ -292,11 +309,11 @@ class RunnerSchedule:
             is_here = self._lane_of(method, need.path) == flight.lane.number
             if not has_more and (flight.is_full or not is_here):
                 return count or -1
-            if not need.is_set and need.key in self._verdicts:
-                flight.refusals[need.key] = ended(self._verdicts[need.key][0])
-            elif need.is_set or need.path in flight.opened:
+            if not need.is_set and need.key in self._marks.verdicts:
+                flight.refusals[need.key] = ended(self._marks.verdicts[need.key][0])
+            elif need.is_set or flight.names.get(need.path) == need.active.name:
                 flight.add_need(need)
-            elif self.is_ready(need.path):
+            elif need.path not in flight.opened and self.is_ready(need.path):
                 flight.open(need.path, need.active, self._is_wake_due(need.path, flight.moment[0]))
                 flight.add_need(need)
             else:
@@ -306,7 +323,8 @@ class RunnerSchedule:
 
     def _add_conversions(self, flight: Flight) -> None:
         state, host = self._state, self._state.host
-        for path in list(islice(host.unconverted, CONVERSIONS_MAX)):
+        count = CONVERSIONS_MAX if self._leads and not self._is_stuck else 0
+        for path in list(islice(host.unconverted, count)):
             znode = state.objects.get(path)
             if znode is None or not znode.instance.is_outdated:
                 del host.unconverted[path]
@@ -314,7 +332,7 @@ class RunnerSchedule:
                 host.outdated[path] = host.unconverted.pop(path)
             elif not flight.is_full and path not in flight.opened and self.is_ready(path):
                 flight.open(path, znode.instance.active, bool(znode.children))
-        for trial in self.trials[:1]:
+        for trial in self.trials[:1]:  # also without the active code, which it is to replace
             for path in trial.next_paths(CONVERSIONS_MAX):
                 if not flight.is_full:
                     flight.trial = trial
@@ -336,7 +354,7 @@ class RunnerSchedule:
         for need in self._needs(session_id):
             if need.is_set:  # it cannot be put off
                 return
-            verdict = self._verdicts.get(need.key)
+            verdict = self._marks.verdicts.get(need.key)
             flight.refusals[need.key] = answer if verdict is None else ended(verdict[0])
             flight.sessions[session_id] = 0
 
@@ -350,10 +368,12 @@ class RunnerSchedule:
         self.is_due = True
         self._state.host.reports.extend(done.reports)
         for index, key in done.slow:
-            self._mark_slow(flight.mark_of(index, key))
+            self._marks.add_slow(flight.mark_of(index, key), self._now_ms)
         for key in done.used:
-            self._verdicts.pop(key, None)
-        for path in done.unconvertible:
+            self._marks.verdicts.pop(key, None)
+        for path in done.unconvertible:  # until a call, a set or other code
+            self._wakes.pop(path, None)
+            self._state.host.timers.cancel(path)
             self._state.host.unconverted.pop(path, None)
         for item in flight.items[done.items_done :]:
             if item[0] in (w.DROP, w.LOAD, w.FOLLOW):
@@ -394,23 +414,23 @@ class RunnerSchedule:
             self._blame(flight, event, answers)
         else:
             self._fail_all(flight, event, answers)
-        for query in flight.queries.values():
-            query.since_ms = self._now_ms
         self._answer_queries(flight, answers)
 
     def _blame(self, flight: Flight, event: RunnerEnded, answers: dict[int, bytes]) -> None:
         mark, item = flight.mark_of(event.item, event.key), flight.items[event.item]
-        self._mark_slow(mark)
+        self._marks.add_slow(mark, self._now_ms)
         if event.is_late and event.lane == FAST:
             return
+        if session_id := flight.session_of(event.item):
+            self._marks.add_suspect(session_id, self._now_ms)
         verdict = event.reason + self._place(flight, event)
         method = flight.method_of(event.item, event.key)
         fields: dict[str, object] = {"method": method, "path": item[1].decode(), "reason": verdict}
         self._state.host.reports.append(("call_ended", fields))
         if item[0] == w.QUERY:
             answers[event.key] = ended(verdict)
-        elif len(self._verdicts) < _MARKS_MAX:
-            self._verdicts[event.key] = (verdict, self._now_ms + MEMORY_MS)
+        else:
+            self._marks.add_verdict(event.key, verdict, self._now_ms)
 
     def _place(self, flight: Flight, event: RunnerEnded) -> str:
         """The innermost line of the class's own files."""
@@ -425,6 +445,8 @@ class RunnerSchedule:
         """No request is to blame. One such end is no cause to fail any: the runner may be old."""
         lane, state = flight.lane, self._state
         lane.failures += 1
+        for path in flight.woken:  # they cannot be refused, and must not join every later work
+            self._marks.add_slow(path, self._now_ms)
         if lane.failures < 2:
             return
         lane.resume_ms = self._now_ms + RETRY_MS
@@ -436,11 +458,6 @@ class RunnerSchedule:
             self._refuse(refusing, session_id, answer)
         if refusing.sessions:
             self._propose(refusing, None)
-
-    def _mark_slow(self, mark: bytes) -> None:
-        if len(self._slow_until_ms) >= _MARKS_MAX:
-            del self._slow_until_ms[next(iter(self._slow_until_ms))]
-        self._slow_until_ms[mark] = self._now_ms + MEMORY_MS
 
     # ---- outcomes ------------------------------------------------------------------------------
 
@@ -472,7 +489,8 @@ class RunnerSchedule:
         self._release(flight)
         self.is_due, self._is_stuck = True, not has_progress
         for path in flight.woken:
-            self._wakes.pop(path, None)
+            if path in effects.places:
+                self._wakes.pop(path, None)
         for session_id in flight.sessions:
             parked = state.parking.sessions.get(session_id)
             if parked is None or parked.applied_bytes >= self._since.get(session_id, (0, 0))[1]:

@@ -28,6 +28,7 @@ class Place:
 
     def __init__(self, transcript: Transcript, instance: Any) -> None:
         self.effects: list[Effect] = transcript.effects
+        self.name: bytes = transcript.name
         self.size_max: int = transcript.size_max
         self.instance = instance
         self.at = 0
@@ -52,10 +53,12 @@ class Effects:
         self.sets: dict[int, bytes] = {}
         self.moment: Moment | None = None
 
-    def find(self, path: bytes, instance: Any, key: int, size_max: int) -> Effect | None:
-        """The next effect with this key, if it is valid for ``instance`` and the room it has."""
+    def find(
+        self, path: bytes, instance: Any, name: bytes, key: int, size_max: int
+    ) -> Effect | None:
+        """The next effect with this key, if it is valid for this class, instance and room."""
         place = self.places.get(path)
-        if place is None or place.instance is not instance:
+        if place is None or place.instance is not instance or place.name != name:
             return None
         for at in range(place.at, len(place.effects)):
             effect = place.effects[at]
@@ -92,4 +95,5 @@ class Effects:
 
 def depends_on_room(effect: Effect, size_max: int) -> bool:
     """Whether a command might have ended otherwise with this limit on the size of its object."""
-    return effect.refused_bytes > 0 or (bool(effect.change) and effect.size_bytes > size_max)
+    would_fit = 0 < effect.refused_bytes <= size_max
+    return would_fit or (bool(effect.change) and effect.size_bytes > size_max)

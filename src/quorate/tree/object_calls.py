@@ -180,7 +180,7 @@ def _recorded_call(
     if refusal is not None:
         txn.is_put_off = refusal.startswith(LATER)
         return refusal
-    effect = find_effect(state, path, key)
+    effect = find_effect(state, path, active.name, key)
     if effect is None:
         state.zxid = txn.zxid - 1
         raise Blocked(RUNNER)

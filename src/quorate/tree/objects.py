@@ -43,11 +43,11 @@ def size_limit(state: State, path: bytes) -> int:
     return size_max
 
 
-def find_effect(state: State, path: bytes, key: int) -> Effect | None:
+def find_effect(state: State, path: bytes, name: bytes, key: int) -> Effect | None:
     """What a runner has found this call to do to the object as it is now; None if none has."""
     znode = state.objects.get(path)
     instance = None if znode is None else znode.instance
-    return state.effects.find(path, instance, key, size_limit(state, path))
+    return state.effects.find(path, instance, name, key, size_limit(state, path))
 
 
 def take_effect(

@@ -20,6 +20,7 @@ def begin(state: State, watches: EventSink, data: bytes, date_ms: int) -> list[i
     """Fill ``state.effects``; return the sessions to resume."""
     outcome: Outcome = work.decode(Outcome, data)
     moment, effects = outcome.moment, state.effects
+    state.host.replay_bytes += 1  # a replay needs this version's fields, which an edit may drop
     if not is_timely(state, moment):
         return []
     effects.moment, effects.refusals, effects.sets = moment, outcome.refusals, outcome.sets

@@ -249,7 +249,7 @@ def _recorded_answer(
     state: State, path: bytes, instance: Any, asked: bytes, caller: tuple[int, int]
 ) -> bytes:
     """Take the effect of a parked call. Without one, no command runs until it has been tried."""
-    effect = find_effect(state, path, waiting_key(path, asked))
+    effect = find_effect(state, path, instance.name, waiting_key(path, asked))
     if effect is None:
         state.effects.abandon(path)
         set_timer(state, path, 0)

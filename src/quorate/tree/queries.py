@@ -58,7 +58,7 @@ class Query:
         held: the object as the query must see it; None if it does not exist.
         zxid: of that state.
         is_present: it is not a query in a view.
-        connection, xid, since_ms: of the request.
+        connection, session_id, xid: of the request.
         reply: the frame, once there is an answer.
     """
 
@@ -75,7 +75,7 @@ class Query:
         self.method = method_key(active.name, call[CALL_HEAD.size :])
         self.held = None if instance is None else Held(instance)
         self.zxid, self.is_present = zxid, is_present
-        self.connection = self.xid = self.since_ms = 0
+        self.connection = self.session_id = self.xid = 0
         self.reply = b""
 
 

@@ -46,6 +46,22 @@ def test_an_embedded_member_outlives_a_crash_and_passes_log_records_on(
     assert not any(map(is_alive, processes))
 
 
+def children() -> set[int]:
+    files = Path("/proc/self/task").glob("*/children")
+    return {int(pid) for file in files for pid in file.read_text().split()}
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="finds the keeper in /proc")
+def test_a_member_replaces_a_keeper_that_has_ended_before_its_first_call(tmp_path: Path) -> None:
+    """The node learns of that only when it asks for a runner."""
+    before = children()
+    with quorate.member(1, tmp_path, objects=[Harmful]) as member:
+        (keeper,) = children() - before
+        os.kill(keeper, signal.SIGKILL)
+        os.waitid(os.P_PID, keeper, os.WEXITED | os.WNOWAIT)
+        assert member.client.object("/it", Harmful, timeout_ms=5_000).do("nothing") == 1
+
+
 @pytest.mark.long
 def test_an_embedded_member_ends_a_regular_expression(tmp_path: Path) -> None:
     """No thread of the program itself could."""

@@ -233,6 +233,38 @@ def test_a_program_with_its_class_in_main_is_edited_after_a_crash(tmp_path: Path
         assert run.stdout == f"started\n{total}\n", run.stderr
 
 
+LOCAL_PROGRAM = """
+import sys
+import quorate
+
+def main():
+    class Till:
+        def __init__(self):
+            self.cents = 0
+
+        def sell(self):
+            self.cents += {price}
+            return self.cents
+
+    with quorate.member(1, sys.argv[1], objects=[Till]) as member:
+        print(member.client.object("/till", Till).sell())
+
+main()
+"""
+
+
+@pytest.mark.long
+def test_a_class_in_a_function_is_edited_after_a_clean_stop(tmp_path: Path) -> None:
+    """Its earlier code cannot be loaded, and neither the start nor the switch needs it."""
+    for price, total in ((1, 1), (10, 11)):
+        (tmp_path / "app.py").write_text(LOCAL_PROGRAM.format(price=price))
+        command = [sys.executable, str(tmp_path / "app.py"), str(tmp_path / "data")]
+        run = subprocess.run(
+            command, env=environment(), capture_output=True, text=True, timeout=60, check=False
+        )
+        assert run.stdout == f"{total}\n", run.stderr
+
+
 def test_a_setting_is_changed_after_a_crash(tmp_path: Path) -> None:
     """The replay has the value that the commands had, and then the new one takes effect."""
     with Shop(tmp_path, 1) as shop:

@@ -115,6 +115,9 @@ async def test_a_conversion_that_hangs_holds_the_switch_back(cluster, ann):
     reason = await until(lambda: cluster.tree().host.waiting_for[b"Diary"])
     assert "held back: /bad cannot be converted: its conversion was ended" in reason
     assert await ann.object("/good", Diary).write(0) == [0]
+    for _ in range(20):
+        await asyncio.wait_for(ann.object("/bad", Diary).note(1), 0.1)
+        await asyncio.sleep(0.5)
     await ann.delete("/bad")
     await switch(cluster, DiaryV3)
     assert await ann.object("/good", Diary).read() == [0, 3]

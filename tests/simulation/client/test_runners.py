@@ -47,7 +47,7 @@ async def diaries(*clients):
 def runs_a_bad_call_again(patches):
     def forgetting(self, *given):
         original(self, *given)
-        self._verdicts.clear()
+        self._marks.verdicts.clear()
 
     original = patches.put(RunnerSchedule, "_blame", forgetting)
 
@@ -71,7 +71,7 @@ def test_a_call_that_hangs_or_crashes_fails_alone(groups):
 
 
 def has_one_runner(patches):
-    patches.put(RunnerSchedule, "_lane_of", lambda self, *_: int(bool(self._slow_until_ms)))
+    patches.put(RunnerSchedule, "_lane_of", lambda self, *_: int(bool(self._marks.slow)))
 
 
 @pytest.mark.long
@@ -203,11 +203,11 @@ async def test_commands_see_the_writes_of_their_client_between_them(ann):
 
 
 def leaves_changes_out(patches):
-    def find(self, path, instance, key, size_max):
+    def find(self, path, instance, name, key, size_max):
         if (place := self.places.get(path)) is not None:
             keys = [effect.key for effect in place.effects]
             place.at = keys.index(key) if key in keys else place.at
-        return original(self, path, instance, key, size_max)
+        return original(self, path, instance, name, key, size_max)
 
     original = patches.put(Effects, "find", find)
 

@@ -35,7 +35,7 @@ from struct import Struct
 from typing import Any, Final, NoReturn
 
 from quorate.objects.runner.core import NO_ITEM, Runner
-from quorate.objects.work import CPU_MS_MAX, LANES, WALL_MS_MAX
+from quorate.objects.work import CPU_MS_MAX, LANES, SLOW, WALL_MS_MAX
 
 START, END = b"SE"
 LENGTH: Final = Struct(">I")
@@ -192,18 +192,22 @@ def _limit(memory_bytes: int, stack: int) -> None:
 def _serve(link: socket.socket, lane: int, runner: Runner) -> None:
     records: list[dict[str, Any]] = []
     logging.Logger.callHandlers = lambda _, record: _keep(records, record)  # type: ignore[assignment,method-assign]
+    set_timers = partial(_set_timers, CPU_MS_MAX[lane], WALL_MS_MAX[lane])
     link.setblocking(True)
     reader = link.makefile("rb")
     while len(head := reader.read(LENGTH.size)) == LENGTH.size:
         runner.prepare(reader.read(LENGTH.unpack(head)[0]))
-        signal.setitimer(signal.ITIMER_PROF, CPU_MS_MAX[lane] / 1_000)
-        signal.setitimer(signal.ITIMER_REAL, WALL_MS_MAX[lane] / 1_000)
-        done = runner.perform()
-        signal.setitimer(signal.ITIMER_PROF, 0)
-        signal.setitimer(signal.ITIMER_REAL, 0)
+        set_timers()
+        done = runner.perform(set_timers if lane == SLOW else None)
+        _set_timers(0, 0)
         logged = json.dumps(records).encode() if records else b""
         records.clear()
         link.sendall(b"".join((LENGTH.pack(len(logged) + 1 + len(done)), logged, b"\0", done)))
+
+
+def _set_timers(cpu_ms: int, wall_ms: int) -> None:
+    signal.setitimer(signal.ITIMER_PROF, cpu_ms / 1_000)
+    signal.setitimer(signal.ITIMER_REAL, wall_ms / 1_000)
 
 
 def _keep(records: list[dict[str, Any]], record: logging.LogRecord) -> None:

@@ -227,7 +227,7 @@ class Runners:
             frames = frames[::-1] if status == EXIT_FAILED else frames
             self._ended(RunnerEnded(lane, item, key, is_late, reason, frames))
             return
-        lanes = [lane for lane in LANES if lane in self._links or lane in self._ending]
+        lanes = [lane for lane in LANES if lane in self._links or lane in self._timers]
         self.close()
         for lane in lanes:
             self._ended(_blameless(lane, "has lost the process that has started it"))

@@ -38,6 +38,7 @@ NO_ITEM: Final = -1
 _SEEDS: Final = 1 << 64
 _UPGRADE: Final = pack_call(b"upgrade ", 0, 0, 0)
 _CLASSES_MAX: Final = 1_000
+_RETRY_MS_MAX: Final = 1 << 50
 
 
 class _Open:
@@ -72,6 +73,8 @@ class Runner:
         self._item = self._announced = self._key = self._calls = self._size_bytes = 0
         self._began_ms = self._end_ms = 0.0
         self._place = ""
+        self._renew: Callable[[], None] | None = None
+        self._sets_bytes = 0  # of the present transaction; -1 once one of its sets has failed
 
     def prepare(self, data: bytes) -> None:
         """Decode work and find its code, which may take long; raises ``ClassMissing``."""
@@ -89,8 +92,12 @@ class Runner:
         self._classes[row] = active
         return active
 
-    def perform(self) -> bytes:
-        """Do the prepared work, or one slice of it; return the encoded ``Done``."""
+    def perform(self, renew: Callable[[], None] | None = None) -> bytes:
+        """Do the prepared work, or one slice of it; return the encoded ``Done``.
+
+        ``renew`` gives each parked call the whole time of a work: a slice cannot end among them.
+        """
+        self._renew, self._sets_bytes = renew, 0
         self._open, self._done = {}, w.Done(0, [], {}, {}, [], [], [], [])
         self._key = self._calls = self._size_bytes = count = 0
         self._began_ms = self._now_ms()
@@ -101,7 +108,8 @@ class Runner:
                 break
         self._begin(0)
         self._announce(NO_ITEM, 0)
-        self._done.reports.extend(self._host.reports)
+        for event, fields in self._host.reports:
+            self._done.reports.append((event, {key: _sendable(it) for key, it in fields.items()}))
         self._host.reports.clear()
         return w.encode(self._done._replace(items_done=count))
 
@@ -162,7 +170,9 @@ class Runner:
         )
         if opening.wakes_first:
             self._wake(it, 0)
-        return opening.must_convert or opening.wakes_first
+        following = self._work.items[self._item + 1 : self._item + 2]
+        has_command = any(item[0] == w.COMMAND and item[1] == path for item in following)
+        return (opening.must_convert or opening.wakes_first) and not has_command
 
     def _converted(self, old: Any, key: int) -> Any:
         """The object in the form of the active code; raises ``Unusable``."""
@@ -192,6 +202,8 @@ class Runner:
             at += 1
             if asked in tried:
                 continue
+            if self._renew is not None:
+                self._renew()
             answer, used = self._try(it, w.waiting_key(it.path, asked), asked, steps)
             steps += used
             if answer == PARKED:
@@ -221,7 +233,8 @@ class Runner:
         if live is not old and (answer == PARKED or answer[:1] == RESULT):
             copies[it.path], change, is_base = live, live.history.base, True
         self._size_bytes += len(answer) + len(change)
-        facts = (live.size_bytes, live.has_changed, live.retry_ms, live.refused_bytes)
+        retry_ms = live.retry_ms and max(0, min(live.retry_ms, _RETRY_MS_MAX))
+        facts = (live.size_bytes, live.has_changed, retry_ms, live.refused_bytes)
         it.effects.append(w.Effect(key, self._calls, answer, change, is_base, *facts))
         return answer, live.steps
 
@@ -235,18 +248,27 @@ class Runner:
     def _set(
         self, path: bytes, key: int, number: int, data: bytes, offset_ms: int, has_more: bool
     ) -> bool:
+        """A transaction fails at its first bad set, so the later ones are left out."""
+        if self._sets_bytes >= 0:
+            base = self._done.sets.get(key) or self._decoded(path, key, number, data, offset_ms)
+            self._done.sets[key] = base
+            self._sets_bytes = self._sets_bytes + len(base) if base else -1
+            self._size_bytes += len(base)
+        self._sets_bytes *= has_more
+        return not has_more
+
+    def _decoded(self, path: bytes, key: int, number: int, data: bytes, offset_ms: int) -> bytes:
         active, verdict = self._active[number], self._begin(key)
         call = self._next_call(b"set ", offset_ms)
         try:
             if verdict:
                 raise Unusable(f"decoding the data {verdict}")
-            base = _in_behaviour(active, lambda kind: kind.of_data(active, path, data, call)).base()
+            if self._sets_bytes > w.SETS_BYTES_MAX:
+                raise Unusable("the objects that one transaction sets may have 16 MiB in all")
+            return _in_behaviour(active, lambda kind: kind.of_data(active, path, data, call)).base()
         except Exception as error:
             self._host.report("call_failed", active, path, call, error=str(error)[:500])
-            base = b""
-        self._done.sets[key] = base
-        self._size_bytes += len(base)
-        return not has_more
+            return b""
 
     def _query(self, path: bytes, key: int, number: int, call: bytes, is_present: bool) -> bool:
         verdict = self._begin(key)
@@ -276,6 +298,7 @@ class Runner:
         active = self._active[number]
         try:
             if verdict := self._begin(key):
+                self._done.used.pop()  # the leader repeats a trial, and need not run it so often
                 raise Unusable(f"its conversion {verdict}")
             _loaded(active, path, w.Carried(*state)).converted(active)
         except Unusable as error:
@@ -293,6 +316,11 @@ _STEPS: Final[dict[int, Callable[..., bool]]] = {
     w.QUERY: Runner._query,  # noqa: SLF001
     w.TRY: Runner._try_conversion,  # noqa: SLF001
 }
+
+
+def _sendable(value: object) -> object:
+    """A traceback may have lone surrogates, which msgpack lacks."""
+    return value.encode(errors="backslashreplace").decode() if isinstance(value, str) else value
 
 
 def _loaded(active: ActiveClass, path: bytes, state: w.Carried) -> Any:

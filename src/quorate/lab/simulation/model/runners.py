@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.objects.host import Host
-from quorate.objects.work import CPU_MS_MAX
+from quorate.objects.work import CPU_MS_MAX, SLOW
 from quorate.service.controls import RunnerDone, RunnerEnded
 
 LINK_US: Final = 100
@@ -75,7 +75,7 @@ class Runners:
         CONDUCT.spent_us, CONDUCT.crashes = 0, False
         runner.prepare(work)
         try:
-            done = runner.perform()
+            done = runner.perform(self._renew if lane == SLOW else None)
         except _Ended:
             del self._runners[lane]
             self.on_end()
@@ -84,6 +84,10 @@ class Runners:
             ended = RunnerEnded(lane, *self._place, is_late, reason, ())
             return wait_us + min(CONDUCT.spent_us, self._limit_us), ended
         return wait_us + CONDUCT.spent_us, RunnerDone(lane, done)
+
+    def _renew(self) -> None:
+        self._announce(*self._place)
+        self._limit_us = CONDUCT.spent_us + 1_000 * CPU_MS_MAX[SLOW]
 
     def _announce(self, item: int, key: int) -> None:
         if CONDUCT.crashes or CONDUCT.spent_us > self._limit_us:
