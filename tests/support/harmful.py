@@ -4,11 +4,14 @@ import ctypes
 import logging
 import os  # quorate: allow
 import re
+import threading
 import time
 from dataclasses import dataclass, field
 from decimal import Context, Decimal
 
 import quorate
+
+LOCK = threading.Lock()
 
 
 @dataclass
@@ -33,6 +36,10 @@ class Harmful:  # quorate: allow
             (ctypes.c_char * (8 << 30))()
         elif harm == "log":
             logging.getLogger("harmful").warning("seen %d", len(self.seen))
+            logging.getLogger("harmful").info("in detail")
+        elif harm == "lock":
+            with LOCK:
+                pass
         return len(self.seen)
 
     @quorate.query

@@ -204,6 +204,12 @@ def set_log_level(level: str) -> None:
         logging.getLogger(name).setLevel(level.upper())
 
 
+def levels() -> dict[str, int]:
+    """The level of each logger of this process, for a runner."""
+    loggers = [logging.root, *list(logging.root.manager.loggerDict.values())]
+    return {it.name: it.level for it in loggers if isinstance(it, logging.Logger)}
+
+
 def pass_on(fields: dict[str, object]) -> None:
     """Give this process's handlers a record that users' code has logged in a runner."""
     record = logging.makeLogRecord(fields)

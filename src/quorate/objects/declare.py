@@ -50,7 +50,7 @@ class Declared(Protocol[S_co, P, R_co]):  # type: ignore[misc]
 
 
 def command(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
-    """Declare a method that changes an object, on every node in log order, or an actor."""
+    """Declare a method that changes an object or an actor."""
     return cast("Declared[S, P, R]", _mark(method, is_query=False))
 
 

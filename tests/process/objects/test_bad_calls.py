@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import inspect
+import logging
 import os
 import re
 import signal
 import sys
+import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 import quorate
-from support.harmful import Harmful
+from quorate.node.classes.runners import LEVELS_SECONDS
+from support.harmful import LOCK, Harmful
 from support.harness import PATIENCE, SteadyCluster, is_alive, wait_until
 
 pytestmark = pytest.mark.process
@@ -44,6 +48,23 @@ def test_an_embedded_member_outlives_a_crash_and_passes_log_records_on(
         processes = it.runner()
     assert os.getpid() not in processes
     assert not any(map(is_alive, processes))
+
+
+@pytest.mark.long
+def test_runners_follow_the_program_of_an_embedded_member(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """It releases a lock that it held at the start, and sets a log level."""
+    with LOCK:
+        member = quorate.member(1, tmp_path, objects=[Harmful]).open()
+    with closing(member):
+        it = member.client.object("/it", Harmful)
+        assert [it.do("lock"), it.do("log")] == [1, 2]
+        assert "in detail" not in caplog.messages
+        caplog.set_level(logging.INFO, "harmful")
+        time.sleep(LEVELS_SECONDS)
+        it.do("log")
+        assert "in detail" in caplog.messages
 
 
 def children() -> set[int]:

@@ -65,6 +65,9 @@ SHOP = {
 }
 
 
+IN_THE_NODES = ("--feature-level-max", "2")
+
+
 class Till:
     """What clients need of the class."""
 
@@ -83,8 +86,8 @@ class Till:
 class Shop(Cluster):
     """Nodes that serve ``SHOP`` from one directory."""
 
-    def __init__(self, directory: Path, size: int) -> None:
-        super().__init__(directory, size, ["--objects", "shop.till:Till"])
+    def __init__(self, directory: Path, size: int, *options: str) -> None:
+        super().__init__(directory, size, ["--objects", "shop.till:Till", *options])
         self.root = directory / "project"
         write_project(self.root, SHOP)
         path = f"{self.root}:{self.root}/installed/site-packages:{environment().get('PYTHONPATH')}"
@@ -281,7 +284,7 @@ def test_a_setting_is_changed_after_a_crash(tmp_path: Path) -> None:
 
 def test_a_single_node_under_another_python(tmp_path: Path) -> None:
     """After a clean stop it replays nothing. After a crash it says how to go on."""
-    with Shop(tmp_path, 1) as shop:
+    with Shop(tmp_path, 1, *IN_THE_NODES) as shop:
         node = shop.nodes[1]
         shop.start(60)
         shop.call("sell")
@@ -301,11 +304,22 @@ def test_a_single_node_under_another_python(tmp_path: Path) -> None:
         assert shop.call("total") == 3
 
 
+def test_a_crashed_node_keeps_the_effects_of_commands_under_another_python(tmp_path: Path) -> None:
+    """At feature level 3 it replays none."""
+    with Shop(tmp_path, 1) as shop:
+        shop.start(60)
+        assert shop.call("sell") == 1
+        shop.kill_all()
+        shop.change_python(shop.nodes[1])
+        shop.start(60)
+        assert [shop.call("total"), shop.call("sell")] == [1, 3]
+
+
 def test_a_node_that_crashed_takes_from_its_peers_what_another_python_changes(
     tmp_path: Path,
 ) -> None:
     """It never shows its own result."""
-    with Shop(tmp_path, 3) as shop:
+    with Shop(tmp_path, 3, *IN_THE_NODES) as shop:
         shop.start(60)
         node = shop.followers()[0]
         assert shop.call("sell", node) == 1
@@ -319,7 +333,7 @@ def test_a_node_that_crashed_takes_from_its_peers_what_another_python_changes(
 @pytest.mark.parametrize("method", ["match", "pack"])
 def test_a_command_that_hangs_in_c_is_named_and_skipped(tmp_path: Path, method: str) -> None:
     """In a regular expression, and where not even signal handlers run. A query is ended."""
-    with Shop(tmp_path, 1) as shop, ThreadPoolExecutor(1) as pool:
+    with Shop(tmp_path, 1, *IN_THE_NODES) as shop, ThreadPoolExecutor(1) as pool:
         node = shop.nodes[1]
         shop.start(60)
         shop.call("sell")

@@ -96,6 +96,16 @@ async def test_each_parked_call_has_its_own_time(ann, bob):
     await asyncio.gather(bob.object("/gate", Gate).note(19), *waiting)
 
 
+@in_virtual_time(objects=CLASSES, nodes=3)
+async def test_a_command_waits_for_one_of_the_parked_calls_that_hang_when_it_wakes_them(ann, bob):
+    """The others fail after it, one by one."""
+    taker = ann.object("/diary", Diary)
+    waiting = asyncio.create_task(outcomes(*(taker.take(name, HANG_MS) for name in "abcde")))
+    await asyncio.sleep(0.1)
+    assert await finishes(bob.object("/diary", Diary).note(7), 4) == [7]
+    assert {type(each) for each in await finishes(waiting, 13)} == {quorate.CallFailed}
+
+
 @in_virtual_time(objects=CLASSES)
 async def test_a_parked_call_that_is_always_due_starves_no_command(ann, bob):
     """Each of its tries uses up a slice."""

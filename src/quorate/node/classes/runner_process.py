@@ -5,7 +5,7 @@ classes as the node has imported them, and share none of its data or threads.
 
     node -> keeper     START or END | lane u8; START carries the runner's end of a socket
     keeper -> node     after END, a frame: JSON of lane, wait status, item, key and stack
-    node -> runner     a frame: work (``objects/work.py``)
+    node -> runner     a frame: JSON of its log levels now and then, a zero byte, work
     runner -> node     a frame: JSON of the log records of users' code, a zero byte, its answer
 
 A frame begins with its length, u32. The kernel ends a runner at its limits of time, so that needs
@@ -196,7 +196,11 @@ def _serve(link: socket.socket, lane: int, runner: Runner) -> None:
     link.setblocking(True)
     reader = link.makefile("rb")
     while len(head := reader.read(LENGTH.size)) == LENGTH.size:
-        runner.prepare(reader.read(LENGTH.unpack(head)[0]))
+        levels, _, work = reader.read(LENGTH.unpack(head)[0]).partition(b"\0")
+        for name, level in json.loads(levels).items() if levels else ():
+            if (logger := logging.getLogger(name)).level != level:
+                logger.setLevel(level)
+        runner.prepare(work)
         set_timers()
         done = runner.perform(set_timers if lane == SLOW else None)
         _set_timers(0, 0)

@@ -23,7 +23,7 @@ from typing import Final
 from quorate.node.classes import runner_process
 from quorate.node.classes.kept_code import KeptClasses
 from quorate.node.classes.runner_process import END, EXIT_FAILED, LENGTH, START
-from quorate.node.event_log import pass_on
+from quorate.node.event_log import levels, pass_on
 from quorate.node.memory_limit import memory_limit_bytes, runner_bytes_max
 from quorate.objects.classes import ObjectClass
 from quorate.objects.host import Host
@@ -34,6 +34,11 @@ from quorate.service.controls import RunnerDone, RunnerEnded
 SILENT_SECONDS: Final = 20
 """For a runner whose own timers do not end it, as when it is stopped. It may import code first."""
 KEEPER_SECONDS: Final = 5
+LEVELS_SECONDS: Final = 1
+REFORK_SECONDS: Final = 60
+"""The keeper of a program inherits the locks that other threads held, such as that of an import.
+So it is forked again if a call has waited in vain, but at most this often.
+"""
 
 _READ_BYTES: Final = 1 << 18
 _FRAME: Final = re.compile(r'^  File "(.*)", line (\d+)', re.MULTILINE)
@@ -53,11 +58,11 @@ class Keeper:
 
     def __init__(self, classes: Sequence[ObjectClass], data: Path, *, is_program: bool) -> None:
         self.control: socket.socket | None = None
-        self._classes, self._data, self._is_program = classes, data, is_program
+        self._classes, self._data, self.is_program = classes, data, is_program
         self._pid = 0
 
     def _make(self, now_ms: Callable[[], float], announce: Callable[[int, int], None]) -> Runner:
-        kept = KeptClasses(self._data, is_program=self._is_program)
+        kept = KeptClasses(self._data, is_program=self.is_program)
         return Runner(Host(self._classes, (), kept.find), now_ms, announce)
 
     def start(self) -> socket.socket:
@@ -105,6 +110,7 @@ class _Link:
         self._loop, self._socket, self._on_frame = asyncio.get_running_loop(), link, on_frame
         self._received, self._unsent = bytearray(), memoryview(b"")
         self._is_writing = False
+        self.levels_due_seconds = 0.0
         self._loop.add_reader(link, self._read)
 
     def send(self, data: bytes) -> None:
@@ -165,6 +171,7 @@ class Runners:
         self._links: dict[int, _Link] = {}
         self._ending: dict[int, bool] = {}  # by lane: whether the node has given up on it
         self._timers: dict[int, asyncio.TimerHandle] = {}
+        self._refork_seconds = 0.0
 
     def send(self, lane: int, work: bytes) -> None:
         """Give work to a runner that has none."""
@@ -175,7 +182,11 @@ class Runners:
         except OSError as error:
             self._set_timer(lane, 0, self._ended, _blameless(lane, f"cannot be started: {error}"))
             return
-        link.send(work)
+        told, now_seconds = b"", self._loop.time()
+        if now_seconds >= link.levels_due_seconds:
+            told = json.dumps(levels()).encode()
+            link.levels_due_seconds = now_seconds + LEVELS_SECONDS
+        link.send(told + b"\0" + work)
         self._set_timer(lane, SILENT_SECONDS, self._end, lane, True)
 
     def _set_timer(self, lane: int, seconds: float, *call: object) -> None:
@@ -220,17 +231,28 @@ class Runners:
             self._keeper.control.send(bytes([END, lane]))
 
     def _on_keeper(self, frame: bytes | None) -> None:
-        if frame is not None:
-            lane, status, item, key, stack = json.loads(frame)
-            is_late, reason = _reason(lane, None if self._ending[lane] else status, stack)
-            frames = tuple((file, int(line)) for file, line in _FRAME.findall(stack))
-            frames = frames[::-1] if status == EXIT_FAILED else frames
-            self._ended(RunnerEnded(lane, item, key, is_late, reason, frames))
+        if frame is None:
+            self._replace_keeper([])
             return
-        lanes = [lane for lane in LANES if lane in self._links or lane in self._timers]
+        lane, status, item, key, stack = json.loads(frame)
+        is_late, reason = _reason(lane, None if self._ending[lane] else status, stack)
+        frames = tuple((file, int(line)) for file, line in _FRAME.findall(stack))
+        frames = frames[::-1] if status == EXIT_FAILED else frames
+        event = RunnerEnded(lane, item, key, is_late, reason, frames)
+        may_refork = self._keeper.is_program and self._loop.time() >= self._refork_seconds
+        if status == -signal.SIGALRM and may_refork:
+            self._refork_seconds = self._loop.time() + REFORK_SECONDS
+            self._replace_keeper([event])
+        else:
+            self._ended(event)
+
+    def _replace_keeper(self, events: list[RunnerEnded]) -> None:
+        """End all runners, and report these ends and those of the others."""
+        lanes = {*self._links, *self._timers} - {event.lane for event in events}
         self.close()
-        for lane in lanes:
-            self._ended(_blameless(lane, "has lost the process that has started it"))
+        reason = "has lost the process that has started it"
+        for event in [*events, *(_blameless(lane, reason) for lane in sorted(lanes))]:
+            self._ended(event)
 
     def _ended(self, event: RunnerEnded) -> None:
         self._cancel_timer(event.lane)

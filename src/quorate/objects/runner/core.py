@@ -168,8 +168,8 @@ class Runner:
         self._done.transcripts.append(
             w.Transcript(*head, opening.size_max, opening.wakes_first, it.effects)
         )
-        if opening.wakes_first:
-            self._wake(it, 0)
+        if opening.wakes_first and not self._wake(it, 0):
+            return True
         following = self._work.items[self._item + 1 : self._item + 2]
         has_command = any(item[0] == w.COMMAND and item[1] == path for item in following)
         return (opening.must_convert or opening.wakes_first) and not has_command
@@ -194,7 +194,8 @@ class Runner:
             self._wake(it, steps)
         return True
 
-    def _wake(self, it: _Open, steps: int) -> None:
+    def _wake(self, it: _Open, steps: int) -> bool:
+        """Try the parked calls; return whether none is left that might run."""
         tried: set[bytes] = set()
         at = 0
         while at < len(it.waiting):
@@ -204,16 +205,20 @@ class Runner:
                 continue
             if self._renew is not None:
                 self._renew()
-            answer, used = self._try(it, w.waiting_key(it.path, asked), asked, steps)
+            key = w.waiting_key(it.path, asked)
+            answer, used = self._try(it, key, asked, steps)
             steps += used
             if answer == PARKED:
                 tried.add(asked)
                 continue
             del it.waiting[at - 1]
+            if key in self._work.verdicts:  # the next one may end the runner too, and undo this
+                self._end_ms = -1
             if answer == OUT_OF_STEPS or self._is_spent():
-                return
+                return False
             tried.clear()
             at = 0
+        return True
 
     def _try(self, it: _Open, key: int, asked: bytes, steps_used: int) -> tuple[bytes, int]:
         """Run a command, and add its effect; return the answer and its steps."""
