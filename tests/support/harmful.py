@@ -5,7 +5,6 @@ import logging
 import os  # quorate: allow
 import re
 import threading
-import time
 from dataclasses import dataclass, field
 from decimal import Context, Decimal
 
@@ -28,7 +27,7 @@ class Harmful:  # quorate: allow
         elif harm == "exit":
             os._exit(3)
         elif harm == "sleep":
-            time.sleep(3_600)  # sleep
+            threading.Event().wait()  # sleep
         elif harm == "loop":
             while self.seen:  # loop
                 pass  # loop

@@ -210,6 +210,13 @@ def levels() -> dict[str, int]:
     return {it.name: it.level for it in loggers if isinstance(it, logging.Logger)}
 
 
+def set_levels(by_name: dict[str, int]) -> None:
+    """In a runner, take the ``levels`` of its node."""
+    for name, level in by_name.items():
+        if (logger := logging.getLogger(name)).level != level:
+            logger.setLevel(level)
+
+
 def pass_on(fields: dict[str, object]) -> None:
     """Give this process's handlers a record that users' code has logged in a runner."""
     record = logging.makeLogRecord(fields)

@@ -22,6 +22,7 @@ class ActiveClass:
         since: log time, date and random seed of the last switch, packed as ``wire.CALL_HEAD``.
         behaviour: which release's rules its calls follow, if it has a lineage.
         kind: this node's ``ObjectClass`` with that fingerprint, or None; not replicated.
+        row: the cache of ``tree.queries.row_of``.
     """
 
     def __init__(self, name: bytes, version: int = 0, fingerprint: int = 0) -> None:
@@ -29,6 +30,7 @@ class ActiveClass:
         self.shape, self.behaviour = 0, LATEST_BEHAVIOUR
         self.lineage = self.since = b""
         self.kind: Any = None
+        self.row: Any = None
 
     def code(self) -> Any:
         """Return the active ``ObjectClass``; raise ``ClassMissing`` if this node lacks it."""

@@ -12,7 +12,7 @@ writes. This module sees only byte counts, not clocks or clients.
 
 Invariants:
     * large rounds never wait: they fill entries anyway, and benefit from pipelining
-    * a batch waits at most until the round in flight commits, plus one timer period
+    * a batch waits at most until the round in flight commits, plus one timer period or a hold
 """
 
 from __future__ import annotations
@@ -30,6 +30,10 @@ CREDIT_MAX: Final = 16
 """Maximum number of consecutive timeouts tolerated after successful delays. Clients are sometimes
 late, and a timeout costs less than a successful delay saves.
 """
+
+PERIOD_BYTES: Final = 1 << 10
+PERIODS_MAX: Final = 8
+"""A hold lasts one timer period, or one for every so many bytes: about ten commands."""
 
 
 class GroupCommitDelay:
@@ -50,6 +54,7 @@ class GroupCommitDelay:
         self._peak_bytes = 0  # peak of in-flight plus queued bytes in this round
         self._expected_bytes = 0  # the same for the last round
         self._is_hurried = self.is_held = self._was_held = False
+        self._periods = self._waited = 0  # of the timer, for a hold
 
     def is_enough(self, queued_bytes: int, *, is_round_over: bool) -> bool:
         """Whether to propose now.
@@ -62,8 +67,9 @@ class GroupCommitDelay:
             return True
         return is_round_over and queued_bytes * 8 >= self._expected_bytes * 7
 
-    def hold(self) -> None:
+    def hold(self, queued_bytes: int) -> None:
         """Wait for a batch that belongs with those queued, until ``hurry`` or the timer."""
+        self._periods = min(queued_bytes // PERIOD_BYTES, PERIODS_MAX)
         self.is_held = not self._was_held  # or a stream of such batches could keep them for ever
 
     def hurry(self) -> None:
@@ -80,7 +86,9 @@ class GroupCommitDelay:
     def give_up(self, number: int) -> None:
         """Time out the delay with this number, if it is still running."""
         if number == self.waiting != 0 and self.is_held:
-            self.hurry()
+            self.waiting, self._waited = 0, self._waited + 1
+            if self._waited >= self._periods:
+                self.hurry()
         elif number == self.waiting != 0:
             self.waiting = 0
             self._credit -= 1
@@ -94,7 +102,7 @@ class GroupCommitDelay:
 
     def proposed(self, size_bytes: int) -> None:
         """Record a proposed entry."""
-        self._was_held = False
+        self._was_held, self._waited = False, 0
         self._in_flight_bytes += size_bytes
         self._peak_bytes = max(self._peak_bytes, self._in_flight_bytes)
         if self.waiting:  # the delay succeeded

@@ -124,7 +124,7 @@ class Proposer:
         self._queue.append(raw)
         self.queued_bytes += len(raw)
         if self.foresee is not None and self.foresee(raw[HEADER_BYTES:]):
-            self.delay.hold()
+            self.delay.hold(self.queued_bytes)
 
     def put_first(self, raw: bytes) -> None:
         """Queue a sub-batch of node 0 before all others."""

@@ -159,15 +159,13 @@ class Connections:
     # ---- queries that wait for a runner --------------------------------------------------------
 
     def defer(self, client: Client, frame: bytes, query: Query) -> None:
-        """Keep the place of a query's reply; all later output waits behind it."""
+        """The last output is the place of this query's reply; all later output waits behind it."""
         query.connection, query.xid = client.number, REQUEST_HEADER.unpack_from(frame)[1]
         query.session_id = 0 if client.session is None else client.session.session_id
         if client.queries is None:
             client.queries = deque()
         client.queries.append(query)
-        client.out.append(b"")
         client.out_bytes += QUERY_BYTES + len(frame)
-        self.limit_output(client, frame, query.zxid)
 
     def takes_answer(self, client: Client, query: Query) -> bool:
         """Whether a query may run: not while answers pile up that cannot leave."""

@@ -53,6 +53,7 @@ class Need(NamedTuple):
 
 def needs_of(state: State, session: Session, runs: list[bytes]) -> Iterator[Need]:
     """In the order of the requests, up to a command that the tree will refuse or put off."""
+    allowed: set[tuple[bytes, bytes]] = set()
     for run in runs:
         stop = 0
         while len(run) - stop >= _BODY_AT:
@@ -66,7 +67,7 @@ def needs_of(state: State, session: Session, runs: list[bytes]) -> Iterator[Need
                     continue
             try:
                 if opcode == _CALL:
-                    if (need := _command(state, session, run, body_at, stop)) is not None:
+                    if (need := _command(state, session, allowed, run, body_at, stop)) is not None:
                         yield need
                 elif opcode in (_SET_DATA, _MULTI):
                     yield from _sets(state, session, opcode, Reader(run, body_at, stop))
@@ -90,13 +91,21 @@ def is_answered(session: Session, serial: int) -> bool:
     )
 
 
-def _command(state: State, session: Session, run: bytes, at: int, stop: int) -> Need | None:
+def _command(
+    state: State,
+    session: Session,
+    allowed: set[tuple[bytes, bytes]],
+    run: bytes,
+    at: int,
+    stop: int,
+) -> Need | None:
     path, token, name, _, asked = parse_call(run, at, stop)
     active = state.classes.get(name)
     if active is None or asked in (WITHDRAW, FORGET) or not state.has_runner(active):
         return None
-    if not may_call(state, session, path, name):
+    if (path, name) not in allowed and not may_call(state, session, path, name):
         raise RemoteProtocolError("refused")
+    allowed.add((path, name))
     return Need(
         command_key(session.session_id, token, path, asked), path, active, asked, False, False
     )

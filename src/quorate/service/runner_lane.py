@@ -138,6 +138,9 @@ class Flight:
         elif known.changes < held.count:
             changes = held.chain[known.changes : held.count]
             self.items.append((w.FOLLOW, path, is_for_queries, changes))
+        else:
+            lane.known[slot] = lane.known.pop(slot)
+            return
         lane.remember(slot, Known(held.chain, held.count, row.version, held.size_bytes))
 
     def add_query(self, query: Query) -> None:

@@ -42,7 +42,6 @@ from quorate.service.settings import ServiceSettings
 from quorate.service.state_machine import TreeStateMachine
 from quorate.service.submissions import Submissions
 from quorate.tree.cuts import sweep_views
-from quorate.tree.queries import Deferred
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches
 
@@ -209,7 +208,12 @@ class ClientService(RequestHandler):
                 if not out:
                     self._dirty.append(client)
                 self.tree.read(session, frame, client, out)
-                client.out_bytes += len(out[-1])
+                size_bytes = len(out[-1])
+                client.out_bytes += size_bytes
+                if not size_bytes:
+                    query, self._state.deferred = self._state.deferred, None
+                    self.connections.defer(client, frame, query)
+                    self.schedule.add_query(query)
                 if client.out_bytes > self.settings.output_bytes_max:
                     self.connections.limit_output(client, frame, self.tree.zxid)
             elif kind is _PING and client.queries is not None:
@@ -218,9 +222,6 @@ class ClientService(RequestHandler):
                 client.notify(REPLY_HEADER.pack(REPLY_SIZE, _PING_XID, self.tree.zxid, _OK))
             else:
                 self.requests.answer(client, kind, frame, session)
-        except Deferred as deferred:
-            self.connections.defer(client, frame, deferred.query)
-            self.schedule.add_query(deferred.query)
         except RemoteProtocolError as error:
             self.connections.close_malformed(client, str(error))
 

@@ -57,7 +57,7 @@ from quorate.tree.objects import (
 from quorate.tree.parked_calls import park, wake, why_not_parked, withdraw
 from quorate.tree.parking import RUNNER
 from quorate.tree.paths import SYSTEM, is_valid_path, parent_of
-from quorate.tree.queries import Deferred, Query
+from quorate.tree.queries import Query
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import State, Transaction
@@ -256,7 +256,7 @@ class Then(NamedTuple):
 
 
 def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None = None) -> bytes:
-    """Answer a query, or raise ``Deferred``. An absent object answers like a new one."""
+    """Answer a query; an absent object answers like a new one. If empty, see ``State.deferred``."""
     path, _, name, _, asked = parse_call(frame, at, len(frame))
     host = state.host
     znode: Stored | None = state.znodes.get(path) if then is None else then.znode
@@ -296,7 +296,8 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
     )
     if state.has_runner(active):
         instance = None if znode is None else znode.instance
-        raise Deferred(Query(path, active, instance, call, state.zxid, then is None))
+        state.deferred = Query(path, active, instance, call, state.zxid, then is None)
+        return b""
     return _run_query(state, path, active, znode, call, time_ms)
 
 

@@ -22,33 +22,31 @@ class Held:
 
     def __init__(self, instance: Any, *, is_saved: bool = False) -> None:
         has_changes = instance.is_stored and not (is_saved or instance.is_outdated)
+        self._base: bytes
+        self._head = (0, 0, 0)
         if not instance.is_audited:
-            self._head = Carried(0, 0, 0, instance.record(), [])
+            self._base = instance.record()
         else:
-            base: bytes = instance.history.base if has_changes else instance.base()
-            history, offset_ms = instance.history, instance.clock_offset_ms
-            self._head = Carried(history.shape, history.version, offset_ms, base, [])
+            self._base = instance.history.base if has_changes else instance.base()
+            history = instance.history
+            self._head = (history.shape, history.version, instance.clock_offset_ms)
         self.chain: list[bytes] = instance.history.calls
         self.count = len(self.chain) if has_changes else 0
-        self.size_bytes = len(self._head.base)
+        self.size_bytes = len(self._base)
 
     def whole(self) -> Carried:
         """All of the state, for a runner that has none of it."""
-        return self._head._replace(changes=self.chain[: self.count])
+        shape, version, offset_ms = self._head
+        return Carried(shape, version, offset_ms, self._base, self.chain[: self.count])
 
 
 def row_of(active: ActiveClass) -> ClassRow:
     """What a runner must know of a class."""
-    code = (active.fingerprint, active.shape)
-    return ClassRow(
-        active.name,
-        active.version,
-        code[0],
-        code[1],
-        active.since,
-        active.lineage,
-        active.behaviour,
-    )
+    row: ClassRow | None = active.row
+    if row is None or row.version != active.version or row.lineage is not active.lineage:
+        fields = (active.fingerprint, active.shape, active.since, active.lineage, active.behaviour)
+        row = active.row = ClassRow._make((active.name, active.version, *fields))
+    return row
 
 
 class Query:
@@ -77,11 +75,3 @@ class Query:
         self.zxid, self.is_present = zxid, is_present
         self.connection = self.session_id = self.xid = 0
         self.reply = b""
-
-
-class Deferred(Exception):
-    """A read has no reply yet."""
-
-    def __init__(self, query: Query) -> None:
-        super().__init__()
-        self.query = query

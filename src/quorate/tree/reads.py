@@ -346,7 +346,8 @@ def _who_am_i(request: Request, _: Reader) -> bytes:
 
 
 def _ask(request: Request, reader: Reader) -> bytes:
-    return request.reply(object_calls.ask(request.state, request.session, reader.data, reader.at))
+    answer = object_calls.ask(request.state, request.session, reader.data, reader.at)
+    return answer and request.reply(answer)
 
 
 def _changes(request: Request, reader: Reader) -> bytes:

@@ -92,6 +92,7 @@ class State:
         throttle: delays the methods that have taken much time.
         replaced: paths of objects that this transaction created, deleted or set.
         parking: the writes that wait for a lock or a runner.
+        deferred: the ``Query`` that the last read has left for a runner, until it is taken.
         effects: of users' code, while an outcome is applied; not state.
         group: ``None`` on a single cluster.
         is_trying, is_finishing: a transaction across groups is being prepared, or finished.
@@ -170,6 +171,7 @@ class State:
         self.quotas: Quotas | None = None
         self.needs_accounting = False
         self.parking = Parking()
+        self.deferred: Any = None
         self.effects = Effects()
         self.group: Group | None = None
 

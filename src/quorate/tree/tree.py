@@ -150,11 +150,11 @@ class Tree:
         """Answer one read request of a session of this replica; append one reply frame.
 
         Reads are ``protocol.zookeeper.READS``. When the request's watch flag is set and
-        ``watcher`` is not ``None``, ``watches.add`` is called with it.
+        ``watcher`` is not ``None``, ``watches.add`` is called with it. The frame is empty for a
+        query that a runner must answer, which is then in ``State.deferred``.
 
         Raises:
             RemoteProtocolError: the frame is not a read; close the connection. Nothing happened.
-            Deferred: it is a query that a runner must answer; nothing was appended.
         """
         try:
             if self._state.group is None:

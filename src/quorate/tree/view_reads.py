@@ -197,7 +197,8 @@ class _Request(reads.Request):
         if opcode == OpCode.GET_ALL_CHILDREN_NUMBER:
             return self.reply(INT.pack(self._count(reader.string())))
         if opcode == OpCode.ASK:
-            return self.reply(self._ask(reader))
+            answer = self._ask(reader)
+            return answer and self.reply(answer)
         group, shards = self.state.group, self._shards
         if group is not None and shards is not None:
             if opcode == OpCode.MAP:

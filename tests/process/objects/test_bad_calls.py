@@ -8,14 +8,12 @@ import os
 import re
 import signal
 import sys
-import time
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 import quorate
-from quorate.node.classes.runners import LEVELS_SECONDS
 from support.harmful import LOCK, Harmful
 from support.harness import PATIENCE, SteadyCluster, is_alive, wait_until
 
@@ -62,9 +60,7 @@ def test_runners_follow_the_program_of_an_embedded_member(
         assert [it.do("lock"), it.do("log")] == [1, 2]
         assert "in detail" not in caplog.messages
         caplog.set_level(logging.INFO, "harmful")
-        time.sleep(LEVELS_SECONDS)
-        it.do("log")
-        assert "in detail" in caplog.messages
+        wait_until(lambda: it.do("log") and "in detail" in caplog.messages, PATIENCE, "it is shown")
 
 
 def children() -> set[int]:

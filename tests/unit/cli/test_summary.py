@@ -146,10 +146,12 @@ def test_silence_has_a_reason_and_names_are_whole(monkeypatch: pytest.MonkeyPatc
 def test_held_back_classes_and_frozen_objects_are_shown() -> None:
     """From what the leader tells anyone, which has no path in it."""
     objects = [{"name": "Stock", "waiting": "/secret cannot be"}, {"name": "Till", "waiting": ""}]
+    objects = [each | {"behaviour": 2 - number} for number, each in enumerate(objects)]
     reported = envi(objects=objects, objects_frozen=["/secret"])
     assert "secret" not in str(reported)
-    held, frozen = summarise([("a:1", leader() | reported)]).notes
+    held, first, frozen = summarise([("a:1", leader() | reported)]).notes
     assert held.startswith("the new code of Stock is held back; `objects` in /status")
+    assert first.startswith("classes with the behaviour of release 7f81bcd: Till ")
     assert frozen.startswith("frozen objects: 1; `objects_frozen` in /status")
 
 

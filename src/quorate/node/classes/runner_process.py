@@ -34,6 +34,7 @@ from pathlib import Path
 from struct import Struct
 from typing import Any, Final, NoReturn
 
+from quorate.node.event_log import set_levels
 from quorate.objects.runner.core import NO_ITEM, Runner
 from quorate.objects.work import CPU_MS_MAX, LANES, SLOW, WALL_MS_MAX
 
@@ -197,9 +198,7 @@ def _serve(link: socket.socket, lane: int, runner: Runner) -> None:
     reader = link.makefile("rb")
     while len(head := reader.read(LENGTH.size)) == LENGTH.size:
         levels, _, work = reader.read(LENGTH.unpack(head)[0]).partition(b"\0")
-        for name, level in json.loads(levels).items() if levels else ():
-            if (logger := logging.getLogger(name)).level != level:
-                logger.setLevel(level)
+        set_levels(json.loads(levels) if levels else {})
         runner.prepare(work)
         set_timers()
         done = runner.perform(set_timers if lane == SLOW else None)

@@ -129,7 +129,7 @@ class Runner:
         return verdict
 
     def _next_call(self, asked: bytes, offset_ms: int = 0) -> bytes:
-        time_ms, date_ms, seed, *_ = self._work.moment
+        time_ms, date_ms, seed, _, _, _ = self._work.moment
         self._calls += 1
         return pack_call(asked, time_ms + offset_ms, date_ms, (seed + self._calls) % _SEEDS)
 

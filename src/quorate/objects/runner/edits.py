@@ -59,6 +59,8 @@ class ChangeMeter(Meter):
 
 def change_of(meter: ChangeMeter, numbers: Numbers, size_max: int) -> bytes | None:
     """Encode what a command has changed; None if only a base can say that."""
+    if change := _one_scalar_item(meter, numbers):
+        return change if len(change) <= size_max else None
     known, writer = numbers.by_id, ChangeWriter(numbers, size_max)
     keyed: dict[int, tuple[Any, list[Any], list[Any]]] = {}
     logs: dict[int, list[tuple[Any, ...]]] = {}
@@ -88,6 +90,21 @@ def change_of(meter: ChangeMeter, numbers: Numbers, size_max: int) -> bytes | No
         return writer.finish()
     except Unfit:
         return None
+
+
+def _one_scalar_item(meter: ChangeMeter, numbers: Numbers) -> bytes:
+    """The commonest change, ``a_dict[key] = value``, in a third of the time; else empty."""
+    if len(meter.log) != 1 or len(meter.touched) != 1 or meter.removed or meter.rewritten:
+        return b""
+    ((it, key),) = meter.touched
+    if type(it) is not dict or id(it) not in numbers.by_id or type(key) not in _ALWAYS_EQUAL:
+        return b""
+    if type(value := it.get(key, it)) not in f.SCALARS:
+        return b""
+    try:
+        return f.encode(([(numbers.by_id[id(it)], [], [key, value])], []))
+    except f.UNENCODABLE:
+        return b""
 
 
 def _write_attributes(

@@ -103,11 +103,11 @@ class LiveObject(Instance):
         return self._save(size_max)
 
     def _is_base_due(self) -> bool:
-        _, base, changes, *_ = self.history
-        return len(changes) >= CHANGES_MAX or 2 * self._changes_bytes > len(base)
+        history = self.history
+        return len(history.calls) >= CHANGES_MAX or 2 * self._changes_bytes > len(history.base)
 
     def _save(self, size_max: int) -> str:
-        kind, before, changes, shape, version, *_ = self.history
+        kind, before, changes, shape, version, _, _ = self.history
         try:
             base, tracker = kind.layout.save(self._it, max(STATE_BYTES_MAX, self._size_bound))
         except Unfit as error:
