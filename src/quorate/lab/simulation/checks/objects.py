@@ -210,6 +210,8 @@ class ObjectChecker:
         if call.outcome is None and call.made is not None:  # without audits it has no zxid yet
             self.writes_keep_their_order(call.made, self._state.zxid + 0.5)
         self.calls_run_only_with_their_rights(call)
+        if call.outcome is None and self._state.has_runner(self._state.classes[NAME]):
+            self.no_command_overtakes_a_parked_call(call)
         with HERE.of(packed):
             expected, after = self._try(call, self.effects.get(packed[: CALL_HEAD.size]))
         if call.number in self.harmful and call.read(answer) == DENIED:
@@ -320,11 +322,22 @@ class ObjectChecker:
 
     @safety(DOCS)
     def no_parked_call_could_run(self) -> str | None:
-        """A command answers, in the same batch, all parked calls that it lets succeed."""
+        """A command answers the parked calls that it lets succeed, or leaves them due at once."""
+        state = self._state
         for call in self._parked:
-            it = self.plain[call.path]
-            if call.path not in self._asleep and _has_items_for(it, call):
+            it, active = self.plain[call.path], state.classes[NAME]
+            due_ms = state.host.timers.due_ms.get(call.path, state.time_ms + 1)
+            is_due = state.has_runner(active) and due_ms <= state.time_ms
+            if call.path not in self._asleep and not is_due and _has_items_for(it, call):
                 return f"{call} still waits at {it.left}"
+        return None
+
+    @safety(DOCS)
+    def no_command_overtakes_a_parked_call(self, new: Call) -> str | None:
+        """If a runner has not tried a parked call after a change, it does before any command."""
+        for call in self._parked:
+            if call.path == new.path and _has_items_for(self.plain[call.path], call):
+                return f"{new} overtakes {call}"
         return None
 
     @safety(DOCS)
