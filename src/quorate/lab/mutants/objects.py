@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any
+from zlib import crc32
 
 from quorate.client.core import calls
 from quorate.client.core.numbering import Numbering
@@ -18,12 +19,13 @@ from quorate.client.recipes.objects import ObjectLink
 from quorate.errors import OutcomeUnknown
 from quorate.lab.mutants.mutant import Group
 from quorate.lab.mutants.once import forget_answer
-from quorate.objects.classes import ObjectClass
 from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.objects.instance import Instance
+from quorate.objects.level1.classes import Level1Class
 from quorate.objects.metering import Meter
 from quorate.objects.runner.edits import ChangeMeter
 from quorate.objects.stored import StoredInstance
+from quorate.objects.values.layout import Layout
 from quorate.objects.wire import PARKED, WITHDRAWN, pack_call, unpack_call
 from quorate.objects.work import COMMAND
 from quorate.service.class_switches import ClassSwitches
@@ -57,21 +59,21 @@ def keeps_changes_of_a_waiting_command(original: Any, self: Instance, *given: An
     return answer
 
 
-@GROUP.mutant(ObjectClass, "replay", _DOCS)
+@GROUP.mutant(Layout, "apply", _DOCS)
 def undoes_earlier_commands_too(*_: Any) -> None:
-    """A rebuild replays the calls since the base."""
+    """A rebuild applies the changes since the base."""
 
 
-@GROUP.mutant(ObjectClass, "replay", _DOCS)
-def replays_calls_at_another_time(original: Any, self: ObjectClass, it: Any, call: bytes) -> None:
-    """A replayed call sees the time of its log entry."""
+@GROUP.mutant(Level1Class, "replay", _DOCS)
+def replays_calls_at_another_time(original: Any, self: Level1Class, it: Any, call: bytes) -> None:
+    """Below feature level 3, a replayed call sees the time of its log entry."""
     asked, time_ms, date_ms, seed = unpack_call(call)
     original(self, it, pack_call(asked, time_ms + 1, date_ms, seed))
 
 
-@GROUP.mutant(ObjectClass, "replay", _DOCS)
-def replays_calls_with_another_seed(original: Any, self: ObjectClass, it: Any, call: bytes) -> None:
-    """A replayed call draws the same random numbers."""
+@GROUP.mutant(Level1Class, "replay", _DOCS)
+def replays_calls_with_another_seed(original: Any, self: Level1Class, it: Any, call: bytes) -> None:
+    """Below feature level 3, a replayed call draws the same random numbers."""
     asked, time_ms, date_ms, seed = unpack_call(call)
     original(self, it, pack_call(asked, time_ms, date_ms, seed + 1))
 
@@ -163,10 +165,10 @@ def tries_only_the_oldest_parked_call(original: Any, *given: Any) -> Any:
     return original(*given)[:1]
 
 
-@GROUP.mutant(parked_calls, "oldest_first", _DOCS)
-def wakes_the_newest_call_first(original: Any, *given: Any) -> Any:
+@GROUP.mutant(parked_calls, "czxid_of", _DOCS)
+def wakes_the_newest_call_first(child: Any) -> int:
     """Parked calls are tried oldest first."""
-    return original(*given)[::-1]
+    return crc32(data_of(child) or b"")  # the tree and the runner must agree on the wrong order
 
 
 @GROUP.mutant(object_calls, "park", _DOCS)
