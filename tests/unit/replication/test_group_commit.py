@@ -123,3 +123,19 @@ def test_a_new_leadership_starts_without_waiting(size: int) -> None:
     assert not gathering.is_enough(160, is_round_over=True)
     gathering.begin()
     assert gathering.is_enough(160, is_round_over=True)
+
+
+@pytest.mark.parametrize(("queued_bytes", "periods"), [(100, 1), (3_500, 3), (1 << 20, 8)])
+def test_a_hold_ends_after_a_few_periods_and_is_not_repeated(
+    queued_bytes: int, periods: int
+) -> None:
+    """Until the queue has been proposed; else a stream of commands could keep it for ever."""
+    delay = GroupCommitDelay()
+    for _ in range(2):
+        delay.hold(queued_bytes)
+        for _ in range(periods):
+            assert delay.is_held
+            delay.give_up(delay.wait())
+        delay.hold(queued_bytes)
+        assert not delay.is_held
+        delay.proposed(queued_bytes)
