@@ -376,7 +376,7 @@ class Instance:
         if meter.is_opaque:
             self.steps += self.counted // BYTES_PER_STEP
         if meter.is_spent:
-            self.error = None
+            self._note_spent()
             return OUT_OF_STEPS
         self.steps -= meter.left
         if answer or self.error is not None:
@@ -410,6 +410,9 @@ class Instance:
         except BaseException as error:
             self.error = error
             return None, b""
+
+    def _note_spent(self) -> None:
+        self.error = None  # it only says where the call was
 
     def _answer_error(self, kind: ObjectClass, method: Method) -> bytes:
         assert self.error is not None

@@ -225,7 +225,9 @@ class Runner:
         verdict, call, copies = self._begin(key), self._next_call(asked), self._copies[False]
         old, answer = copies.get(it.path), ended(verdict) if verdict else b""
         try:
-            live = None if verdict else self._target(it, old, call)
+            live = None if verdict else old
+            if not verdict and (old is None or self._work.moment.floor):
+                live = self._target(it, old, call)
         except Exception:  # it worked at registration, but may depend on the time or the seed
             live = None
         if live is None:

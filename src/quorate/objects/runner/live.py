@@ -74,13 +74,11 @@ class LiveObject(Instance):
                 raise Unusable(str(error)) from None
         return self._it
 
-    def _perform(self, method: Any, it: Any, body: bytes, meter: Meter) -> tuple[Any, bytes]:
-        result = super()._perform(method, it, body, meter)
-        if meter.is_spent:
-            steps = walk_tb(None if self.error is None else self.error.__traceback__)
-            frames = [(frame.f_code.co_filename, line) for frame, line in steps]
-            self.place = place_in(self.history.kind.code.texts, reversed(frames))
-        return result
+    def _note_spent(self) -> None:
+        steps = walk_tb(None if self.error is None else self.error.__traceback__)
+        frames = [(frame.f_code.co_filename, line) for frame, line in steps]
+        self.place = place_in(self.history.kind.code.texts, reversed(frames))
+        super()._note_spent()
 
     def _undo(self, meter: Meter) -> None:
         super()._undo(meter)
@@ -108,6 +106,13 @@ class LiveObject(Instance):
 
     def _save(self, size_max: int) -> str:
         kind, before, changes, shape, version, _, _ = self.history
+        base = kind.layout.save_flat(self._it)
+        if 0 < len(base) < min(self.whole_bytes, size_max) and not changes:  # needs no tracker
+            self.counted = self._size_bound = len(base)
+            if base != before:
+                self.history = History(kind, base, [], shape, version, base)
+                self.change, self.is_base = base, True
+            return ""
         try:
             base, tracker = kind.layout.save(self._it, max(STATE_BYTES_MAX, self._size_bound))
         except Unfit as error:

@@ -104,9 +104,9 @@ class _ChangeReader(Reader):
         super().__init__(catalog)
         self._earlier = earlier
 
-    def edits(self, change: bytes) -> list[list[Any]]:
-        edits: list[list[Any]] = self._guarded("a change", self._edits, *f.parsed(change, ""))
-        return edits
+    def edits(self, edits: list[list[Any]], forms: list[Any]) -> list[list[Any]]:
+        found: list[list[Any]] = self._guarded("a change", self._edits, edits, forms)
+        return found
 
     def _edits(self, edits: list[list[Any]], forms: list[Any]) -> list[list[Any]]:
         self._read_forms(forms)
@@ -125,8 +125,12 @@ class _ChangeReader(Reader):
 def apply_changes(catalog: Catalog, numbered: list[Any], changes: Iterable[bytes]) -> None:
     """Change the state whose mutable values are ``numbered``, and add the new ones to these."""
     for change in changes:
-        reader = _ChangeReader(catalog, numbered)
-        for number, *parts in reader.edits(change):
+        edits, forms = f.parsed(change, "")
+        if forms or not _has_only_scalars(edits):
+            reader = _ChangeReader(catalog, numbered)
+            edits = reader.edits(edits, forms)
+            numbered += reader.numbered
+        for number, *parts in edits:
             it = numbered[number]
             if len(parts) == 1:
                 it.rotate(*parts)
@@ -138,7 +142,14 @@ def apply_changes(catalog: Catalog, numbered: list[Any], changes: Iterable[bytes
                 _edit_mapping(it, *parts)
             else:
                 catalog.by_class[type(it)].fill(it, zip(*parts, strict=True))
-        numbered += reader.numbered
+
+
+def _has_only_scalars(edits: list[list[Any]]) -> bool:
+    for edit in edits:
+        for part in edit:
+            if type(part) is list and not f.SCALARS.issuperset(map(type, part)):
+                return False
+    return True
 
 
 def splice(it: Any, at: int, count: int, items: Sequence[Any]) -> None:

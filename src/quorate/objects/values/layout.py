@@ -103,6 +103,15 @@ class Layout:
                 return False
         return True
 
+    def save_flat(self, it: Any) -> bytes:
+        """What ``save`` gives for a state of a few scalars, only faster; empty for any other."""
+        if type(it) is self.cls and self._is_flat and len(state := it.__dict__) < 32:
+            try:
+                return encode(state) if self._has_only_scalars(state) else b""
+            except f.UNENCODABLE:
+                pass  # ``save`` reports which field is at fault
+        return b""
+
     def save(self, it: Any, size_max: int) -> tuple[bytes, Tracker]:
         """Encode a state losslessly and deterministically; also return a tracker for its changes.
 
@@ -114,12 +123,8 @@ class Layout:
         """
         if type(it) is not self.cls:
             raise Unfit("has become an instance of another class", self.name)
-        if self._is_flat and len(state := it.__dict__) < 32 and self._has_only_scalars(state):
-            try:
-                if len(base := encode(state)) <= size_max:
-                    return base, Tracker(self.catalog, it, self._root_location)
-            except f.UNENCODABLE:
-                pass  # the writer below reports which field is at fault
+        if 0 < len(base := self.save_flat(it)) <= size_max:
+            return base, Tracker(self.catalog, it, self._root_location)
         writer = Writer(self.catalog, size_max)
         base = writer.base(it, self.record, self.name)
         tracker = Tracker(self.catalog, it)
