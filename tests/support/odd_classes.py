@@ -51,5 +51,11 @@ class Gate:
         self.count -= count
 
     @quorate.command
+    def spin(self) -> None:
+        while self.count:
+            bytes(100_000)
+        raise quorate.NotYet
+
+    @quorate.command
     def look_up(self, name: str) -> int:
         return getattr(self, json.loads(name))

@@ -107,6 +107,16 @@ async def test_a_command_waits_for_one_of_the_parked_calls_that_hang_when_it_wak
 
 
 @in_virtual_time(objects=CLASSES)
+async def test_no_command_overtakes_the_parked_calls_behind_one_that_runs_out_of_steps(ann, bob):
+    """Those are tried in the next work."""
+    older, newer = ann.object("/gate", Gate), bob.object("/gate", Gate)
+    waiting = asyncio.create_task(outcomes(older.spin(), older.take(1)))
+    await asyncio.sleep(0.1)
+    assert await asyncio.gather(newer.note(1), newer.note(5)) == [1, 5]
+    await waiting
+
+
+@in_virtual_time(objects=CLASSES)
 async def test_a_parked_call_that_is_always_due_starves_no_command(ann, bob):
     """Each of its tries uses up a slice."""
     waiting = asyncio.create_task(ann.object("/gate", Gate).take(1, 80, 1))

@@ -212,9 +212,9 @@ class Runner:
                 tried.add(asked)
                 continue
             del it.waiting[at - 1]
-            if key in self._work.verdicts:  # the next one may end the runner too, and undo this
-                self._end_ms = -1
-            if answer == OUT_OF_STEPS or self._is_spent():
+            # After a verdict the next call may end the runner too, which would undo this one.
+            if answer == OUT_OF_STEPS or key in self._work.verdicts or self._is_spent():
+                self._end_ms = -1  # no command may overtake the calls that are left
                 return False
             tried.clear()
             at = 0

@@ -77,6 +77,7 @@ class CopyChecker:
         self.stayers = set(range(1, nodes + 1))
         self._endings: dict[tuple[int, int, int], dict[object, object]] = {}
         self._indexes: list[int] = [0]
+        self._trial_began: dict[int, int] = {}  # by node, its applied index then
         self._at_index = [(ending_of(self.reference), set[bytes]())]  # with the sealed paths
 
     def _kind(self, fingerprint: int) -> Any:
@@ -123,11 +124,18 @@ class CopyChecker:
     def _at(self, index: int) -> tuple[dict[object, object], set[bytes]]:
         return self._at_index[bisect_right(self._indexes, index) - 1]
 
-    def on_tick(self, node: int, tree: Tree, index: int, runs: list[Run]) -> None:
-        """A node proposes these runs."""
+    def on_tick(self, node: int, tree: Tree, index: int, runs: list[Run], has_trial: bool) -> None:
+        """A node proposes these runs; ``has_trial``: its runner is trying conversions."""
+        began = self._trial_began.pop(node, index)
+        if has_trial:
+            self._trial_began[node] = began
         for run in runs:
             if isinstance(run, Switch):
-                self.upgrades_wait_until_they_can_succeed(tree.state, run, self._at(index)[1])
+                # A command may spoil an object after its trial; no trial can exclude that.
+                sealed = self._at(index)[1].intersection(
+                    *(self._at(at)[1] for at in range(began, index))
+                )
+                self.upgrades_wait_until_they_can_succeed(tree.state, run, sealed)
                 self.classes_keep_their_behaviour(node, tree.state, run)
 
     @safety("Schneider 1990")

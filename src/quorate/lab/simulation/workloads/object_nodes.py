@@ -86,7 +86,8 @@ class ObjectNodes:
             return result
 
         def ticked(runs: list[Run]) -> None:
-            self.checker.on_tick(node, tree, server.replica.applied_index, runs)
+            has_trial = bool(server.service.schedule.trials)
+            self.checker.on_tick(node, tree, server.replica.applied_index, runs, has_trial)
             tree.host.reports.clear()
 
         state_machine.apply, tree.host.tick_observer = checked_apply, ticked
