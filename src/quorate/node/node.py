@@ -167,7 +167,8 @@ class Node:
         self._make_threads()
         self._manager = owner.service_manager()
         self._watch = self._make_watch()
-        self._runners = None if keeper is None else keeper.runners(self._on_runner)
+        state = server.service.tree.state
+        self._runners = None if keeper is None else keeper.runners(state, self._on_runner)
         self._object_watch = ObjectWatch(server.service.tree.host)
         self._supervisor = SupervisorThread(server, lambda: self._reloader.in_force)
         self.hello = own = make_hello(settings, store, bootstrap)

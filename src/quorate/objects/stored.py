@@ -75,13 +75,17 @@ class StoredInstance(Instance):
             raise RemoteProtocolError("the record of an object is malformed") from None
         return History(None, base or present, list(changes), shape, version, present, len(changes))
 
-    def converted(self, active: ActiveClass) -> Instance:
-        """Return a copy for a class that runs in the node; raises ``Unusable``."""
+    def without_changes(self) -> Instance:
+        """Return a copy in the form of feature level 2."""
         history = self.history
         plain_history = History(None, self.base(), [], history.shape, history.version)
         it = Instance(self.active, self.path, plain_history)
         it.clock_offset_ms = self.clock_offset_ms
-        return it.converted(active)
+        return it
+
+    def converted(self, active: ActiveClass) -> Instance:
+        """Return a copy for a class that runs in the node; raises ``Unusable``."""
+        return self.without_changes().converted(active)
 
     @property
     def is_outdated(self) -> bool:

@@ -44,8 +44,7 @@ class RunnerEnded(NamedTuple):
     Attributes:
         item, key: the request that it had announced last; the key is 0 if there was none.
         is_late: it has passed a limit of time.
-        reason: such as "has crashed with SIGSEGV".
-        frames: file and line of its stack, the innermost first.
+        reason: such as "crashed with SIGSEGV at shop.py:31".
     """
 
     lane: int
@@ -53,7 +52,6 @@ class RunnerEnded(NamedTuple):
     key: int
     is_late: bool
     reason: str
-    frames: tuple[tuple[str, int], ...]
 
 
 class ResetCounters(NamedTuple):

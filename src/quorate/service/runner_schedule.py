@@ -28,7 +28,7 @@ from itertools import islice
 from typing import Any, Final
 
 from quorate.objects import work as w
-from quorate.objects.wire import CONVERTING, RESTING, ended, failed, place_in
+from quorate.objects.wire import CONVERTING, RESTING, ended, failed
 from quorate.objects.work import FAST, LANES, SLOW, Done, Moment, Outcome
 from quorate.service.batch import Frames, Ran, Wake, read_runs
 from quorate.service.connections import Connections
@@ -423,7 +423,7 @@ class RunnerSchedule:
             return
         if session_id := flight.session_of(event.item):
             self._marks.add_suspect(session_id, self._now_ms)
-        verdict = event.reason + self._place(flight, event)
+        verdict = event.reason
         method = flight.method_of(event.item, event.key)
         fields: dict[str, object] = {"method": method, "path": item[1].decode(), "reason": verdict}
         self._state.host.reports.append(("call_ended", fields))
@@ -431,15 +431,6 @@ class RunnerSchedule:
             answers[event.key] = ended(verdict)
         else:
             self._marks.add_verdict(event.key, verdict, self._now_ms)
-
-    def _place(self, flight: Flight, event: RunnerEnded) -> str:
-        """The innermost line of the class's own files."""
-        name, host = flight.class_name_of(event.item), self._state.host
-        active = self._state.classes.get(name)
-        kinds = [host.classes.get(name), None if active is None else active.kind]
-        files = [file for kind in kinds if kind is not None for file in kind.code.texts]
-        own = {file.encode("ascii", "backslashreplace").decode(): file for file in files}
-        return place_in(files, [(own.get(file, file), line) for file, line in event.frames])
 
     def _fail_all(self, flight: Flight, event: RunnerEnded, answers: dict[int, bytes]) -> None:
         """No request is to blame. One such end is no cause to fail any: the runner may be old."""

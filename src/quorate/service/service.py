@@ -156,7 +156,12 @@ class ClientService(RequestHandler):
                 client.wait_for_barrier(frames)
             elif kind is _WRITES and (
                 self.data_cap.checks_all
-                or (self._unapplied_bytes() + client.outstanding_bytes + len(frames))
+                or (
+                    self.submissions.in_log_bytes
+                    + self._state.parking.size_bytes
+                    + client.outstanding_bytes
+                    + len(frames)
+                )
                 * self.data_cap.margin_factor
                 > self.data_cap.bytes_max - self._state.size_bytes
             ):
@@ -171,9 +176,6 @@ class ClientService(RequestHandler):
             and self.connections.admission.should_pause(client, self.submissions.in_log_bytes)
         ):
             self.connections.pause(client)
-
-    def _unapplied_bytes(self) -> int:
-        return self.submissions.in_log_bytes + self._state.parking.size_bytes
 
     def submit(self, client: Client, kind: FrameKind, frames: bytes) -> bool:
         """Append a request to this turn's log payload; False if it must be answered instead."""

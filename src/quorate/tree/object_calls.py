@@ -126,7 +126,7 @@ def _call(
         answer = _frozen_answer(state, path, state.time_ms)
         txn.is_put_off = answer == _REPAIRING
         return answer
-    if state.has_runner(active):
+    if state.has_users_classes and state.has_runner(active):
         return _recorded_call(state, txn, path, active, (token, acl, asked), parent)
     if state.throttle.until_us:
         is_ordered = state.level >= LEVEL_WITH_ORDER
@@ -294,7 +294,7 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
         if then is None
         else pack_call(asked, then.time_ms, then.date_ms, state.zxid)
     )
-    if state.has_runner(active):
+    if state.has_users_classes and state.has_runner(active):
         instance = None if znode is None else znode.instance
         state.deferred = Query(path, active, instance, call, state.zxid, then is None)
         return b""

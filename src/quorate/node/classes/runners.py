@@ -28,8 +28,10 @@ from quorate.node.memory_limit import memory_limit_bytes, runner_bytes_max
 from quorate.objects.classes import ObjectClass
 from quorate.objects.host import Host
 from quorate.objects.runner.core import NO_ITEM, Runner
+from quorate.objects.wire import place_in
 from quorate.objects.work import CPU_MS_MAX, LANES, WALL_MS_MAX
 from quorate.service.controls import RunnerDone, RunnerEnded
+from quorate.tree.state import State
 
 SILENT_SECONDS: Final = 20
 """For a runner whose own timers do not end it, as when it is stopped. It may import code first."""
@@ -82,9 +84,9 @@ class Keeper:
         self.control, self._pid = own, pid
         return own
 
-    def runners(self, report: Callable[[RunnerDone | RunnerEnded], None]) -> Runners:
+    def runners(self, state: State, report: Callable[[RunnerDone | RunnerEnded], None]) -> Runners:
         """Its runners, for the node on the running loop."""
-        return Runners(self, report)
+        return Runners(self, state, report)
 
     def close(self) -> None:
         """End it and its runners."""
@@ -161,11 +163,14 @@ class Runners:
 
     Args:
         keeper: is started again if it has ended.
+        state: has the classes.
         report: takes the events for the server.
     """
 
-    def __init__(self, keeper: Keeper, report: Callable[[RunnerDone | RunnerEnded], None]) -> None:
-        self._keeper, self._report = keeper, report
+    def __init__(
+        self, keeper: Keeper, state: State, report: Callable[[RunnerDone | RunnerEnded], None]
+    ) -> None:
+        self._keeper, self._state, self._report = keeper, state, report
         self._loop = asyncio.get_running_loop()
         self._control: _Link | None = None
         self._links: dict[int, _Link] = {}
@@ -238,7 +243,7 @@ class Runners:
         is_late, reason = _reason(lane, None if self._ending[lane] else status, stack)
         frames = tuple((file, int(line)) for file, line in _FRAME.findall(stack))
         frames = frames[::-1] if status == EXIT_FAILED else frames
-        event = RunnerEnded(lane, item, key, is_late, reason, frames)
+        event = RunnerEnded(lane, item, key, is_late, reason + _place(self._state, frames))
         may_refork = self._keeper.is_program and self._loop.time() >= self._refork_seconds
         if status == -signal.SIGALRM and may_refork:
             self._refork_seconds = self._loop.time() + REFORK_SECONDS
@@ -272,7 +277,15 @@ class Runners:
 
 
 def _blameless(lane: int, reason: str) -> RunnerEnded:
-    return RunnerEnded(lane, NO_ITEM, 0, False, reason, ())
+    return RunnerEnded(lane, NO_ITEM, 0, False, reason)
+
+
+def _place(state: State, frames: Sequence[tuple[str, int]]) -> str:
+    """The innermost line in the files of the classes; a stack names them in ASCII."""
+    kinds = [*state.host.classes.values(), *(each.kind for each in state.classes.values())]
+    files = [file for kind in kinds if kind is not None for file in kind.code.texts]
+    own = {file.encode("ascii", "backslashreplace").decode(): file for file in files}
+    return place_in(files, [(own.get(file, file), line) for file, line in frames])
 
 
 def _reason(lane: int, status: int | None, stack: str) -> tuple[bool, str]:

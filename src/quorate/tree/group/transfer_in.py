@@ -145,9 +145,9 @@ def _add_ancestors(state: State, group: Group, txn: Transaction, path: bytes) ->
 def _require_class(state: State, group: Group, path: bytes, wanted: bytes) -> None:
     name = Reader(wanted).string()
     active, where = state.classes.get(name), f"{path.decode()} is a {name.decode()}"
-    if active is None or not active.lineage or describe_class(state, active) != wanted:
+    if active is None or not active.lineage or describe_class(active) != wanted:
         has = "lacks that class" if active is None else "runs another version of that class"
-        remedy = "give all groups the same code, behaviour and feature level"
+        remedy = "give all groups the same code and behaviour"
         raise Immovable(f"{where}, and group {group.number} {has}; {remedy}")
 
 

@@ -17,6 +17,7 @@ from struct import Struct
 from typing import Final
 
 from quorate.objects.active import ActiveClass
+from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.protocol.groups import SPREAD, read_id
 from quorate.protocol.jute import LONG, Reader, encode_buffer
 from quorate.protocol.moves import Slice, encode_slice, read_move
@@ -147,13 +148,13 @@ def _continued(state: State, group: Group, shard: Shard, asker: Owner, position:
     return copying
 
 
-def describe_class(state: State, active: ActiveClass) -> bytes:
+def describe_class(active: ActiveClass) -> bytes:
     """What must be equal in both groups for an object to behave alike.
 
     Not the version, which counts switches: a group that was added later has seen fewer.
     """
     code = encode_buffer(active.name) + LONG.pack(active.shape) + LONG.pack(active.fingerprint)
-    return code + LONG.pack(active.behaviour) if state.has_runner(active) else code
+    return code if active.behaviour == LATEST_BEHAVIOUR else code + LONG.pack(active.behaviour)
 
 
 def _row(state: State, path: bytes, is_forced: bool) -> bytes:
@@ -165,7 +166,11 @@ def _row(state: State, path: bytes, is_forced: bool) -> bytes:
         instance.base()  # only saving shows that it is lost, and then gives an earlier state
         if path in state.frozen or path in state.host.doubts or instance.is_lost:
             raise Immovable(f"the object {path.decode()} is being repaired; try again afterwards")
-        more = describe_class(state, instance.active)
+        more = describe_class(instance.active)
+        if instance.is_stored:  # the other group may be at feature level 2
+            znode.instance = instance.without_changes()
+            record = encode_record(path, znode)
+            znode.instance = instance
     elif isinstance(znode, Znode) and znode.ephemeral_owner > 0:
         owner = state.sessions[znode.ephemeral_owner]
         if not is_forced and not adoption.routes(owner):
@@ -175,6 +180,6 @@ def _row(state: State, path: bytes, is_forced: bool) -> bytes:
                 "which the znode lasts for one session timeout"
             )
         more = adoption.export_owner(owner)
-    if znode is not None:
+    if znode is not None and not record:
         record = encode_record(path, znode)
     return encode_buffer(path) + encode_buffer(record) + encode_buffer(more)

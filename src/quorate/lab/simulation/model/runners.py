@@ -81,7 +81,7 @@ class Runners:
             self.on_end()
             is_late = CONDUCT.spent_us > self._limit_us
             reason = "was ended after its time" if is_late else "crashed"
-            ended = RunnerEnded(lane, *self._place, is_late, reason, ())
+            ended = RunnerEnded(lane, *self._place, is_late, reason)
             return wait_us + min(CONDUCT.spent_us, self._limit_us), ended
         return wait_us + CONDUCT.spent_us, RunnerDone(lane, done)
 
