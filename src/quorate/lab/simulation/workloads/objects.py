@@ -275,12 +275,21 @@ class ObjectsWorkload(ProgramWorkload):
             for task, call in self._waiting().items():
                 if call.verb != "hold" and not self._checker.could_run(call):
                     self._cancel(task)
+            for task in self._without_class():
+                self._cancel(task)
             for path in self._lost_objects()[:1]:
                 with suppress(*CALL_ERRORS):
                     await self._write(self._processes[OPERATOR], "permit", path)
                     await self._write(self._processes[OPERATOR], "set", path)
                     self._counts["mended"] += 1
             await sleep(RETRY_US)
+
+    def _without_class(self) -> list[Any]:
+        """Calls whose class a lost member keeps inactive; their timeout would outlast the run."""
+        is_late = self._world.now_us > self._scenario.duration_us + self._scenario.calm_us // 2
+        if not is_late or self._checker.text is not None or self._is_upgrade_due():
+            return []
+        return [task for task, call in self._open.items() if call.number not in self._abandoned]
 
     def _lost_objects(self) -> list[str]:
         """Those that cannot be converted."""
