@@ -19,7 +19,7 @@ from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import OpCode
 from quorate.tree.acl import CREATE, WRITE
-from quorate.tree.multi import SetData, read_multi
+from quorate.tree.multi import Delete, SetData, read_multi
 from quorate.tree.object_calls import parse_call
 from quorate.tree.once import serials_of
 from quorate.tree.paths import is_valid_path, parent_of
@@ -123,11 +123,23 @@ def may_call(state: State, session: Session, path: bytes, name: bytes) -> bool:
     return is_free and parent is not None and parent.acl.permits(CREATE, session.identities)
 
 
+def _sets_before_deletes(reader: Reader) -> list[SetData]:
+    """A runner stops at a bad set, so it must not get one whose object is gone by then."""
+    sets: list[SetData] = []
+    deleted: set[bytes] = set()
+    for part in read_multi(reader):
+        if isinstance(part, Delete):
+            deleted.add(part.path)
+        elif isinstance(part, SetData) and part.path not in deleted:
+            sets.append(part)
+    return sets
+
+
 def _sets(state: State, session: Session, opcode: int, reader: Reader) -> list[Need]:
     if opcode == _SET_DATA:
         parts = [SetData(reader.string(), reader.buffer(), 0)]
     else:
-        parts = [part for part in read_multi(reader) if isinstance(part, SetData)]
+        parts = _sets_before_deletes(reader)
     needs: list[Need] = []
     for path, data, _ in parts:
         znode = state.objects.get(path)

@@ -9,7 +9,7 @@ _MARKS_MAX: Final = 10_000
 
 
 class Marks:
-    """See the module. Each table says until when an entry counts, and has the oldest first.
+    """See the module. Each table says until when an entry counts.
 
     Attributes:
         slow: methods and paths.
@@ -33,6 +33,11 @@ class Marks:
     def add_suspect(self, session_id: int, now_ms: int) -> None:
         """This session gets the slow runner alone, and after the earlier suspects."""
         _add(self.suspects, session_id, now_ms + MEMORY_MS)
+
+    def put_last(self, session_id: int) -> None:
+        """If this session is a suspect, it has had its turn."""
+        if session_id in self.suspects:
+            self.suspects[session_id] = self.suspects.pop(session_id)
 
     def expire(self, now_ms: int) -> None:
         """Forget the old entries."""

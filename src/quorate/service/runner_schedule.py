@@ -211,6 +211,7 @@ class RunnerSchedule:
             self._fill(flight, has_commands, has_upkeep and not suspect)
             if flight.sessions or flight.queries or flight.opened or flight.trial is not None:
                 lane.suspect = suspect
+                self._marks.put_last(suspect)
                 return
 
     def _admits(self, flight: Flight, session_id: int) -> bool:

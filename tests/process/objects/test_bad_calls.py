@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import logging
 import os
 import re
 import signal
+import socket
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -14,6 +16,7 @@ from pathlib import Path
 import pytest
 
 import quorate
+from quorate.node.classes.runners import _Link
 from support.harmful import LOCK, Harmful
 from support.harness import PATIENCE, SteadyCluster, is_alive, wait_until
 
@@ -61,6 +64,21 @@ def test_runners_follow_the_program_of_an_embedded_member(
         assert "in detail" not in caplog.messages
         caplog.set_level(logging.INFO, "harmful")
         wait_until(lambda: it.do("log") and "in detail" in caplog.messages, PATIENCE, "it is shown")
+
+
+def test_a_link_that_is_given_up_passes_on_no_further_frame() -> None:
+    """The keeper's reports of both runners may come together, and the first may replace it."""
+
+    async def read() -> list[bytes | None]:
+        frames: list[bytes | None] = []
+        own, other = socket.socketpair()
+        with own, other:
+            other.sendall(b"\0\0\0\1a\0\0\0\1b")
+            link = _Link(own, lambda frame: (frames.append(frame), link.detach()))
+            link._read()
+        return frames
+
+    assert asyncio.run(read()) == [b"a"]
 
 
 def children() -> set[int]:

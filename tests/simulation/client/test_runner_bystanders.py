@@ -78,6 +78,18 @@ def test_two_clients_that_repeat_a_hanging_call_only_delay_others_of_that_method
     story()
 
 
+@in_virtual_time(objects=CLASSES)
+async def test_clients_that_have_ended_a_runner_take_turns(ann, bob):
+    """Although the first always has a slow query waiting."""
+    first, second = ann.object("/a", Diary), bob.object("/b", Diary)
+    for diary in (first, second):
+        await outcomes(diary.read(HANG_MS))
+    busy = asyncio.gather(*(first.read(120) for _ in range(20)))
+    await asyncio.sleep(0.1)
+    await finishes(second.read(), 0.5)
+    await busy
+
+
 def gives_parked_calls_one_time(patches):
     patches.put(Runners, "_renew", lambda _: None)
 
@@ -148,6 +160,22 @@ async def test_a_transaction_whose_sets_take_too_much_time_or_room_is_refused(an
     with pytest.raises(quorate.UsageError, match="rejected the arguments"):
         await finishes(transact(), 8)
     assert codec.decode((await ann.get("/o")).data)["count"] == 1
+
+
+@in_virtual_time(objects=CLASSES)
+async def test_a_transaction_replaces_an_object_by_a_plain_znode_and_sets_another(ann):
+    """The data of the first set is no state, and need not be one."""
+    await outcomes(ann.object("/o", Gate).note(1), ann.object("/p", Gate).note(1))
+
+    async def transact():
+        async with ann.transaction() as change:
+            change.delete("/o")
+            change.create("/o")
+            change.set("/o", b"plain text")
+            change.set("/p", codec.encode({"count": 5}))
+
+    await finishes(transact(), 1)
+    assert await ann.object("/p", Gate).note(1) == 6
 
 
 def doubts_every_refusal(patches):

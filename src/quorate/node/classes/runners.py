@@ -153,6 +153,7 @@ class _Link:
             self._on_frame(frame)
 
     def detach(self) -> socket.socket:
+        self._received.clear()  # frames that came with the last one are about a keeper that is gone
         self._loop.remove_reader(self._socket)
         self._loop.remove_writer(self._socket)
         return self._socket
