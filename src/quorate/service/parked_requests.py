@@ -9,7 +9,7 @@ Invariant: no code runs for a request that the session has no permission for.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.objects.active import ActiveClass
@@ -35,7 +35,7 @@ _SET_DATA: Final = int(OpCode.SET_DATA)
 _MULTI: Final = int(OpCode.MULTI)
 
 
-class Need(NamedTuple):
+class Need:
     """A command, or a setData of an object.
 
     Attributes:
@@ -43,17 +43,16 @@ class Need(NamedTuple):
         has_more: the same request sets another object.
     """
 
-    key: int
-    path: bytes
-    active: ActiveClass
-    data: bytes
-    is_set: bool
-    has_more: bool
+    def __init__(
+        self, key: int, path: bytes, active: ActiveClass, data: bytes, *, is_set: bool
+    ) -> None:
+        self.key, self.path, self.active, self.data = key, path, active, data
+        self.is_set = self.has_more = is_set
 
 
 def needs_of(state: State, session: Session, runs: list[bytes]) -> Iterator[Need]:
     """In the order of the requests, up to a command that the tree will refuse or put off."""
-    allowed: set[tuple[bytes, bytes]] = set()
+    allowed: dict[bytes, ActiveClass] = {}
     for run in runs:
         stop = 0
         while len(run) - stop >= _BODY_AT:
@@ -94,21 +93,23 @@ def is_answered(session: Session, serial: int) -> bool:
 def _command(
     state: State,
     session: Session,
-    allowed: set[tuple[bytes, bytes]],
+    allowed: dict[bytes, ActiveClass],
     run: bytes,
     at: int,
     stop: int,
 ) -> Need | None:
     path, token, name, _, asked = parse_call(run, at, stop)
     active = state.classes.get(name)
-    if active is None or asked in (WITHDRAW, FORGET) or not state.has_runner(active):
+    if active is None or asked in (WITHDRAW, FORGET):
         return None
-    if (path, name) not in allowed and not may_call(state, session, path, name):
-        raise RemoteProtocolError("refused")
-    allowed.add((path, name))
-    return Need(
-        command_key(session.session_id, token, path, asked), path, active, asked, False, False
-    )
+    if allowed.get(path) is not active:
+        if not state.has_runner(active):
+            return None
+        if not may_call(state, session, path, name):
+            raise RemoteProtocolError("refused")
+        allowed[path] = active
+    key = command_key(session.session_id, token, path, asked)
+    return Need(key, path, active, asked, is_set=False)
 
 
 def may_call(state: State, session: Session, path: bytes, name: bytes) -> bool:
@@ -147,5 +148,7 @@ def _sets(state: State, session: Session, opcode: int, reader: Reader) -> list[N
             active: ActiveClass = znode.instance.active
             if state.has_runner(active):
                 key = set_key(path, active, data or b"")
-                needs.append(Need(key, path, active, data or b"", True, True))
-    return [*needs[:-1], needs[-1]._replace(has_more=False)] if needs else []
+                needs.append(Need(key, path, active, data or b"", is_set=True))
+    if needs:
+        needs[-1].has_more = False
+    return needs

@@ -242,6 +242,12 @@ class RunnerSchedule:
     def _lane_of(self, method: bytes, path: bytes) -> int:
         return SLOW if method in self._marks.slow or path in self._marks.slow else FAST
 
+    def _lane_of_need(self, need: Need) -> int:
+        if not self._marks.slow:
+            return FAST
+        method = SETS if need.is_set else method_key(need.active.name, need.data)
+        return self._lane_of(method, need.path)
+
     def _add_queries(self, flight: Flight) -> None:
         left: list[Query] = []
         for query in self._queries:
@@ -306,8 +312,7 @@ class RunnerSchedule:
         """Add the requests that can run here, in order; return how many, or -1: they must wait."""
         count, has_more = 0, False
         for need in self._needs(session_id):
-            method = SETS if need.is_set else method_key(need.active.name, need.data)
-            is_here = self._lane_of(method, need.path) == flight.lane.number
+            is_here = self._lane_of_need(need) == flight.lane.number
             if not has_more and (flight.is_full or not is_here):
                 return count or -1
             if not need.is_set and need.key in self._marks.verdicts:
