@@ -52,6 +52,9 @@ def answers(release: str, tmp_path_factory: pytest.TempPathFactory) -> Any:
         node.environ = release_environ(release)
         cluster.start()
         first, second, stored = ask(node, "/old", "/old", "/stored")
+        for each in (first, second, stored) if release == "7f81bcd" else ():
+            # It lost the module's context whenever the disk's thread had written the call.
+            each["Rounded"] = [text.replace("0.12')", "0.13')") for text in each["Rounded"]]
         assert stored == first
         assert node.terminate() == 0
         node.environ = {}
@@ -70,3 +73,22 @@ def test_a_class_answers_as_it_did(answers: Any, name: str) -> None:
     then, now = ([each[name] for each in rounds] for rounds in answers)
     assert " = " in then[0][0]  # the old release has really run the class
     assert now == then
+
+
+_ROUND_AFTER_A_LARGE_WRITE = """
+import sys, quorate, compared_classes
+with quorate.connect_sync(sys.argv[1]) as client:
+    print(client.object("/it", compared_classes.Rounded).cents("0.125" + " " * 500_000))
+"""
+
+
+def test_the_context_of_a_call_does_not_depend_on_the_thread_that_has_logged_it(
+    tmp_path: Path,
+) -> None:
+    """Or a replay of a level 1 log could store another amount than the caller was told."""
+    with SteadyCluster(tmp_path, 1, ["--objects", OBJECTS, "--feature-level-max", "1"]) as cluster:
+        cluster.start()
+        command = [sys.executable, "-c", _ROUND_AFTER_A_LARGE_WRITE, cluster.servers]
+        for _ in range(3):
+            output = subprocess.check_output(command, cwd=HERE, env=environment(), timeout=PATIENCE)
+            assert output == b"0.13\n"

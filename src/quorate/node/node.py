@@ -15,6 +15,8 @@ import time
 import traceback
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import copy_context
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate import __version__, events
@@ -209,7 +211,8 @@ class Node:
     def _make_threads(self) -> None:
         """Create the log, snapshot and scrub threads without starting them."""
         store, settings, measures = self._store, self._settings, self._measures
-        post = self._loop.call_soon_threadsafe
+        # Not in the thread's own context: classes with behaviour 1 see that of the turn.
+        post = partial(self._loop.call_soon_threadsafe, context=copy_context())
         store.repaired, store.settled = events.DISK_REPAIRED.log, events.LOG_SETTLED.log
         self._disk_watch = DiskWatch(measures, settings.slow_disk_ms)
         self._disk = DiskThread(
