@@ -54,6 +54,8 @@ def test_every_node_names_who_changed_what_once(tmp_path):
         assert (acl["by"], acl["acl"]) == (["ip:127.0.0.1", "digest:bob"], ["digest:bob:x:cdrwa"])
         assert (acl["node"], call["method"]) == (first.node_id, "Counter.add")
 
+        if cluster.leader() is not leader:  # two nodes that start at once cause an election
+            assert cluster.quorate("transfer", str(leader.node_id)).returncode == 0
         assert cluster.quorate("prefer", str(leader.node_id), "5").returncode == 0
         with started(KazooClient(first.server, auth_data=[("digest", "super:pw")])) as admin:
             admin.reconfig(joining=None, leaving=str(second.node_id), new_members=None)
