@@ -75,7 +75,7 @@ PARTS = {
         "[embedded members](embedded.md).",
         {
             "Writing a class": "command query NotYet() now monotonic_ms random version upgrades "
-            "behaviour "
+            "behaviour named "
             "drops Shared",
             "Calling it": "Handle",
             "Embedded members": "member embedded.MemberStart Member SyncMember",

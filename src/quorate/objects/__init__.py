@@ -7,7 +7,16 @@ terms, such as *base*, *shape*, *step* and *own files*.
 
 from quorate.errors import InvalidClass, NotYet, Refused
 from quorate.objects.context import monotonic_ms, now, random
-from quorate.objects.declare import Shared, behaviour, command, drops, query, upgrades, version
+from quorate.objects.declare import (
+    Shared,
+    behaviour,
+    command,
+    drops,
+    named,
+    query,
+    upgrades,
+    version,
+)
 
 __all__ = [
     "InvalidClass",
@@ -18,6 +27,7 @@ __all__ = [
     "command",
     "drops",
     "monotonic_ms",
+    "named",
     "now",
     "query",
     "random",

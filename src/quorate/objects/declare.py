@@ -17,6 +17,7 @@ S_co = TypeVar("S_co", covariant=True)
 BEHAVIOUR: Final = "__quorate_behaviour__"
 DROPS: Final = "__quorate_drops__"
 IS_QUERY: Final = "__quorate_is_query__"
+NAME: Final = "__quorate_name__"
 PREVIOUS: Final = "__quorate_previous__"
 VERSION: Final = "__quorate_version__"
 VERSION_MAX: Final = 2**31 - 1
@@ -121,6 +122,27 @@ def drops(*fields: str) -> Callable[[type[S]], type[S]]:
         return cls
 
     return mark
+
+
+def named(name: str) -> Callable[[type[S]], type[S]]:
+    """Declare the name under which a class is stored and called, so that it survives a rename.
+
+    It works for actors, objects, and the classes, enums and exceptions in their values.
+    """
+    given: object = name
+    if not (isinstance(given, str) and all(map(str.isidentifier, name.split(".")))):
+        raise InvalidClass(f'named takes a name, as in @quorate.named("Account"); not {given!r}')
+
+    def mark(cls: type[S]) -> type[S]:
+        setattr(cls, NAME, name)
+        return cls
+
+    return mark
+
+
+def declared_name(cls: type) -> str:
+    """The name that ``named`` has given to this class, which subclasses do not inherit; or ""."""
+    return str(vars(cls).get(NAME, ""))
 
 
 def version_of(cls: type) -> int:

@@ -25,7 +25,7 @@ from msgspec.structs import asdict
 
 from quorate.errors import InvalidClass, UsageError
 from quorate.objects import codec
-from quorate.objects.declare import IS_QUERY, Shared, unversioned
+from quorate.objects.declare import IS_QUERY, Shared, declared_name, unversioned
 from quorate.objects.raising import answer_for, error_in
 from quorate.objects.value_codec import EXACT, ValueCodec
 from quorate.objects.values import Unfit
@@ -306,7 +306,9 @@ class Interface:
 
     def __init__(self, cls: type, *, is_async: bool = False) -> None:
         self.cls: Any = next(each for each in cls.__mro__ if not issubclass(each, Shared))
-        self.name = unversioned(self.cls.__name__)
+        self.name = declared_name(self.cls) or unversioned(self.cls.__name__)
+        if "." in declared_name(self.cls):
+            raise InvalidClass(f"the name of an actor or object has no dot, unlike {self.name!r}")
         members: dict[str, Any] = {}
         declared: dict[str, bool] = {}  # an override inherits the declaration
         for base in reversed(self.cls.__mro__):

@@ -24,6 +24,7 @@ from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED
 _RAISE: Final = opmap["RAISE_VARARGS"]
 _EXACT_PARTS: Final = "__quorate_exact__"
 _OF_MERGING: Final = "__quorate_merging__"
+_STAND_IN: Final = "__quorate_stand_in__"
 _MERGING: Final = "quorate.merging."
 _SEARCHED_LAST: Final = (_MERGING, "quorate.service.")
 """Packages searched last for an exception class: names such as ``Full`` usually mean another."""
@@ -38,6 +39,19 @@ def is_deliberate(error: BaseException, files: Container[str]) -> bool:
         last = last.tb_next
     code = last.tb_frame.f_code
     return code.co_filename in files and code.co_code[last.tb_lasti] == _RAISE
+
+
+def is_refusal(error: BaseException) -> bool:
+    """Whether the program itself has refused a call, so that another try would not help.
+
+    quorate's own subclasses of ``Refused``, such as ``BadVersion``, may pass. So may an exception
+    for which a ``Refused`` stands in, because this process lacks its class.
+    """
+    if type(error) is Refused:
+        return _STAND_IN not in vars(error)
+    module = type(error).__module__
+    is_own = module.startswith("quorate.") and not module.startswith("quorate.lab.")
+    return isinstance(error, Refused) and not is_own
 
 
 def answer_for(error: BaseException, with_arguments: bool, value_codec: ValueCodec | None) -> bytes:
@@ -97,7 +111,9 @@ def error_in(
             error.args = tuple(args)
             vars(error).update(attributes)
             return error
-    return Refused(f"{title} raised {name}({', '.join(map(repr, args))})")
+    stand_in = Refused(f"{title} raised {name}({', '.join(map(repr, args))})")
+    vars(stand_in)[_STAND_IN] = True
+    return stand_in
 
 
 def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:

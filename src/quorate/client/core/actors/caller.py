@@ -4,7 +4,7 @@ Invariants:
     * a call is resent only after a reply, after its connection has closed, or to a later lock
         holder. Workers drop a closed connection's calls, so no attempt runs after a newer one
     * an attempt that follows an unanswered one is marked as a repeat
-    * a *joined* command (one that another command awaits) is retried only with its transaction
+    * a *joined* call (one that a command awaits) is retried only with its transaction
 """
 
 from __future__ import annotations
@@ -61,8 +61,9 @@ class Call:
 
     @property
     def joins(self) -> bool:
-        """Whether this is a command that joins the transaction of the command that calls it."""
-        return self.ask.joint is not None and not self.ask.is_query
+        """Whether this call joins the transaction of the command that makes it."""
+        joint = self.ask.joint
+        return joint is not None and (bool(joint.lock) or not self.ask.is_query)
 
 
 class Route:

@@ -55,6 +55,14 @@ class Ending(IntEnum):
     UNKNOWN = 2
 
 
+class Lock(IntEnum):
+    """How a call of a transaction holds its actor until the transaction ends."""
+
+    LEGACY = 0  # a worker of release 0.2 takes part: commands are exclusive, queries hold nothing
+    SHARED = 1
+    EXCLUSIVE = 2
+
+
 class Joint(Struct, array_like=True):
     """The context of a transaction of several actors, sent with each call that joins it.
 
@@ -65,6 +73,7 @@ class Joint(Struct, array_like=True):
         span_ms: how long that actor may take.
         chain: the actors that wait for this call.
         held: the actors in ``chain``, and the others that have joined so far.
+        lock: how this call holds its actor.
     """
 
     id: bytes
@@ -73,6 +82,7 @@ class Joint(Struct, array_like=True):
     span_ms: int
     chain: list[Actor]
     held: list[Actor]
+    lock: Lock = Lock.LEGACY
 
 
 class Change(Struct, array_like=True):
