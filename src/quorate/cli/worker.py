@@ -18,6 +18,7 @@ from typing import Any, Final, NoReturn
 import click
 
 from quorate.actors.serving import Worker, worker
+from quorate.cli.actors.check import check
 from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.options import FILE, naming, read_duration_ms
 from quorate.cli.tls_options import TlsFiles, tls_options
@@ -42,12 +43,17 @@ _HELP: Final = """Run the actors of CLASSES. Several workers share them.
 \b
 quorate worker bank.py:Account,Audit
 quorate worker shop.carts:Cart --servers db1:2181,db2:2181 --listen 10.0.0.5:7000
+quorate worker bank.py:Account,Audit --check
 
 It prints `ready: HOST:PORT` once it has joined. At SIGTERM or Ctrl-C it finishes the commands that
 are running and hands its actors over; a second signal ends it at once.
 
 Exit codes: 0 it was told to stop; 1 it could not join or go on; 2 usage error; 130 and 143 a second
 signal.
+
+With --check it names the stored records, messages and reminders that CLASSES could not read. It
+changes nothing and runs no method. It exits with 0 if they can read all; 1 if not; 3 if it could
+not reach or was not allowed to read everything; 4 if the cluster does not know one of the classes.
 """
 
 
@@ -76,6 +82,8 @@ def _read_address(_: click.Context, option: click.Parameter, text: str | None) -
 
 @click.command("worker", help=_HELP, context_settings={"max_content_width": 100})
 @click.argument("classes", nargs=-1, required=True, metavar="CLASSES")
+@click.option("--check", "is_check", is_flag=True, help="Check the stored data; start nothing.")
+@click.option("--json", "as_json", is_flag=True, help="With --check: print one JSON object.")
 @click.option(
     "--listen",
     default="127.0.0.1:0",
@@ -110,6 +118,8 @@ def _read_address(_: click.Context, option: click.Parameter, text: str | None) -
 @tls_options
 def command(
     classes: tuple[str, ...],
+    is_check: bool,
+    as_json: bool,
     listen_cert: Path | None,
     listen_key: Path | None,
     private: bool,
@@ -121,10 +131,14 @@ def command(
     **settings: Any,
 ) -> None:
     """Check all that needs no node, then serve."""
-    exit_on_stop()
+    if as_json and not is_check:
+        raise UsageError("--json needs --check")
     if private and not (auth or read_hosts(servers, "--servers").auth):
         raise UsageError("--private needs --auth, which names the user who may use the actors")
     client = connect(servers, auth=auth, tls=tls.context(), session_timeout_ms=session_timeout_ms)
+    if is_check:
+        raise SystemExit(check(client, import_classes(",".join(classes)), as_json=as_json))
+    exit_on_stop()  # not for a check, which must not exit with 0 when it is interrupted
     settings |= {
         "tls": _server_tls(listen_cert, listen_key),
         "acl": CREATOR_ACL if private else None,

@@ -1,1 +1,1 @@
-"""``quorate actors``: shows actors and their failed jobs, from their znodes and without a class."""
+"""``quorate actors`` and ``quorate worker --check``: what the znodes of actors hold."""

@@ -1,4 +1,4 @@
-"""Progress of a campaign: a bar on a terminal, and elsewhere a line now and then."""
+"""Progress of long work: a bar on a terminal, and elsewhere a line now and then."""
 
 from __future__ import annotations
 
