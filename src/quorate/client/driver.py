@@ -160,7 +160,7 @@ class Driver(Environment, ABC):
         is_forked: this is a forked child, and the session is its parent's.
         closer: the holder whose block has closed the client; that block's exit calls ``stop``.
         on_connection: is called for each new connection, before anything is sent on it.
-        actors: this client's ``DriverHost`` once it has used actors; the driver only stores it.
+        actors: this client's ``DriverHost`` once it has used actors.
     """
 
     CANCELLED: ClassVar[type[BaseException]]
@@ -303,6 +303,8 @@ class Driver(Environment, ABC):
 
     def begin_closing(self) -> None:
         """Refuse new calls, and end the session once the code under its locks has ended."""
+        if self.actors is not None:  # early, because closing a connection discards unsent bytes
+            self.actors.caller.flush()
         self.front.close(self.now_ms())
         self._turn()
 

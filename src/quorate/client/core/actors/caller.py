@@ -166,12 +166,14 @@ class Caller:
         self.failure = error or ClientClosed("the client is closed")
         for call in list(self._calls):
             self.fail(call, self.failure)
+        self.flush()
         for link in list(self._links.values()):
             link.close("the client is closed")
 
     def flush(self) -> None:
-        """Write the buffered frames of all connections to workers."""
+        """Confirm all replies, and write the buffered frames of all connections to workers."""
         for link in self._links.values():
+            link.confirm()
             link.flush()
 
     # ---- routes --------------------------------------------------------------------------------

@@ -101,7 +101,7 @@ class Link(wire.Channel, Generic[C]):
             self._heard, self._silences = self._heard + 1, 0
             if not self._is_confirming:
                 self._is_confirming = True
-                self._host.later(CONFIRM_MS, self._confirm)
+                self._host.later(CONFIRM_MS, self.confirm)
             if (call := self.calls.pop(frame.xid, None)) is not None:
                 self._caller.on_reply(call, frame)
         elif not self.is_trusted and isinstance(frame, wire.Proof):
@@ -119,7 +119,8 @@ class Link(wire.Channel, Generic[C]):
         for call in self.calls.values():
             self._write(call)
 
-    def _confirm(self) -> None:
+    def confirm(self) -> None:
+        """Tell the worker which replies have arrived, so that it can drop their saved answers."""
         self._is_confirming = False
         if self._acknowledged < self._heard:
             self._acknowledged = self._heard
