@@ -11,13 +11,16 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Self, cast
 
+from quorate.actors.core import registration
 from quorate.actors.core.peer import Peer
 from quorate.actors.core.worker import WorkerCore, WorkerSettings
 from quorate.actors.instance import Kind
 from quorate.actors.metrics import METRICS
+from quorate.client.actor_descriptions import description_of, is_gone
 from quorate.client.actor_handles import RUNNING
 from quorate.client.actor_host import host_of, logger
 from quorate.client.address import milliseconds, positive
+from quorate.client.core.actors.identity import Description
 from quorate.client.core.actors.wire import HANDSHAKE_MS
 from quorate.client.core.requests import encode_acl
 from quorate.client.dialling import READ_BYTES, error_text
@@ -25,7 +28,8 @@ from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed
 from quorate.client.statements import entering, watched_exit
 from quorate.client.values import AclEntry
-from quorate.errors import QuorateError, UsageError
+from quorate.errors import InvalidClass, QuorateError, UsageError
+from quorate.objects.interface import interface_of
 from quorate.prometheus import render
 from quorate.protocol.actor_layout import ROOT, TLS
 
@@ -79,6 +83,25 @@ def worker(
     return Worker(client, classes, _Port(listen, advertise, tls), settings)
 
 
+async def name_refusals(client: Client, classes: Iterable[type]) -> dict[str, str]:
+    """Why a worker of these classes would be refused, by their stored names. Only reads."""
+    engine, refusals = client._engine, {}  # noqa: SLF001
+    host = host_of(engine, client._root)  # noqa: SLF001
+    descriptions, is_dropped = _described(classes)
+    for each in descriptions:
+        steps = registration.check(host.caller.store, each, is_dropped)
+        try:
+            await host.run(steps, engine.due(engine.settings.request_timeout_ms), "check")
+        except InvalidClass as error:
+            refusals[each.name] = str(error)
+    return refusals
+
+
+def _described(classes: Iterable[type]) -> tuple[list[Description], registration.IsGone]:
+    own = [description_of(interface_of(cls, is_async=True)) for cls in classes]
+    return own, lambda old: all(old.name != each.name for each in own) and is_gone(old)
+
+
 class Worker:
     """Runs a share of the actors of some classes. Leaving ``async with`` hands them over.
 
@@ -102,7 +125,10 @@ class Worker:
         self._kinds = [Kind(cls, engine.now_ms) for cls in dict.fromkeys(classes)]
         names = [kind.name for kind in self._kinds]
         if not names or len(set(names)) < len(names):
-            raise UsageError(f"a worker needs classes, and only one of each name; not {names}")
+            raise UsageError(
+                f"a worker needs classes, and only one of each name; not {names}. "
+                '@quorate.named("Other") gives a class another name'
+            )
         self._changed = asyncio.Event()
         self._was_opened = False
 
@@ -123,7 +149,9 @@ class Worker:
         try:
             await self._port.serve()
             await host.run(
-                core.prepare(), self._engine.due(self._engine.settings.request_timeout_ms), "worker"
+                core.prepare(*_described(kind.cls for kind in self._kinds)),
+                self._engine.due(self._engine.settings.request_timeout_ms),
+                "worker",
             )
             await self._spread()
             core.start()

@@ -17,6 +17,7 @@ from typing import (
     TypeVar,
 )
 
+from quorate.client.actor_descriptions import description_of
 from quorate.client.actor_host import host_of
 from quorate.client.address import milliseconds
 from quorate.client.core.actors.caller import Caller, Then
@@ -122,11 +123,11 @@ class Target(NamedTuple):
 class Stub:
     """A callable that invokes one method of one remote actor."""
 
-    __slots__ = ("method", "target")
+    __slots__ = ("described", "method", "target")
 
     def __init__(self, handle: Handle, method: Method) -> None:
         self.target: Target = vars(handle)["_target"]
-        self.method = method
+        self.method, self.described = method, description_of(vars(handle)["_interface"])
 
     def __repr__(self) -> str:
         return f"<{self.target.kind}({self.target.key!r}).{self.method.name}>"
@@ -148,7 +149,15 @@ class Stub:
     def begin(self, caller: Caller, asked: bytes, then: Then) -> Stop:
         """Start a call outside any transaction; return a function that cancels it."""
         (_, kind, key, timeout_ms), is_query = self.target, self.method.is_query
-        call = caller.call(kind, key, asked, then, is_query=is_query, timeout_ms=timeout_ms)
+        call = caller.call(
+            kind,
+            key,
+            asked,
+            then,
+            is_query=is_query,
+            timeout_ms=timeout_ms,
+            described=self.described,
+        )
         return partial(caller.cancel, call)
 
     async def _call(self, asked: bytes) -> Any:
@@ -265,7 +274,7 @@ def posting(
         host = host_of(driver, scope.root)
         # A command's message commits with its state, or each retry of the command would send it.
         if not (running and running.caller is host.caller and running.send(*message)):
-            await host.post(*message, due_ms)
+            await host.post(stub.described, *message[1:], due_ms)
 
     return post
 

@@ -12,6 +12,7 @@ from quorate.client.address import parse_hosts
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Receiver, Stop
+from quorate.client.core.actors.identity import Description
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Callback, Request
 from quorate.client.core.watching import WatchInbox
@@ -128,12 +129,17 @@ class DriverHost:
             raise outcome
         return cast("T", outcome)
 
-    async def post(self, kind: str, key: str, asked: bytes, due_ms: int | None) -> None:
-        """Save the encoded call ``asked`` as a znode in the inbox of the actor ``kind(key)``."""
+    async def post(
+        self, described: Description, key: str, asked: bytes, due_ms: int | None
+    ) -> None:
+        """Save the encoded call ``asked`` as a znode in the inbox of an actor."""
+        kind = described.name
         store, what = self.caller.store, f"send to {kind}({key!r})"
         letter = records.encode(records.Letter(self.unique(12).hex(), asked, self.date_ms()))
         for is_last in (False, True):
-            partitions = await self.run(store.prepare(kind, self.partitions), due_ms, what)
+            partitions = await self.run(
+                store.prepare(kind, self.partitions, described), due_ms, what
+            )
             actor = Actor(kind, partition_of(key, partitions), key)
             request = store.creation(actor.path("inbox") + "-", letter, sequential=True)
             request.due_ms = due_ms

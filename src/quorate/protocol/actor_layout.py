@@ -1,7 +1,7 @@
 """The znodes of actors, and which worker has which partition. Stored data depends on all of it.
 
     /actors/.secret                                what callers and workers prove that they can read
-    /actors/Account                                the number of partitions
+    /actors/Account                                the number of partitions, and recent releases
     /actors/Account/workers/                       a group; each note is "ADDRESS VERSION"
     /actors/Account/17/lock/                       each note is an address
     /actors/Account/17/state/kann                  a ``Record``

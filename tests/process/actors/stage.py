@@ -168,7 +168,7 @@ class Stage(Site):
     async def place(self, cls: type, key: str) -> Actor:
         """An actor with its partition."""
         await self.client.sync()  # its node may lag behind a worker's
-        partitions = int((await self.client.get(f"/actors/{cls.__name__}")).data)
+        partitions = int((await self.client.get(f"/actors/{cls.__name__}")).data[:5])
         return Actor(cls.__name__, partition_of(key, partitions), key)
 
     async def znode(self, cls: type, key: str) -> quorate.Znode | None:

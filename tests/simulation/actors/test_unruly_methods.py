@@ -270,7 +270,7 @@ async def test_a_class_whose_znodes_are_deleted_begins_again(on):
         for path in [*below, "/actors/Purse"]:
             change.delete(path)
     assert await on.client.actor("ann", Purse).add(2) == 102
-    assert (await on.client.get("/actors/Purse")).data == b"64"
+    assert (await on.client.get("/actors/Purse")).data.startswith(b'00064[{"name":"Purse"')
 
 
 @staged

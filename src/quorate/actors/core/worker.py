@@ -20,10 +20,12 @@ from quorate.actors.core.job import Job
 from quorate.actors.core.partition import Partition
 from quorate.actors.core.peer import Peer
 from quorate.actors.core.pool import ActivationPool
+from quorate.actors.core.registration import IsGone, register
 from quorate.actors.core.settings import WorkerSettings
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Stop
+from quorate.client.core.actors.identity import Description
 from quorate.client.core.actors.store import Watch
 from quorate.client.core.actors.wire import Ask, Behind, Over, Reply, Status
 from quorate.client.core.participant import Stage
@@ -86,11 +88,11 @@ class WorkerCore:
 
     # ---- start and stop ------------------------------------------------------------------------
 
-    def prepare(self) -> Steps[None]:
-        """Create ``/actors``, the secret and each class's znodes, unless they exist."""
+    def prepare(self, classes: Sequence[Description], is_gone: IsGone) -> Steps[None]:
+        """Create ``/actors`` and the secret unless they exist, and register the classes."""
         yield from self.access.prepare()
-        for code in self.codes:
-            yield from self.store.prepare(code.name, self.settings.partitions)
+        for each in classes:
+            yield from register(self.store, each, is_gone, self.settings.partitions)
 
     def start(self) -> None:
         """Register as a worker of each class, and begin to take partitions; after ``prepare``."""

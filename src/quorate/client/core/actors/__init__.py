@@ -2,6 +2,7 @@
 
 host     what both need of their process
 fibers   runs their generators
+identity whether two classes of one name are the same class
 store    requests to the service; creates the znodes of a class
 wire     the frames between caller and worker
 link     a caller's connection to one worker

@@ -16,6 +16,7 @@ from typing import Final, TypeAlias
 
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Host, Stop
+from quorate.client.core.actors.identity import Description
 from quorate.client.core.actors.link import Link
 from quorate.client.core.actors.store import Store, Watch
 from quorate.client.core.actors.wire import Ask, Channel, Joint, Reply, Status
@@ -33,6 +34,7 @@ SLOW_MS: Final = 500
 _ACTORS_MAX: Final = 4_096
 
 Then: TypeAlias = Callable[[Reply | Exception], None]
+_Class: TypeAlias = tuple[str, Description | None]
 
 
 class Call:
@@ -87,7 +89,7 @@ class Caller:
         self.own_workers: dict[str, Callable[[], Channel]] = {}
         self.failure: Exception | None = None
         self._calls: dict[Call, None] = {}
-        self._unplaced: dict[str, dict[Call, None]] = {}  # calls whose class is being looked up
+        self._unplaced: dict[_Class, dict[Call, None]] = {}  # while their class is looked up
         self._routes: dict[tuple[str, int], Route] = {}
         self._links: dict[str, Link[Call]] = {}
         self._actors: dict[tuple[str, str, int | None], Actor] = {}  # saves hashing their keys
@@ -104,6 +106,7 @@ class Caller:
         timeout_ms: int,
         joint: Joint | None = None,
         name: str = "",
+        described: Description | None = None,
     ) -> Call:
         """Start an actor call; ``then`` gets an error, or a reply (DONE; CONFLICT only if joined).
 
@@ -131,13 +134,13 @@ class Caller:
             self._is_scan_due = True
             host.later(SLOW_MS, self._time_slow_calls)
         self._calls[call] = None
-        if partitions:
+        if partitions and (described is None or described in self.store.admitted):
             self._route(call)
-        elif kind in self._unplaced:
-            self._unplaced[kind][call] = None
+        elif (cls := (kind, described)) in self._unplaced:
+            self._unplaced[cls][call] = None
         else:
-            self._unplaced[kind] = {call: None}
-            Fibers(partial(self._refuse_class, kind)).advance(self._find_class(kind))
+            self._unplaced[cls] = {call: None}
+            Fibers(partial(self._refuse_class, cls)).advance(self._find_class(cls))
         return call
 
     def cancel(self, call: Call) -> bool:
@@ -153,7 +156,8 @@ class Caller:
         if call.route is not None:
             del call.route.calls[call]
         else:
-            self._unplaced.get(call.ask.actor.kind, {}).pop(call, None)
+            for waiting in self._unplaced.values():
+                waiting.pop(call, None)
         return True
 
     def fail(self, call: Call, error: Exception) -> None:
@@ -178,18 +182,18 @@ class Caller:
 
     # ---- routes --------------------------------------------------------------------------------
 
-    def _find_class(self, kind: str) -> Steps[None]:
-        waiting = self._unplaced[kind]
+    def _find_class(self, cls: _Class) -> Steps[None]:
+        kind, waiting = cls[0], self._unplaced[cls]
         yield self.store.sleep(0)
-        while waiting and not (yield from self.store.count(kind)):
+        while waiting and not (yield from self.store.count(*cls)):
             yield self.store.sleep(2 * PAUSE_MS_MAX)
-        for call in self._unplaced.pop(kind):
+        for call in self._unplaced.pop(cls):
             key = call.ask.actor.key
             call.ask.actor = Actor(kind, partition_of(key, self.store.partitions[kind]), key)
             self._route(call)
 
-    def _refuse_class(self, kind: str, error: Exception) -> None:
-        for call in self._unplaced.pop(kind, ()):
+    def _refuse_class(self, cls: _Class, error: Exception) -> None:
+        for call in self._unplaced.pop(cls, ()):
             self.fail(call, error)
 
     def _route(self, call: Call) -> None:

@@ -10,12 +10,14 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from quorate.client.core import requests
+from quorate.client.core.actors import identity
 from quorate.client.core.actors.fibers import Steps, Wait
 from quorate.client.core.actors.host import Host
+from quorate.client.core.actors.identity import Description
 from quorate.client.core.participant import RETRY_MS, TRANSIENT, value_of
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import WatchInbox
-from quorate.client.errors import ClientClosed, Conflict, NoAuth, NodeExists, NoNode
+from quorate.client.errors import BadVersion, ClientClosed, Conflict, NoAuth, NodeExists, NoNode
 from quorate.client.values import OPEN_ACL, AclEntry, Contender, Event, Znode
 from quorate.errors import UsageError
 from quorate.protocol import recipe_layout
@@ -28,6 +30,7 @@ T = TypeVar("T")
 PARTITIONS_MAX: Final = 1_024
 ACL_MS: Final = 5_000
 """How often a worker reads the ACL of ``/actors``; a sender reads it half as often."""
+_ADMITTED_MAX: Final = 4_096
 _CREATE: Final = OpCode.CREATE2
 _SEQUENTIAL: Final = 2
 _RETRYABLE: Final = (*TRANSIENT, Conflict)
@@ -40,6 +43,7 @@ class Store:
         acl: the ACL for new znodes; valid once ``prepare`` has returned.
         partitions: the number of partitions of each actor class.
         prepared: like ``partitions``, for the classes for which ``prepare`` has completed.
+        admitted: this process's classes that were found to be the cluster's of their names.
     """
 
     def __init__(self, host: Host) -> None:
@@ -49,6 +53,8 @@ class Store:
         self._wire_acl: tuple[object, bytes] = None, b""
         self.partitions: dict[str, int] = {}
         self.prepared: dict[str, int] = {}
+        self.admitted: set[Description] = set()
+        self._releases: dict[str, list[Description]] = {}  # for a repair
 
     def at(self, path: str) -> tuple[bytes, str]:
         """Return ``(wire path with the chroot, path)``, as the request builders take them."""
@@ -132,31 +138,58 @@ class Store:
             if not isinstance(answer, NodeExists):
                 value_of(answer)
 
+    def replace(self, path: str, data: bytes, version: int) -> Steps[object]:
+        """Set a znode's data if it has this version; return the value or the error."""
+        (answer,) = yield from self.send_retrying(
+            lambda: [requests.set_data(*self.at(path), data, version)]
+        )
+        return answer
+
     # ---- a class -------------------------------------------------------------------------------
 
-    def count(self, kind: str) -> Steps[int]:
-        """Return the number of partitions of an actor class; 0 if it has no znodes yet."""
-        if kind not in self.partitions:
-            (znode,) = yield from self.read(requests.get, f"{ROOT}/{kind}")
-            if znode is None or not znode.data:  # a spread, or a lock below, has created it
-                return 0
-            if not (znode.data[:5].isdigit() and 0 < int(znode.data[:5]) <= PARTITIONS_MAX):
-                raise UsageError(f"{ROOT}/{kind} is not the znode of a class of actors; delete it")
-            self.partitions[kind] = int(znode.data[:5])
+    def count(self, kind: str, described: Description | None = None) -> Steps[int]:
+        """Return the number of partitions of an actor class; 0 if it has no znodes yet.
+
+        Raises:
+            InvalidClass: the name belongs to another class than the ``described`` one.
+        """
+        if kind in self.partitions and (described is None or described in self.admitted):
+            return self.partitions[kind]
+        (znode,) = yield from self.read(requests.get, f"{ROOT}/{kind}")
+        if (
+            znode
+            and described
+            and identity.callers_refusal_of(described, identity.releases_in(znode.data))
+        ):
+            znode = yield from self.latest(f"{ROOT}/{kind}")  # this node may lag behind a worker's
+        if znode is None or not znode.data:  # a spread, or a lock below, has created it
+            return 0
+        self.partitions[kind] = partitions_in(kind, znode.data)
+        self._releases[kind] = identity.releases_in(znode.data)
+        if described is not None:
+            if error := identity.callers_refusal_of(described, self._releases[kind]):
+                raise error
+            if len(self.admitted) >= _ADMITTED_MAX:
+                self.admitted.clear()
+            self.admitted.add(described)
         return self.partitions[kind]
 
-    def prepare(self, kind: str, partitions: int = PARTITIONS) -> Steps[int]:
-        """Create a class's znodes unless they exist; return the number of its partitions."""
+    def prepare(
+        self, kind: str, partitions: int = PARTITIONS, described: Description | None = None
+    ) -> Steps[int]:
+        """Create a class's znodes unless they exist; return and raise as ``count`` does."""
         if not self.has_acl:
             yield from self.prepare_root()
-        if kind not in self.prepared:
-            while not (yield from self.count(kind)):
-                yield from self._create_class(kind, partitions)
+        if kind not in self.prepared or not (described is None or described in self.admitted):
+            while not (yield from self.count(kind, described)):
+                claim = identity.claim_of(described) if described else []
+                yield from self.create_class(kind, partitions, self._releases.get(kind, claim))
             self.prepared[kind] = self.partitions[kind]
         return self.prepared[kind]
 
-    def _create_class(self, kind: str, partitions: int) -> Steps[None]:
-        top, data = f"{ROOT}/{kind}", b"%d" % partitions
+    def create_class(self, kind: str, partitions: int, releases: list[Description]) -> Steps[None]:
+        """Try once to create a class's znodes; another client may be first."""
+        top, data = f"{ROOT}/{kind}", identity.encode(partitions, releases)
         paths = [f"{top}/workers", *(it for n in range(partitions) for it in _paths_of(kind, n))]
         (answer,) = yield from self.send_retrying(
             lambda: [requests.Multi([self.creation(top, data), *map(self.creation, paths)])]
@@ -165,12 +198,11 @@ class Store:
             yield from self.prepare_root()
         elif not isinstance(answer, NodeExists):
             value_of(answer)
-        elif not (yield from self.count(kind)):
+        elif (znode := (yield from self.latest(top))) is not None and not znode.data:
             yield from self.ensure(*paths)
-            (answer,) = yield from self.send_retrying(
-                lambda: [requests.set_data(*self.at(top), data, None)]
-            )
-            value_of(answer)
+            answer = yield from self.replace(top, data, znode.stat.version)
+            if not isinstance(answer, BadVersion):
+                value_of(answer)
 
     def repair(self, kind: str, partition: int) -> Steps[None]:
         """Recreate a partition's znodes, and their ancestors, if somebody has deleted them."""
@@ -196,6 +228,13 @@ class Store:
         names = (self.host.root + ROOT).split("/")
         paths = ["/".join(names[: end + 1]).encode() for end in range(1, len(names))]
         return [requests.create(requests.create_part(it, b"", acl), it, ROOT) for it in paths]
+
+
+def partitions_in(kind: str, data: bytes) -> int:
+    """The number of partitions in the data of a class's znode. Raises UsageError."""
+    if not (data[:5].isdigit() and 0 < int(data[:5]) <= PARTITIONS_MAX):
+        raise UsageError(f"{ROOT}/{kind} is not the znode of a class of actors; delete it")
+    return int(data[:5])
 
 
 def copyable(acl: Sequence[AclEntry]) -> Sequence[AclEntry]:
