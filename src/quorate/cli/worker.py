@@ -8,7 +8,6 @@ import logging
 import os
 import signal
 import ssl
-import sys
 import threading
 from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack, suppress
@@ -17,6 +16,7 @@ from typing import Any, Final, NoReturn
 
 import click
 
+from quorate.actors.output import drain_streams, unblock_streams
 from quorate.actors.serving import Worker, worker
 from quorate.cli.actors.check import check
 from quorate.cli.client_options import auth_option, servers_option
@@ -139,6 +139,7 @@ def command(
     if is_check:
         raise SystemExit(check(client, import_classes(",".join(classes)), as_json=as_json))
     exit_on_stop()  # not for a check, which must not exit with 0 when it is interrupted
+    unblock_streams()  # before the import, in which a module may give them to its log handlers
     settings |= {
         "tls": _server_tls(listen_cert, listen_key),
         "acl": CREATOR_ACL if private else None,
@@ -240,7 +241,7 @@ def _cancel_at_signal(work: asyncio.Task[None]) -> None:
 def _exit_now(code: int) -> NoReturn:
     with suppress(OSError, ValueError):
         click.echo("quorate: a task or thread of the classes has not ended; exiting", err=True)
-        sys.stdout.flush()
+    drain_streams()
     os._exit(code)
 
 

@@ -19,12 +19,11 @@ from __future__ import annotations
 import json
 import logging
 import sys
-import threading
 from datetime import UTC, datetime
-from queue import Full, Queue
 from time import monotonic
 from typing import Any
 
+from quorate.background_writer import BackgroundWriter
 from quorate.events import LINES_LEFT_OUT, Event
 from quorate.node.settings.node_settings import NodeSettings
 
@@ -96,44 +95,29 @@ class EventHandler(RateLimit, logging.Handler):
     def __init__(self) -> None:
         super().__init__()
         self._stream = sys.stderr
-        self._queue: Queue[str | None] = Queue(QUEUE_LINES_MAX)
-        self._thread = threading.Thread(target=self._run, name="quorate-log", daemon=True)
-        self._thread.start()
+        self._writer = BackgroundWriter(self._write, QUEUE_LINES_MAX)
 
     def emit(self, record: logging.LogRecord) -> None:
         """Queue a line; drop it if the queue is full."""
-        try:
-            self._queue.put_nowait(self.format(record) + "\n")
-        except Full:
+        if not self._writer.put(self.format(record) + "\n"):
             self.bound.suppressed += 1
 
     def flush(self) -> None:
         """Wait up to ``FLUSH_SECONDS`` for the queue to drain."""
-        done = self._queue.all_tasks_done
-        with done:
-            done.wait_for(lambda: not self._queue.unfinished_tasks, FLUSH_SECONDS)
+        self._writer.flush(FLUSH_SECONDS)
 
     def close(self) -> None:
         """Write what is queued and end the thread; closing twice is harmless."""
-        if self._thread.is_alive():
-            self.flush()
-            try:
-                self._queue.put_nowait(None)
-            except Full:
-                return  # the reader is stuck: the thread ends with the process
-            self._thread.join(FLUSH_SECONDS)
+        self._writer.close(FLUSH_SECONDS)
         super().close()
 
-    def _run(self) -> None:
-        while (line := self._queue.get()) is not None:
+    def _write(self, lines: list[str]) -> None:
+        for line in lines:
             try:
                 self._stream.write(line)
                 self._stream.flush()
             except (OSError, ValueError):
                 self.bound.suppressed += 1  # the reader is gone
-            finally:
-                self._queue.task_done()
-        self._queue.task_done()
 
 
 def _key(record: logging.LogRecord) -> tuple[str, str]:
