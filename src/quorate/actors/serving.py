@@ -16,9 +16,10 @@ from quorate.actors.core.peer import Peer
 from quorate.actors.core.worker import WorkerCore, WorkerSettings
 from quorate.actors.instance import Kind
 from quorate.actors.metrics import METRICS
+from quorate.actors.output import print_if_unhandled
 from quorate.client.actor_descriptions import description_of, is_gone
 from quorate.client.actor_handles import RUNNING
-from quorate.client.actor_host import host_of, logger
+from quorate.client.actor_host import DriverHost, host_of, logger
 from quorate.client.address import milliseconds, positive
 from quorate.client.core.actors.identity import Description
 from quorate.client.core.actors.wire import HANDSHAKE_MS
@@ -27,7 +28,7 @@ from quorate.client.dialling import READ_BYTES, error_text
 from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed
 from quorate.client.statements import entering, watched_exit
-from quorate.client.values import AclEntry
+from quorate.client.values import AclEntry, State
 from quorate.errors import InvalidClass, QuorateError, UsageError
 from quorate.objects.interface import interface_of
 from quorate.prometheus import render
@@ -37,6 +38,11 @@ if TYPE_CHECKING:
     from quorate.client.client import Client
 
 UNSENT_BYTES_MAX: Final = 64 << 20
+CONNECT_MS: Final = 1_000
+JOIN_MS: Final = 5_000
+"""With ``wait=False``, opening waits ``CONNECT_MS`` for a node, and then this long to join."""
+SPREAD_MS: Final = 2_000
+"""After this long, a worker starts while the spread of its classes goes on."""
 
 
 def worker(
@@ -130,10 +136,18 @@ class Worker:
                 '@quorate.named("Other") gives a class another name'
             )
         self._changed = asyncio.Event()
-        self._was_opened = False
+        self._was_opened = self._joins_late = False
+        self._tasks: list[asyncio.Task[None]] = []
 
     async def open(self) -> Self:
-        """Listen, and register as a worker of each class. ``async with`` does this."""
+        """Listen, and register as a worker of each class. ``async with`` does this.
+
+        With a client of ``connect(wait=False)`` it returns during an outage, and the worker joins
+        later. If it is refused then, it logs an error, and ``wait`` raises it.
+
+        Raises:
+            InvalidClass: the cluster has another class under that name, or this under another.
+        """
         if self._was_opened:
             raise UsageError("this worker was opened before; make another one")
         self._was_opened = True
@@ -144,18 +158,19 @@ class Worker:
             kind.context.run(RUNNING.set, None)
         self.address = await self._port.open(self._accept)
         settings = self._settings._replace(address=self.address)
-        core = self.core = WorkerCore(host.caller, self._kinds, settings, self._changed.set)
+        core = self.core = WorkerCore(host.caller, self._kinds, settings, self._on_change)
         host.on_closed.append(core.fail)
+        logger.addFilter(print_if_unhandled)
+        engine, waits = self._engine, self._engine._waits  # noqa: SLF001
         try:
             await self._port.serve()
-            await host.run(
-                core.prepare(*_described(kind.cls for kind in self._kinds)),
-                self._engine.due(self._engine.settings.request_timeout_ms),
-                "worker",
-            )
-            await self._spread()
-            core.start()
-            await self._until(lambda: core.is_ready or core.is_over)
+            due_ms = engine.due(engine.settings.request_timeout_ms) if waits else None
+            self._tasks.append(asyncio.create_task(self._join(host, due_ms)))
+            if not await self._is_decided_within(None if waits else CONNECT_MS):
+                span_ms = JOIN_MS if engine.front.state is State.CONNECTED else 0
+                self._joins_late = not await self._is_decided_within(span_ms)
+            if self._joins_late:
+                logger.warning("the cluster does not answer; the worker will join when it does")
             if core.failure is not None:
                 raise core.failure
         except BaseException:
@@ -163,11 +178,38 @@ class Worker:
             raise
         return self
 
+    async def _join(self, host: DriverHost, due_ms: int | None) -> None:
+        core = self.core
+        try:
+            steps = core.prepare(*_described(kind.cls for kind in self._kinds))
+            await host.run(steps, due_ms, "worker")
+            if has_groups := self._engine.router is not None:
+                self._tasks.append(spreading := asyncio.create_task(self._spread()))
+                await asyncio.wait([spreading], timeout=SPREAD_MS / 1000)
+            if not core.is_stopping:
+                core.start(has_groups=has_groups)
+        except Exception as error:
+            core.fail(error)
+
+    async def _is_decided_within(self, span_ms: int | None) -> bool:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(None if span_ms is None else span_ms / 1000):
+                await self._until(lambda: self.core.is_ready or self.core.is_over)
+        return self.core.is_ready or self.core.failure is not None or self.core.is_over
+
+    def _on_change(self) -> None:
+        self._changed.set()
+        if self.core.is_over:
+            self.abort()
+            failure = self.core.failure
+            if self._joins_late and failure and not isinstance(failure, ClientClosed):
+                logger.error("the worker has stopped, and runs no actors: %s", failure)
+
     def _accept(self) -> Peer:
         return self.core.accept()
 
     async def _spread(self) -> None:
-        for kind in self._kinds if self._engine.router is not None else ():
+        for kind in self._kinds:
             try:
                 await self._client.spread(f"{ROOT}/{kind.name}")
             except QuorateError as error:
@@ -198,6 +240,8 @@ class Worker:
         """Stop without a drain. Commands that are running are cancelled, and run elsewhere."""
         self.core.fail(ClientClosed("the worker was stopped"))
         self._port.close()
+        for task in self._tasks:
+            task.cancel()
         with suppress(ValueError):
             self._engine.actors.on_closed.remove(self.core.fail)
 

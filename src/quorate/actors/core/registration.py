@@ -66,7 +66,7 @@ def check(store: Store, new: Description, is_gone: IsGone) -> Steps[Znode | None
 
 
 def _refuse_if_renamed(store: Store, new: Description, name: str, is_gone: IsGone) -> Steps[None]:
-    (znode,) = yield from store.read(requests.get, f"{ROOT}/{name}")
+    (znode,) = yield from store.read(requests.get_from_owner, f"{ROOT}/{name}")
     if name == new.name or znode is None or not (releases := identity.releases_in(znode.data)):
         return
     if not (identity.may_be_renamed(new, releases[-1]) and is_gone(releases[-1])):

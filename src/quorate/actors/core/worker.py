@@ -30,6 +30,7 @@ from quorate.client.core.actors.store import Watch
 from quorate.client.core.actors.wire import Ask, Behind, Over, Reply, Status
 from quorate.client.core.participant import Stage
 from quorate.client.core.parties import MemberCore
+from quorate.client.values import State
 from quorate.protocol import actor_layout as layout
 from quorate.protocol.actor_layout import ROOT, SECRET
 from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER
@@ -38,9 +39,13 @@ __all__ = ["WorkerCore", "WorkerSettings"]
 
 TICK_MS: Final = 1_000
 _LATE_MS: Final = 1_500
+UNLISTED_MS: Final = 3_000
+"""With groups, a worker is ready after this long even if its list of members is unreachable."""
 STALL_MS: Final = 4_000
 SUCCESSION_MS: Final = 50
 """How long a stopping worker waits before it drains, so that others can queue at its locks."""
+OUTAGE_MS: Final = 2_000
+"""A stopping worker ends the drain of a partition whose group it has not reached for this long."""
 STRANGERS_MAX: Final = 256  # connections that have not proved the secret yet
 PEERS_MAX: Final = 10_000
 QUEUED_BYTES_MAX: Final = 64 << 20
@@ -54,7 +59,7 @@ class WorkerCore:
         partitions: the partitions whose locks it holds or waits for, by class name and number.
         counts: event counters, for metrics.
         queued_bytes: the size of the calls that have no reply yet.
-        is_ready: the worker has registered as a member for every class.
+        is_ready: the worker has registered as a member for every class, or serves without that.
         is_over: the worker has stopped, and has released all partitions.
         failure: the first error that was given to ``fail``.
     """
@@ -94,12 +99,12 @@ class WorkerCore:
         for each in classes:
             yield from register(self.store, each, is_gone, self.settings.partitions)
 
-    def start(self) -> None:
+    def start(self, *, has_groups: bool) -> None:
         """Register as a worker of each class, and begin to take partitions; after ``prepare``."""
         self.caller.own_workers[self.address] = self.accept
         self._fibers.advance(self._follow_secret())
         self._fibers.advance(self.access.follow_acl())
-        self._fibers.advance(self._tick())
+        self._fibers.advance(self._tick(has_groups))
         for code in self.codes:
             path, note = f"{ROOT}/{code.name}/workers", f"{self.address} {code.version}".encode()
             member = MemberCore(path, MEMBER, root=self.host.root, note=note, acl=self.store.acl)
@@ -108,6 +113,8 @@ class WorkerCore:
             self._fibers.advance(self._follow_members(code, path))
         for member in self._members:
             self.host.enter(member)
+        if has_groups:
+            self.host.later(UNLISTED_MS, self._become_ready)
 
     def stop(self) -> None:
         """Begin a graceful shutdown: deregister, then drain all partitions."""
@@ -120,6 +127,18 @@ class WorkerCore:
             for member in self._members:
                 self.host.leave(member)
             self.host.later(SUCCESSION_MS, self._drain_unassigned)
+            Fibers(self.fail).advance(self._end_drains_in_outage())
+
+    def _end_drains_in_outage(self) -> Steps[None]:
+        reached_ms = dict.fromkeys(self.partitions, self.host.now_ms())
+        while self.partitions:
+            yield self.store.sleep(OUTAGE_MS // 10)
+            now_ms = self.host.now_ms()
+            for place, partition in list(self.partitions.items()):
+                if not partition.is_serving or partition.lock.core.state is State.CONNECTED:
+                    reached_ms[place] = now_ms
+                elif now_ms - reached_ms[place] >= OUTAGE_MS:
+                    partition.give_up()
 
     def fail(self, error: Exception) -> None:
         """Stop without a drain because of ``error``; running methods are cancelled."""
@@ -132,7 +151,11 @@ class WorkerCore:
     def _on_membership(self, member: MemberCore) -> None:
         if member.error is not None and not self.is_stopping:
             self.host.later(0, partial(self.fail, member.error))
-        elif not self.is_ready and all(each.stage is Stage.HOLDING for each in self._members):
+        elif all(each.stage is Stage.HOLDING for each in self._members):
+            self._become_ready()
+
+    def _become_ready(self) -> None:
+        if not (self.is_ready or self.is_stopping):
             self.is_ready = True
             self._on_change()
 
@@ -169,6 +192,8 @@ class WorkerCore:
             members = yield from self.store.queue(path, MEMBER)
             notes = [note for each in members if (note := layout.parse_worker(each.note))]
             owners = layout.owners_of(kind, notes, (yield from self.store.prepare(kind)))
+            if kind not in self._owners:  # so far, it has taken whatever was vacant
+                self._adopted = {at: it for at, it in self._adopted.items() if it is not code}
             self._owners[kind] = owners
             for number, owner in enumerate(owners):
                 if owner == self.address:
@@ -206,7 +231,7 @@ class WorkerCore:
         self.host.later(pause_ms, partial(self._request_lock, place))
         self._end_if_done()
 
-    def _tick(self) -> Steps[None]:
+    def _tick(self, has_groups: bool) -> Steps[None]:
         while True:
             before_ms = self._ticked_ms = self.host.now_ms()
             yield self.store.sleep(min(TICK_MS, self.settings.idle_ms // 4 + 1))
@@ -217,11 +242,8 @@ class WorkerCore:
                     "the event loop, move that call to asyncio.to_thread"
                 )
             self.look_at_clock()
-            if (
-                not self._watches_locks
-                and self.is_ready
-                and self._members[0].core.layout is not None
-            ):
+            has_groups = has_groups or (self.is_ready and self._members[0].core.layout is not None)
+            if has_groups and not self._watches_locks:
                 self._watches_locks = True
                 for code in self.codes:
                     for number in range(self.store.partitions.get(code.name, 0)):
@@ -235,6 +257,7 @@ class WorkerCore:
         """Serve a partition whose lock nobody requests, until its assigned worker is back.
 
         With several replica groups, that worker may be a member yet unable to reach the lock.
+        Or the group with the members is down, and this worker knows of no assignment.
         """
         place, path = (code.name, number), layout.folder_of(code.name, number, "lock")
         watch = yield from self._watch(path)
@@ -243,10 +266,14 @@ class WorkerCore:
                 yield self.store.sleep(TICK_MS)
                 queue = yield from self.store.queue(path, EXCLUSIVE)
             owners = self._owners.get(code.name, [])
-            if not queue and self.address in owners:
+            if not queue and (self.address in owners or not owners):
                 self._adopted[place] = code
                 self._request_lock(place)
-            elif place in self._adopted and any(it.note == owners[number].encode() for it in queue):
+            elif (
+                owners
+                and place in self._adopted
+                and any(it.note == owners[number].encode() for it in queue)
+            ):
                 del self._adopted[place]
                 if place in self.partitions and place not in self._assigned:
                     self.partitions[place].drain()

@@ -344,6 +344,17 @@ def get(wire_path: bytes, path: str) -> Request[Znode]:
     return Request("get", path, (_GET_DATA, encode_buffer(wire_path) + _NO_WATCH), _znode)
 
 
+class OwnersRead(Request[Znode]):
+    """A read that the path's group answers alone, even if the path is spread."""
+
+    __slots__ = ()
+
+
+def get_from_owner(wire_path: bytes, path: str) -> Request[Znode]:
+    """Like ``get``, but needs no other group; so the Stat may count only some children."""
+    return OwnersRead("get", path, (_GET_DATA, encode_buffer(wire_path) + _NO_WATCH), _znode)
+
+
 def exists(wire_path: bytes, path: str) -> Request[Stat]:
     """Build a request for a znode's Stat, which fails with ``NoNode`` if the znode is missing."""
     return Request("exists", path, (_EXISTS, encode_buffer(wire_path) + _NO_WATCH), _stat)

@@ -116,7 +116,7 @@ class Store:
         """Read a znode linearizably, with a ``sync`` first; None if it does not exist."""
         at = self.at(path)
         synced, found = yield from self.send_retrying(
-            lambda: [requests.sync(*at), requests.get(*at)]
+            lambda: [requests.sync(*at), requests.get_from_owner(*at)]
         )
         value_of(synced)
         znode: Znode | None = None if isinstance(found, NoNode) else value_of(found)
@@ -155,7 +155,7 @@ class Store:
         """
         if kind in self.partitions and (described is None or described in self.admitted):
             return self.partitions[kind]
-        (znode,) = yield from self.read(requests.get, f"{ROOT}/{kind}")
+        (znode,) = yield from self.read(requests.get_from_owner, f"{ROOT}/{kind}")
         if (
             znode
             and described

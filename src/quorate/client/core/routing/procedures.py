@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from quorate.client.core import requests
 from quorate.client.core.one_shot_watches import parent_of
-from quorate.client.core.requests import Multi, Pinned, ProcedureRequest, Request
+from quorate.client.core.requests import Multi, OwnersRead, Pinned, ProcedureRequest, Request
 from quorate.client.core.routing import listing, messages
 from quorate.client.core.routing.commit import FORGETS_MAX, Committer, Part
 from quorate.client.core.routing.commit_queue import CommitQueue
@@ -66,7 +66,7 @@ class Procedures:
         if isinstance(request, Multi):
             return self._of_multi(request)
         if opcode in _OF_SPREAD:
-            if messages.path_of(request) not in shards.spread:
+            if messages.path_of(request) not in shards.spread or isinstance(request, OwnersRead):
                 return None
             if opcode in _CHILDREN:
                 return listing.children(context, request)
