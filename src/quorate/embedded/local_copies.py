@@ -104,7 +104,7 @@ def _detached(copy: Copy, history: History, lineage: bytes, wanted: ObjectClass)
     if len(calls) > saved_at or not shape:
         owner = kind if shape else kind.owner
         base = owner.layout.save(copy.of(history), BASE_BYTES_MAX)[0]
-        shape, version = owner.layout.shape, owner.version
+        shape, version = shape or owner.layout.shape, owner.version
     else:
         base = saved or base
         copy.begin(history)

@@ -198,7 +198,7 @@ def _guarding_calls(node: Node) -> Iterator[None]:
         lambda: host.running is not None,
         lambda: len(tree.znodes) + (OBJECT_ZNODES - 1) * len(host.instances),
         lambda: any(
-            active.kind is not None and active.kind.layout.catalog.has_sharing
+            active.kind is not None and active.kind.has_sharing
             for active in tree.state.classes.values()
         ),
     )

@@ -22,6 +22,7 @@ class ActiveClass:
         since: log time, date and random seed of the last switch, packed as ``wire.CALL_HEAD``.
         behaviour: which release's rules its calls follow, if it has a lineage.
         kind: this node's ``ObjectClass`` with that fingerprint, or None; not replicated.
+        is_in_runner: this is a runner's copy of the row, so no other node repeats its calls.
         row: the cache of ``tree.queries.row_of``.
     """
 
@@ -31,12 +32,17 @@ class ActiveClass:
         self.lineage = self.since = b""
         self.kind: Any = None
         self.row: Any = None
+        self.is_in_runner = False
 
     def code(self) -> Any:
         """Return the active ``ObjectClass``; raise ``ClassMissing`` if this node lacks it."""
         if self.kind is None:
             raise ClassMissing(self.why_missing())
         return self.kind
+
+    def layout(self) -> Any:
+        """Return the ``Layout`` of the active code that applies in this process."""
+        return self.code().layout if self.is_in_runner else self.code().node_layout
 
     def instance_type(self) -> Any:
         """Return ``Instance``, or ``Level1Instance`` if the class runs at feature level 1."""
@@ -55,7 +61,7 @@ def running(kind: Any) -> ActiveClass:
     """Activate an ``ObjectClass`` as a new cluster would, to run objects without a tree."""
     active = ActiveClass(kind.name.encode(), kind.version, kind.fingerprint)
     active.shape, active.lineage, active.since = kind.layout.shape, kind.layout.follow(b""), NO_CALL
-    active.kind = kind
+    active.kind, active.is_in_runner = kind, not kind.is_shipped
     return active
 
 

@@ -5,6 +5,7 @@ An ``ObjectClass`` is immutable, and shared by all nodes and threads of a proces
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import cached_property, lru_cache
 from hashlib import blake2b
 from typing import Any, Final
@@ -12,7 +13,7 @@ from typing import Any, Final
 from quorate.errors import InvalidClass
 from quorate.objects.declare import BEHAVIOUR, FIRST_BEHAVIOUR, PREVIOUS, version_of
 from quorate.objects.determinism import findings
-from quorate.objects.interface import Method, interface_of, unresolved
+from quorate.objects.interface import Interface, Method, interface_of, unresolved
 from quorate.objects.kept.constants import with_constants
 from quorate.objects.level1.classes import Level1Class
 from quorate.objects.metering import STEPS_MAX, Meter, OutOfSteps, instrument, is_transparent
@@ -73,6 +74,7 @@ class ObjectClass:
         fingerprint: a hash of the class's source files and of the constants that it refers to.
         is_shipped: it comes with quorate. Equal on all nodes, since the fingerprint covers it.
         methods: the commands and queries, by encoded name.
+        node_layout, node_methods: for calls that run in every node, by the rules of level 2.
         findings: the warnings of the determinism check (``determinism.py``).
         is_transparent: attribute access and operators on its state cannot bypass the undo journal.
     """
@@ -90,11 +92,20 @@ class ObjectClass:
         self.is_shipped = is_shipped(self.code.files[0].name)
         identity = f"{self.code.fingerprint} {cls.__qualname__} {self.version}".encode()
         self.fingerprint = int.from_bytes(blake2b(identity, digest_size=8).digest()) >> 1
+        older, modules, methods = self.previous, self.code.modules, self.interface.methods
         self.layout: Layout = Layout(
-            cls, name, self.code.modules, self.previous.layout if self.previous else None
+            cls, name, modules, older.layout if older else None, is_level_2=self.is_shipped
         )
-        methods = self.interface.methods
         self.methods = {key.encode(): each for key, each in methods.items()}
+        self.node_layout: Layout = self.layout
+        if not self.is_shipped:
+            with suppress(InvalidClass):  # no earlier release has run this class
+                before = older.node_layout if older else None
+                self.node_layout = Layout(cls, name, modules, before, is_level_2=True)
+        self.node_methods = self.methods
+        with suppress(InvalidClass):
+            in_nodes = Interface(cls, is_level_2=True).methods
+            self.node_methods = {key.encode(): each for key, each in in_nodes.items()}
         queries = {key for key, each in methods.items() if each.is_query}
         own = findings(Source(cls, with_conversion=previous is not None), queries)
         earlier = self.previous.findings if self.previous else []
@@ -121,9 +132,15 @@ class ObjectClass:
         try:
             self.load(self.layout.save(it, STATE_BYTES_MAX)[0])
             self.layout.allow_loggers(it)
+            self.node_layout.allow_loggers(it)
         except Unfit as error:
             self.check_source()  # prefer its error, which gives better advice
             raise InvalidClass(str(error)) from None
+
+    @property
+    def has_sharing(self) -> bool:
+        """Whether some state has had two references to one value, as every cycle has."""
+        return self.layout.catalog.has_sharing or self.node_layout.catalog.has_sharing
 
     def versions(self) -> list[ObjectClass]:
         """This version and those that ``@upgrades`` names, newest first."""
@@ -145,7 +162,7 @@ class ObjectClass:
     def method_of(self, call: bytes) -> tuple[Method | None, bytes]:
         """Split an encoded call into its method (None if unknown) and its encoded arguments."""
         name, _, body = call[_ASKED_AT:].partition(b" ")
-        return self.methods.get(name), body
+        return self.node_methods.get(name), body
 
     def is_deliberate(self, error: BaseException) -> bool:
         """Whether the error is a ``Refused``, or comes from a ``raise`` in the user's source."""

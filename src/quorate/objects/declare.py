@@ -26,6 +26,7 @@ FIRST_BEHAVIOUR: Final = 1
 """That of release 7f81bcd."""
 LATEST_BEHAVIOUR: Final = 2
 
+_STORED_NAME: Final = re.compile(r"([\w.-]+:)?(?!\d)\w+(\.(?!\d)\w+)*(#\d+)?")
 _VERSION_SUFFIX: Final = re.compile(r"(?<=.)(_[vV]|V)\d+$")
 
 
@@ -127,10 +128,11 @@ def drops(*fields: str) -> Callable[[type[S]], type[S]]:
 def named(name: str) -> Callable[[type[S]], type[S]]:
     """Declare the name under which a class is stored and called, so that it survives a rename.
 
-    It works for actors, objects, and the classes, enums and exceptions in their values.
+    It works for actors, objects, and the classes, enums and exceptions in their values. Where
+    several of those share a name, ``"payments:Created"`` also declares the module.
     """
     given: object = name
-    if not (isinstance(given, str) and all(map(str.isidentifier, name.split(".")))):
+    if not (isinstance(given, str) and _STORED_NAME.fullmatch(name)):
         raise InvalidClass(f'named takes a name, as in @quorate.named("Account"); not {given!r}')
 
     def mark(cls: type[S]) -> type[S]:

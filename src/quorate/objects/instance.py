@@ -118,7 +118,7 @@ class Instance:
         kind: ObjectClass = active.code()
         meter = Meter(UNLIMITED_STEPS if active.behaviour == FIRST_BEHAVIOUR else CONVERSION_STEPS)
         try:
-            base, tracker = kind.layout.save(within(call, meter, make), size_max)
+            base, tracker = active.layout().save(within(call, meter, make), size_max)
         except Unfit as error:
             raise Unusable(TOO_LARGE if error.size_bytes else str(error)) from None
         except BaseException as error:
@@ -128,7 +128,7 @@ class Instance:
         if meter.is_spent:
             raise Unusable(f"it needs more than {CONVERSION_STEPS:,} steps")
         # The first call loads the base: what ``make`` returned may share values with its module.
-        instance = cls(active, path, History(None, base, [], kind.layout.shape, kind.version))
+        instance = cls(active, path, History(None, base, [], active.shape, kind.version))
         instance.creation_steps = meter.used + 2 * len(base) // BYTES_PER_STEP
         instance._needs_full_save = instance._needed_full_save = tracker.needs_full_save
         return instance
@@ -143,10 +143,15 @@ class Instance:
     @classmethod
     def of_data(cls, active: ActiveClass, path: bytes, data: bytes, call: bytes) -> Instance:
         """Create an object from the plain msgpack of a setData request; raises ``Unusable``."""
-        layout = active.code().layout
+        layout = active.layout()
         return cls.create(active, path, call, lambda: layout.from_plain(data))
 
     # ---- bytes ---------------------------------------------------------------------------------
+
+    @property
+    def _layout(self) -> Any:
+        kind = self.history.kind
+        return kind.layout if self.active.is_in_runner else kind.node_layout
 
     def base(self) -> bytes:
         """Return the encoded current state, saving it first if commands have changed it."""
@@ -154,7 +159,7 @@ class Instance:
         if history.calls:
             it = self._it if self._it is not None else self._rebuild()
             try:
-                base, tracker = history.kind.layout.save(it, BASE_BYTES_MAX)
+                base, tracker = self._layout.save(it, BASE_BYTES_MAX)
                 self._set_base(base, tracker)
             except BaseException:  # a change bypassed the journal, such as through a global
                 self._mark_lost()
@@ -211,7 +216,7 @@ class Instance:
             if current is not self:
                 return current.data()
             if self._plain_data is None:
-                self._plain_data = self.active.code().layout.to_plain(self.live_object())
+                self._plain_data = self.active.layout().to_plain(self.live_object())
         except (Unusable, ClassMissing):
             return plain(self.base())
         return self._plain_data
@@ -245,7 +250,7 @@ class Instance:
 
         Time and seed come from the activation, so the result does not depend on when this runs.
         """
-        layout, base = active.code().layout, self.base()
+        layout, base = active.layout(), self.base()
         shape, version = self.history.shape, self.history.version
         _, time_ms, date_ms, seed = unpack_call(active.since)
         time_ms += self.clock_offset_ms
@@ -262,7 +267,7 @@ class Instance:
 
     def amended(self, call: bytes, change: Callable[[Any], None]) -> Instance:
         """Return a copy of this object whose state ``change`` has edited; raises ``Unusable``."""
-        layout, base = self.active.code().layout, self.base()
+        layout, base = self.active.layout(), self.base()
 
         def make() -> Any:
             it = layout.load(base)[0]
@@ -290,7 +295,7 @@ class Instance:
     def _rebuild(self) -> Any:
         kind, base, calls, *_ = self.history
         try:
-            it, tracker = kind.layout.load(base)
+            it, tracker = self._layout.load(base)
         except Unfit as error:
             raise Unusable(str(error)) from None
         self._it = it
@@ -298,7 +303,7 @@ class Instance:
             for call in calls:
                 kind.replay(it, call)
             if calls:
-                base, tracker = kind.layout.save(it, BASE_BYTES_MAX)
+                base, tracker = self._layout.save(it, BASE_BYTES_MAX)
         except BaseException:  # these calls succeeded before, so the class is not deterministic
             self._mark_lost()
             return self._rebuild()
@@ -354,7 +359,7 @@ class Instance:
     def _run(self, call: bytes, meter: Meter, is_query: bool) -> bytes:
         kind: ObjectClass = self.active.kind or self.active.code()
         name, _, body = call[_ASKED_AT:].partition(b" ")
-        method = kind.methods.get(name)
+        method = (kind.methods if self.active.is_in_runner else kind.node_methods).get(name)
         self.steps, self.has_changed = CALL_STEPS, False
         if method is None:
             known = ", ".join(kind.interface.methods)
@@ -445,7 +450,7 @@ class Instance:
         return ""
 
     def _save(self, size_max: int) -> str:
-        layout = self.history.kind.layout
+        layout = self._layout
         try:
             base, tracker = layout.save(self._it, max(STATE_BYTES_MAX, self._size_bound))
         except Unfit as error:

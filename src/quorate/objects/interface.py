@@ -12,9 +12,10 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from copy import deepcopy
 from datetime import datetime
-from functools import lru_cache
+from functools import lru_cache, partial
 from inspect import Parameter
 from types import GenericAlias
 from typing import Any, Final, get_type_hints
@@ -23,7 +24,7 @@ import msgspec
 from msgspec import NODEFAULT, Raw
 from msgspec.structs import asdict
 
-from quorate.errors import InvalidClass, UsageError
+from quorate.errors import CallFailed, InvalidClass, OutcomeUnknown, UsageError
 from quorate.objects import codec
 from quorate.objects.declare import IS_QUERY, Shared, declared_name, unversioned
 from quorate.objects.raising import answer_for, error_in
@@ -34,6 +35,7 @@ from quorate.objects.wire import FAILED, RESULT
 ARGUMENTS_BYTES_MAX: Final = 1 << 26
 """Bounds a client's work to encode one argument; nodes enforce a lower limit."""
 
+_MISFIT: Final = FAILED + b"the arguments do not fit "
 _MAP_32: Final = b"\xdf"
 _MAP_HEADS: Final = frozenset({_MAP_32, *(bytes([head]) for head in range(0x80, 0x90))})
 _KNOWS_EXACT: Final = (_MAP_32, EXACT)  # first bytes that show a caller can read the exact form
@@ -54,8 +56,16 @@ class Method:
     """
 
     def __init__(
-        self, owner: type, name: str, function: Any, *, is_query: bool, is_async: bool = False
+        self,
+        owner: type,
+        name: str,
+        function: Any,
+        *,
+        is_query: bool,
+        is_async: bool = False,
+        is_level_2: bool = False,
     ) -> None:
+        codec_for = partial(ValueCodec, owner=owner, is_level_2=is_level_2)
         self.name, self.title = name, f"{unversioned(owner.__name__)}.{name}"
         if is_async:
             if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function)))):
@@ -70,11 +80,11 @@ class Method:
         self._prefix = name.encode() + b" "
         self._positional = [each.name for each in parameters if each.kind != each.KEYWORD_ONLY]
         self._codecs = {
-            each.name: ValueCodec(self._hint_of(each), f"{self.title}: {each.name}", owner)
+            each.name: codec_for(self._hint_of(each), f"{self.title}: {each.name}")
             for each in parameters
         }
-        self._result = ValueCodec(self.hints.get("return", Any), f"{self.title}: return", owner)
-        self.error_parts = ValueCodec(list[Any], self.title, owner)
+        self._result = codec_for(self.hints.get("return", Any), f"{self.title}: return")
+        self.error_parts = codec_for(list[Any], self.title)
         codecs = self._codecs.values()
         self._may_nest = any(each.hint not in tuple(codec.SCALARS) for each in codecs)
         self._is_closed = all(each.shape.is_closed for each in codecs)
@@ -93,6 +103,11 @@ class Method:
         self._wants_exact = bool(self._result.shape.fitting) or any(  # else the plain form is exact
             leaf is datetime for _, leaf in codec.walk_hint(self._result.hint, "")
         )
+        self._wants_exact |= self._result.needs_names
+        self._takes_scalars = self._is_plain and not any(each.needs_names for each in codecs)
+        self._gives_scalars = self._result.is_plain and not self._result.needs_names
+        self._is_read_as_is = self._gives_scalars and not self._result.shape.has_defaults
+        self._answers_by_names = is_async and self._result.needs_names  # all callers of actors can
         self._without_arguments = b""
         if self._is_plain:
             self._by_name, self._by_position = map(self._decoder, (False, True))
@@ -132,7 +147,7 @@ class Method:
         try:
             if len(given) != len(args) + len(kwargs) or not self._is_plain:
                 given = self.signature.bind(*args, **kwargs).arguments
-            if self._is_plain and codec.SCALARS.issuperset(map(type, given.values())):
+            if self._takes_scalars and codec.SCALARS.issuperset(map(type, given.values())):
                 self._by_name(body := codec.encode(given))
             else:
                 body = self._encode_arguments(given)
@@ -151,7 +166,13 @@ class Method:
         for key, each in given.items():
             if key not in codecs:
                 raise TypeError(f"unknown argument `{key}`")
-            parts[key] = codecs[key].pack_argument(each, size_max)
+            try:
+                parts[key] = codecs[key].pack_argument(each, size_max)
+            except msgspec.ValidationError as error:
+                reason, _, place = str(error).partition("`$")
+                raise TypeError(
+                    f"{reason}`{key}{place}" if place else f"{reason} - at `{key}`"
+                ) from None
         body = self._join_arguments(parts)
         is_plain = self._is_plain and body[:1] != EXACT
         taken = asdict(self._by_name(body)) if is_plain else self._decode_each(body)
@@ -173,9 +194,12 @@ class Method:
     def plain_fallback(
         self, asked: bytes, answer: bytes, args: Sequence[Any], kwargs: Mapping[str, Any]
     ) -> bytes:
-        """Re-encode a call as plain msgpack if a node refused its exact form; else ``b""``."""
+        """Re-encode a call as plain msgpack if its class runs at level 1; else ``b""``."""
         is_exact = asked.startswith(self._prefix + EXACT)
-        if is_exact and self._is_plain and answer.startswith(FAILED + b"the arguments do not fit"):
+        is_level_1 = answer.startswith(_MISFIT) and not answer.startswith(
+            _MISFIT + b"the cluster's"
+        )
+        if is_exact and self._is_plain and is_level_1:
             given = self.signature.bind(*args, **kwargs).arguments
             parts = {k: self._codecs[k].plain(it, ARGUMENTS_BYTES_MAX) for k, it in given.items()}
             if all(parts.values()):
@@ -185,10 +209,19 @@ class Method:
     def read(self, answer: bytes) -> Any:
         """Return the value in a final answer, or raise its error."""
         if answer[:1] == RESULT:
+            if self._is_read_as_is:
+                try:
+                    return self._result.decode(answer[1:])
+                except msgspec.DecodeError:
+                    pass  # the exact form, other code, or a wrong annotation
             try:
-                return self._result.decode(answer[1:])
-            except (msgspec.DecodeError, Unfit):  # the exact form, or a wrong annotation
                 return self._result.unpack_result(answer[1:])
+            except Unfit as error:
+                reason = str(error).removeprefix(f"{self.title}: ")
+                # After a command, no handler of ``DidNotHappen`` may repeat it.
+                raise (CallFailed if self.is_query else OutcomeUnknown)(
+                    f"{self.title} has run, but this code cannot read its result: {reason}"
+                ) from None
         namespace = inspect.unwrap(self.function).__globals__
         raise error_in(answer, self.title, namespace, self.error_parts, self._runner)
 
@@ -206,6 +239,20 @@ class Method:
             codec.check_depth(body)
         is_array = b"\x90" <= body < b"\xa0" or body[:1] == b"\xdc"
         return asdict((self._by_position if is_array else self._by_name)(body))
+
+    def plain_arguments(self, body: bytes) -> bytes:
+        """Convert arguments in exact form to the plain form of this code; raises if they misfit."""
+        taken, given = self.take(body), _decode_exact_parts(body[1:])
+        parts = {key: self._codecs[key].plain(taken[key], ARGUMENTS_BYTES_MAX) for key in given}
+        return self._join_arguments(parts) if all(parts.values()) else body
+
+    def exact_answer(self, answer: bytes, body: bytes) -> bytes:
+        """Give names to the members and positions in a plain answer, if its caller reads them."""
+        if answer[:1] == RESULT and self._result.needs_names and body[:1] in _KNOWS_EXACT:
+            with suppress(Exception):  # from ``__post_init__``, or a wrong annotation
+                value = self._result.decode(answer[1:])
+                return RESULT + self._result.pack_exact(value, ARGUMENTS_BYTES_MAX)
+        return answer
 
     # ---- a node at level 2 ---------------------------------------------------------------------
 
@@ -273,7 +320,7 @@ class Method:
             Unfit: the value cannot be encoded, or the answer would be larger than ``size_max``.
         """
         result = self._result
-        if type(value) in codec.SCALARS and result.is_plain:
+        if type(value) in codec.SCALARS and self._gives_scalars:
             try:
                 if len(answer := RESULT + codec.encode(value)) <= size_max:
                     return answer
@@ -281,9 +328,11 @@ class Method:
                 pass  # the slower path below raises a better error
         elif type(value) is result.flat_record and (data := result.pack_flat(value, size_max - 1)):
             return RESULT + data
-        if body[:1] not in _KNOWS_EXACT:
+        if body[:1] not in _KNOWS_EXACT and not self._answers_by_names:
             return RESULT + result.pack_plain(value, size_max - 1)
-        return RESULT + result.pack(value, size_max - 1, prefers_exact=result.shape.has_hook)
+        return RESULT + result.pack(
+            value, size_max - 1, prefers_exact=result.shape.has_hook, is_result=True
+        )
 
 
 def _is_mutable(default: Any) -> bool:
@@ -298,17 +347,20 @@ def raised(error: BaseException, is_deliberate: bool, method: Method | None = No
 class Interface:
     """The methods of a class. Without any decorator, every public method is a command.
 
-    With ``is_async`` it is an actor's class, whose methods are coroutine functions.
+    With ``is_async`` it is an actor's class, whose methods are coroutine functions. With
+    ``is_level_2`` its calls run in every node (``ValueCodec``).
 
     Raises:
         InvalidClass: a method cannot be called from another process.
     """
 
-    def __init__(self, cls: type, *, is_async: bool = False) -> None:
+    def __init__(self, cls: type, *, is_async: bool = False, is_level_2: bool = False) -> None:
         self.cls: Any = next(each for each in cls.__mro__ if not issubclass(each, Shared))
         self.name = declared_name(self.cls) or unversioned(self.cls.__name__)
-        if "." in declared_name(self.cls):
-            raise InvalidClass(f"the name of an actor or object has no dot, unlike {self.name!r}")
+        if declared_name(self.cls) and not self.name.isidentifier():
+            raise InvalidClass(
+                f"the name of an actor or object has no dot or colon, unlike {self.name!r}"
+            )
         members: dict[str, Any] = {}
         declared: dict[str, bool] = {}  # an override inherits the declaration
         for base in reversed(self.cls.__mro__):
@@ -319,7 +371,14 @@ class Interface:
         public = {name: False for name in members if not name.startswith("_")}
         try:
             self.methods = {
-                name: Method(self.cls, name, members[name], is_query=is_query, is_async=is_async)
+                name: Method(
+                    self.cls,
+                    name,
+                    members[name],
+                    is_query=is_query,
+                    is_async=is_async,
+                    is_level_2=is_level_2,
+                )
                 for name, is_query in (declared or public).items()
                 if inspect.isfunction(members[name])
             }

@@ -172,7 +172,7 @@ class _Project:
     """Finds the source files in the same project as a given module, without importing them."""
 
     def __init__(self, module: ModuleType) -> None:
-        name = _name_of(module)
+        name = importable_name(module)
         self._top = name.partition(".")[0]
         path = Path(getattr(module, "__file__", None) or ".").resolve()
         depth = name.count(".") + hasattr(module, "__path__")
@@ -188,7 +188,7 @@ class _Project:
             if text is None:
                 return None
             known = _TEXTS[module] = (spec, text)
-        return OwnFile(_name_of(module), str(path), known[1], hasattr(module, "__path__"))
+        return OwnFile(importable_name(module), str(path), known[1], hasattr(module, "__path__"))
 
     def imported(self, file: OwnFile) -> ModuleType | None:
         """The module of a file, if it is imported."""
@@ -304,7 +304,7 @@ def _installed_in(folder: Path) -> frozenset[str]:
     return frozenset(names)
 
 
-def _name_of(module: ModuleType) -> str:
+def importable_name(module: ModuleType) -> str:
     """Return a module's importable name, even if it runs as ``__main__``."""
     if module.__name__ not in MAIN_NAMES:
         return module.__name__

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections import deque
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timezone
 from itertools import chain, repeat
 from typing import Any, Final, get_origin
@@ -48,11 +48,14 @@ class Shape:
         fitting: the classes whose instances fit the annotation as they are.
         places: the shape of each item of a fixed-length tuple.
         fields: the shape of each field of a dataclass, an attrs class or a TypedDict.
+        required: the fields without a default.
         has_fields: there are fields at some depth.
         is_repeated: the type occurs more than once in the annotation, perhaps recursively.
         is_flat: the type has fields, but their types have none.
         is_closed: the annotation bounds the nesting depth; set for a whole annotation only.
         has_hook: decoding runs a ``__post_init__`` at some depth; set for a whole annotation only.
+        has_defaults: a dataclass at some depth has one; set for a whole annotation only.
+        needs_names: the plain form has numbers or positions for names; likewise.
     """
 
     def __init__(self) -> None:
@@ -63,6 +66,8 @@ class Shape:
         self.places: list[Shape] | None = None
         self.fields: dict[str, Shape] | None = None
         self.has_hook = self.has_fields = self.is_flat = self.is_closed = self.is_repeated = False
+        self.required: list[str] = []
+        self.has_defaults = self.needs_names = False
 
 
 UNKNOWN: Final = Shape()
@@ -87,6 +92,8 @@ def shape_of(hint: Any) -> Shape:
         shape.is_flat = shape.fields is not None and not any(it.has_fields for it in fields)
         shape.fitting += (tuple,) * (is_abstract and shape.array is list)
         root.has_hook |= any(hasattr(shape.mapping, name) for name in _HOOKS)
+        root.has_defaults |= shape.mapping is not dict and len(shape.required) < len(fields)
+        root.needs_names |= shape.needs_names
     return root
 
 
@@ -100,6 +107,7 @@ def _shape(found: info.Type, known: dict[int, Shape]) -> Shape:
     shape = known[id(found)] = Shape()
     shape.item = shape.key = shape.value = UNKNOWN
     for each in options:
+        shape.needs_names |= _needs_names(each)
         if isinstance(each, info.CollectionType):
             shape.array, shape.item = _ARRAYS[type(each)], _shape(each.item_type, known)
         elif isinstance(each, info.TupleType):
@@ -114,10 +122,17 @@ def _shape(found: info.Type, known: dict[int, Shape]) -> Shape:
             cls = get_origin(each.cls) or each.cls
             shape.mapping = dict if isinstance(each, info.TypedDictType) else cls
             shape.fields = {field.name: _shape(field.type, known) for field in each.fields}
+            shape.required = [field.name for field in each.fields if field.required]
     shape.fitting = tuple(filter(None, (shape.array, shape.mapping)))
     inner = (shape.item, shape.value, *(shape.places or ()))
     shape.has_fields |= shape.fields is not None or any(each.has_fields for each in inner)
     return shape
+
+
+def _needs_names(found: info.Type) -> bool:
+    if isinstance(found, info.DataclassType):  # msgspec would take ``Field(...)`` for the default
+        return hasattr(get_origin(found.cls) or found.cls, "__pydantic_fields__")
+    return isinstance(found, (info.EnumType, info.NamedTupleType))
 
 
 def _options(found: info.Type) -> list[info.Type]:
@@ -148,6 +163,22 @@ def unknown_field(decoded: Any, shape: Shape) -> str:
             elif field.has_fields and (path := unknown_field(each, field)):
                 return f".{name}{path}"
     return ""
+
+
+def records_in(decoded: Any, shape: Shape) -> Iterator[tuple[dict[Any, Any], Shape]]:
+    """Yield each map that stands for an instance, with its shape. The value need not fit."""
+    parts: Iterable[tuple[Any, Shape]] = ()
+    if type(decoded) is list:
+        parts = zip(decoded, shape.places or repeat(shape.item), strict=False)
+    elif type(decoded) is dict and shape.fields is None:
+        parts = zip(decoded.values(), repeat(shape.value))
+    elif type(decoded) is dict and shape.fields is not None:
+        parts = ((decoded.get(name), inner) for name, inner in shape.fields.items())
+        if shape.mapping is not dict:
+            yield decoded, shape
+    for each, inner in parts:
+        if inner.has_fields:
+            yield from records_in(each, inner)
 
 
 class Writer:

@@ -2,6 +2,7 @@
 
 An answer has the name of the class, the arguments and the attributes in plain form. If that is not
 exact, one more attribute has the exact form, so callers that do not know it still get their error.
+Another has the stamp of the class (``values/names.py``), and whether it is a refusal.
 Nothing is imported or called by a name from the wire: an error is looked up among the exception
 classes that the caller has loaded.
 """
@@ -9,21 +10,27 @@ classes that the caller has loaded.
 from __future__ import annotations
 
 import builtins
+import sys
 from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
+from functools import lru_cache
 from opcode import opmap
 from typing import Any, Final
 
 from quorate.errors import CallFailed, Refused
 from quorate.objects import codec
+from quorate.objects.declare import NAME, declared_name
 from quorate.objects.plain_form import UNKNOWN, TooLarge, Writer
-from quorate.objects.value_codec import ValueCodec
+from quorate.objects.value_codec import ValueCodec, modules_of
 from quorate.objects.values import Unfit
+from quorate.objects.values.names import Identity, StoredName
+from quorate.objects.values.records import classes_in, is_standard
 from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED
 
 _RAISE: Final = opmap["RAISE_VARARGS"]
 _EXACT_PARTS: Final = "__quorate_exact__"
 _OF_MERGING: Final = "__quorate_merging__"
+_CLASS: Final = "__quorate_class__"
 _STAND_IN: Final = "__quorate_stand_in__"
 _MERGING: Final = "quorate.merging."
 _SEARCHED_LAST: Final = (_MERGING, "quorate.service.")
@@ -44,11 +51,11 @@ def is_deliberate(error: BaseException, files: Container[str]) -> bool:
 def is_refusal(error: BaseException) -> bool:
     """Whether the program itself has refused a call, so that another try would not help.
 
-    quorate's own subclasses of ``Refused``, such as ``BadVersion``, may pass. So may an exception
-    for which a ``Refused`` stands in, because this process lacks its class.
+    quorate's own subclasses of ``Refused``, such as ``BadVersion``, may pass. A ``Refused``
+    that stands in for a class which this process lacks counts as that class would.
     """
     if type(error) is Refused:
-        return _STAND_IN not in vars(error)
+        return bool(vars(error).get(_STAND_IN, (True,))[0])
     module = type(error).__module__
     is_own = module.startswith("quorate.") and not module.startswith("quorate.lab.")
     return isinstance(error, Refused) and not is_own
@@ -56,7 +63,12 @@ def is_refusal(error: BaseException) -> bool:
 
 def answer_for(error: BaseException, with_arguments: bool, value_codec: ValueCodec | None) -> bytes:
     """Encode an exception as an answer. Omit Python's own messages: they vary by version."""
-    name = type(error).__name__
+    if _STAND_IN in vars(error):  # the next caller may have the class
+        return bytes(vars(error)[_STAND_IN][1])
+    name, about = _name_of(type(error)), {}
+    if value_codec is not None and not value_codec.is_level_2:
+        stamp, is_own = _stamp_of(type(error), value_codec.owner)
+        about = {_CLASS: [stamp, is_own, is_refusal(error)]} if stamp else {}
     if with_arguments or type(error) is KeyError:
         mark = {_OF_MERGING: True} if type(error).__module__.startswith(_MERGING) else {}
         parts = [list(error.args), vars(error) | mark]
@@ -67,10 +79,40 @@ def answer_for(error: BaseException, with_arguments: bool, value_codec: ValueCod
                 exact = value_codec.pack_exact(parts, ANSWER_BYTES_MAX)
                 args, attributes = plain or ([], {})
                 options.insert(0, [args, {**attributes, _EXACT_PARTS: exact}])
-        for each in options:
-            if len(body := codec.encode([name, *each])) < ANSWER_BYTES_MAX:
+        for args, attributes in options:
+            if len(body := codec.encode([name, args, attributes | about])) < ANSWER_BYTES_MAX:
                 return RAISED + body
-    return RAISED + codec.encode([name, None, {}])
+    return RAISED + codec.encode([name, None, about])
+
+
+def _name_of(kind: type) -> str:
+    return Identity(kind).name.rpartition(".")[2] if declared_name(kind) else kind.__name__
+
+
+def _identity(kind: type) -> Identity:
+    """Exceptions are sent by their last name; an enclosing class counts as part of the module."""
+    it = Identity(kind)
+    outer = it.name.rpartition(".")[0]
+    it.name, it.names = _name_of(kind), {_name_of(kind), kind.__name__}
+    if outer:
+        it.module, it.modules = f"{it.module}/{outer}", {f"{each}/{outer}" for each in it.modules}
+    it.origin = it.module if it.name == kind.__name__ else f"{it.module}:{kind.__name__}"
+    return it
+
+
+@lru_cache(maxsize=1024)
+def _own_errors(owner: Any) -> list[Identity]:
+    return [_identity(it) for it in classes_in(modules_of(owner)) if issubclass(it, Exception)]
+
+
+@lru_cache(maxsize=1024)
+def _stamp_of(kind: Any, owner: Any) -> tuple[str, bool]:
+    """The stamp of an exception, unless its name says all; and whether it is of the own files."""
+    identity = _identity(kind)
+    stamp = identity.stamp(_own_errors(owner))
+    is_own = any(it.__name__ == kind.__module__ for it in modules_of(owner))
+    is_known = kind.__module__.partition(".")[0] in ("builtins", "quorate")
+    return "" if is_known and stamp == identity.origin else stamp, is_own
 
 
 def _plain_parts(parts: list[Any]) -> tuple[Any, bool]:
@@ -95,11 +137,22 @@ def error_in(
     if answer[:1] != RAISED:
         return CallFailed(f"{title}: {answer[1:].decode(errors='replace')}")
     name, args, attributes = codec.decode(answer[1:])
+    stamp, is_own, was_refusal = attributes.pop(_CLASS, ("", False, False))
+
+    def stand_in(text: str) -> Refused:
+        error = Refused(f"{title} raised {name}{text}")
+        vars(error)[_STAND_IN] = was_refusal, answer
+        return error
+
     if _EXACT_PARTS in attributes:
-        args, attributes = value_codec.unpack_result(attributes[_EXACT_PARTS])
+        try:
+            args, attributes = value_codec.unpack_result(attributes[_EXACT_PARTS])
+        except Unfit as unfit:
+            return stand_in(f", whose arguments this code cannot read: {unfit}")
     if args is None:
         args = [f"in {title}; nothing changed, and the log of the {runner} has the traceback"]
-    kinds = _candidates(name, namespace)
+    stored, own = StoredName(name, stamp), _own_errors(value_codec.owner) if stamp else []
+    kinds = _stamped(stored, is_own, own, namespace) if stamp else _candidates(name, namespace)
     if attributes.pop(_OF_MERGING, False):
         kinds = (kind for kind in kinds if getattr(kind, "__module__", "").startswith(_MERGING))
     for kind in kinds:
@@ -111,9 +164,33 @@ def error_in(
             error.args = tuple(args)
             vars(error).update(attributes)
             return error
-    stand_in = Refused(f"{title} raised {name}({', '.join(map(repr, args))})")
-    vars(stand_in)[_STAND_IN] = True
-    return stand_in
+    error = stand_in(f"({', '.join(map(repr, args))})")
+    if is_own:
+        wanted = stored.to_declare(own)
+        wanted = wanted.replace(":", ".").replace("/", ":") if "/" in wanted else wanted
+        error.add_note(
+            f'If its class was renamed or moved, put @quorate.named("{wanted}") above it.'
+        )
+    return error
+
+
+def _stamped(
+    name: StoredName, is_own: bool, own: list[Identity], namespace: Mapping[str, Any]
+) -> Iterator[object]:
+    """The classes that a stamp can mean. Only those of the own files may have moved anywhere."""
+    if is_own:
+        yield from (it.cls for it in sorted(name.choose(own), key=lambda it: not it.declared))
+    loaded = [_identity(it) for it in _candidates(name, namespace) if isinstance(it, type)]
+    yield from (it.cls for it in loaded if it.origin == name.origin)
+    package = name.module.partition(".")[0]
+    for it in name.choose(loaded):
+        if it.module.partition(".")[0] == package or (is_own and not _is_installed(it.cls)):
+            yield it.cls
+
+
+def _is_installed(kind: type) -> bool:
+    file = getattr(sys.modules.get(kind.__module__), "__file__", None) or ""
+    return is_standard(kind) or kind.__module__.startswith("quorate.") or "-packages" in file
 
 
 def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:
@@ -122,7 +199,7 @@ def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:
     found, pending = [], list[type]((Exception, Refused))
     while pending:
         kind = pending.pop()
-        found += [kind] * (kind.__name__ == name)
+        found += [kind] * (kind.__name__ == name or (NAME in vars(kind) and _name_of(kind) == name))
         pending += type.__subclasses__(kind)
     # An embedded node also imports earlier versions of the code. The program cannot catch their
     # exception classes, so they rank last.

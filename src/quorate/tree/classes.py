@@ -18,6 +18,7 @@ from quorate.errors import InvariantBroken
 from quorate.objects.active import ActiveClass
 from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.objects.wire import pack_call
+from quorate.replication.log_state import LEVEL_WITH_RUNNERS
 from quorate.tree import objects, parked_calls
 from quorate.tree.state import State
 from quorate.tree.watch_events import EventSink
@@ -55,8 +56,9 @@ def switch_to(state: State, kind: Any, epoch: int, behaviour: int = LATEST_BEHAV
     name = kind.name.encode()
     active = state.classes.get(name) or ActiveClass(name)
     version = max(active.version + bool(active.lineage), kind.version)
-    lineage = kind.layout.follow(active.lineage)
-    code = (kind.fingerprint, kind.layout.shape)
+    layout = kind.layout if state.level >= LEVEL_WITH_RUNNERS else kind.node_layout
+    lineage = layout.follow(active.lineage, None if active.kind is None else active.kind.layout)
+    code = (kind.fingerprint, layout.shape)
     return Switch(epoch, active.version, version, code[0], code[1], name, lineage, behaviour)
 
 

@@ -116,9 +116,8 @@ PLAIN = [
     ("Cat", "Cat('a', 1)"),
     ("list[Cat] | None", "[Cat('a')]"),
     ("Tree", "Tree([Tree([])])"),
-    ("Point", "Point(1, Cat('a'))"),
     ("Row", "{'id': 1}"),
-    ("dict[tuple[int, Color], Decimal]", "{(1, Color.RED): Decimal('1.10')}"),
+    ("dict[tuple[int, str], Decimal]", "{(1, 'a'): Decimal('1.10')}"),
     ("datetime", "INDIA"),
     ("datetime", "INDIA.astimezone(UTC)"),
     ("datetime", "INDIA.replace(tzinfo=None)"),
@@ -129,6 +128,8 @@ PLAIN = [
     ("Sequence[int]", "[1]"),
 ]
 NOT_PLAIN = [
+    ("Point", "Point(1, Cat('a'))"),
+    ("dict[tuple[int, Color], Decimal]", "{(1, Color.RED): Decimal('1.10')}"),
     ("Cat | Dog", "Dog('a')"),
     ("list[Cat | Dog | None]", "[Cat('a'), None, Dog('a')]"),
     ("Cat | Dog | None", "None"),
@@ -279,7 +280,9 @@ def test_a_result_of_a_class_that_the_caller_lacks_is_not_an_error(make: Make) -
     """The command has happened."""
     node = make("Cat")
     answer = node.method.answer(node.value("Lion('a')"), SIZE_MAX)
-    caller, untyped_caller = (make(hint, "class Lion", "class Tiger") for hint in ("Cat", "Any"))
+    caller, untyped_caller = (
+        make(hint, "Lion(Cat):\n    mane", "Tiger(Cat):\n    fur") for hint in ("Cat", "Any")
+    )
     assert caller.method.read(answer) == caller.value("Cat('a')")
     assert untyped_caller.method.read(answer) == {"name": "a", "age": 0, "mane": True}
 

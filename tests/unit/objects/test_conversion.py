@@ -64,7 +64,8 @@ def test_a_nested_field_is_never_dropped_in_silence(load: Load) -> None:
         bank(load, 5).switch(load(without))
     assert str(caught.value) == (
         "the field Account.cents would be lost; "
-        "write a class method upgrade, or name it in @quorate.drops"
+        "write a class method upgrade, or name it in @quorate.drops; "
+        "if newer code has saved it, run that"
     )
     assert vars(bank(load, 0).switch(load(without)).accounts["a"][0]) == {"owner": "ann"}
     assert bank(load, 5).switch(load("@drops('cents')\n" + without)).accounts["a"][0].owner == "ann"

@@ -169,7 +169,8 @@ def test_a_kept_copy_has_the_same_shape_and_bytes(load: Load) -> None:
     found = []
     for _ in range(2):
         layout, it = holding(load, None, "[Dog(), logging.getLogger(__name__), Color.RED]")
-        found.append((layout.shape, layout.save(it, MIB)[0], layout.follow(b"")))
+        lineage = Layout(layout.cls, "Box", [load.module], is_level_2=True).follow(b"")
+        found.append((layout.shape, layout.save(it, MIB)[0], lineage))
     assert found[0] == found[1]
 
 
@@ -185,14 +186,18 @@ from ipaddress import ip_address as address, ip_interface as interface, ip_netwo
 from zoneinfo import ZoneInfo
 from quorate.objects.values import Layout, Packer
 modules = [sys.modules[__name__]]
-layout = Layout(Box, "Box", modules, None)
-data = Packer(Any, "", modules).pack([{values}], 1 << 20)
-print(layout.shape, zlib.crc32(layout.follow(b"")), zlib.crc32(data))
+for is_level_2 in (True, False):
+    layout = Layout(Box, "Box", modules, None, is_level_2=is_level_2)
+    data = Packer(Any, "", modules, is_level_2=is_level_2).pack([{values}], 1 << 20)
+    print(layout.shape, zlib.crc32(layout.follow(b"")), zlib.crc32(data))
 """)
     for seed in "12":
         environment = os.environ | {"PYTHONHASHSEED": seed}
         printed = subprocess.check_output([sys.executable, file], env=environment, text=True)
-        assert printed == "8334232528048745292 2633291599 923921869\n"
+        assert printed.splitlines() == [
+            "8334232528048745292 2633291599 923921869",
+            "8334232528048745292 1086739514 3994300774",
+        ]
 
 
 def test_the_bytes_do_not_depend_on_the_identity_of_immutable_values(load: Load) -> None:

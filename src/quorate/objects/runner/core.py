@@ -86,6 +86,7 @@ class Runner:
             self._classes.clear()
         active = ActiveClass(row.name, row.version, row.fingerprint)
         active.shape, active.since, active.lineage, active.behaviour = row[3:]
+        active.is_in_runner = True
         self._host.bind(active)
         if active.behaviour == FIRST_BEHAVIOUR:
             assert active.code().level1 is not None

@@ -1,7 +1,8 @@
 """An object that behaves as under release 7f81bcd (docs/compatibility.md#from-7f81bcd).
 
-Calls have no budget and see the context variables of their modules. Arguments and answers have that
-release's form. Whenever the state is saved, it first passes through that release's codec, which
+Calls have no budget and see the context variables of their modules. Arguments and answers pass
+through that release's form, but travel by names.
+Whenever the state is saved, it first passes through that release's codec, which
 converts each value to its annotated type and runs ``__post_init__``.
 """
 
@@ -14,8 +15,9 @@ from quorate.objects.level1.instance import BYTES_PER_CALL, SMALL_BYTES, perform
 from quorate.objects.metering import Meter
 from quorate.objects.runner.edits import ChangeMeter
 from quorate.objects.runner.live import LiveObject
-from quorate.objects.running import Unusable
-from quorate.objects.wire import ANSWER_BYTES_MAX, failed
+from quorate.objects.running import Unusable, within
+from quorate.objects.value_codec import EXACT
+from quorate.objects.wire import ANSWER_BYTES_MAX, CALL_HEAD, failed
 
 
 class FirstMeter(ChangeMeter):
@@ -41,8 +43,15 @@ class FirstObject(LiveObject):
     def _run(self, call: bytes, meter: Meter, is_query: bool) -> bytes:
         old: Level1Class = self.history.kind.level1
         self.has_changed = False
+        name, _, body = call[CALL_HEAD.size :].partition(b" ")
+        named, plain = old.owner.methods.get(name), call
+        if named is not None and body[:1] == EXACT:
+            try:
+                plain = call[: -len(body)] + within(call, None, named.plain_arguments, body)
+            except Exception as error:
+                return failed(f"the arguments do not fit the cluster's {named.usage}: {error}")
         try:
-            method, arguments = old.parse(call)
+            method, arguments = old.parse(plain)
             it = self.live_object()
         except (ValueError, Unusable) as error:
             return failed(str(error))
@@ -52,6 +61,7 @@ class FirstObject(LiveObject):
         meter.is_opaque = not old.owner.is_transparent
         answer = perform(self, old, it, (method, arguments), meter, call)
         self.has_changed = meter.has_changed or not is_query  # each command counts for the interval
+        answer = within(call, None, old.owner.methods[name].exact_answer, answer, body)
         if len(answer) > ANSWER_BYTES_MAX and not is_query:
             return failed("the result may have 64 KiB; use a query; nothing changed")
         return answer

@@ -6,6 +6,8 @@ leaves          immutable values of the standard library
 keys            the order of sets, and keys whose hash can change
 factories       the factories of defaultdicts
 records         the user's classes; ``syntax`` reads their source
+names           which class a stored name means
+models          the classes of pydantic
 specs           annotations, in the form in which they are checked
 tracker         checks a state against its annotations, then each change incrementally
 changes         what one command has changed, for nodes that do not run it

@@ -9,12 +9,14 @@ from typing import Any, Final
 
 from quorate.objects.declare import DROPS
 from quorate.objects.values import format as f
+from quorate.objects.values import models
 from quorate.objects.values.defaults import complete, required_fields
 from quorate.objects.values.factories import Template, constant_defaults, default_item
 from quorate.objects.values.format import SCALARS, Unfit
 from quorate.objects.values.keys import Keys
 from quorate.objects.values.leaves import LEAVES
 from quorate.objects.values.lineage import FieldInfo, is_default, is_same
+from quorate.objects.values.names import UNKNOWN, StoredName
 from quorate.objects.values.plain_decoder import annotated_atom, new_mapping
 from quorate.objects.values.plain_encoder import class_for_keys, plain_atom
 from quorate.objects.values.reader import StoredFactory, StoredMember, View, template
@@ -24,6 +26,7 @@ from quorate.objects.values.writer import Writer
 
 _BYTES_MAX: Final = 1 << 24
 _ADVICE: Final = "write a class method upgrade"
+_NO_ROOT: Final = Record(object)
 
 
 class Change(IntEnum):
@@ -36,9 +39,6 @@ class Change(IntEnum):
 
 class Lost(Unfit):
     """A conversion would discard a stored field, class or enum member that the new code lacks."""
-
-    def __init__(self, what: str) -> None:
-        super().__init__(f"{what} would be lost; {_ADVICE}, or name it in @quorate.drops")
 
     def under(self, step: str) -> Unfit:  # noqa: ARG002
         return self
@@ -58,6 +58,10 @@ class Converter:
         previous: the classes of the version that ``@upgrades`` names.
         is_lenient: prepare the input of ``upgrade``: coerce nothing, and keep mismatches as views.
         drops_fields: omit the fields that the current classes lack; used for methods' results.
+        is_call: the value is an argument or a result, which no ``upgrade`` can convert.
+
+    Attributes:
+        omitted, defaulted: the fields that ``drops_fields`` has omitted, and that had no value.
     """
 
     def __init__(
@@ -69,13 +73,19 @@ class Converter:
         *,
         is_lenient: bool = False,
         drops_fields: bool = False,
+        is_call: bool = False,
     ) -> None:
+        self.omitted: set[str] = set()
+        self.defaulted: set[str] = set()
+        self._is_call, self._is_level_2 = is_call, catalog.is_level_2
+        self._found: dict[tuple[str, str, Spec], Record | None] = {}
         self._catalog, self._previous, self._orders = catalog, previous, orders
         self._old_info, self._field_info = field_info
         self._is_lenient, self._drops_fields = is_lenient, drops_fields
         self._converted: dict[int, Any] = {}
         self._held: list[Any] = []
-        self._root = next(iter(catalog.by_class.values()))
+        records = iter(catalog.by_class.values())
+        self._root = next(records) if catalog.is_level_2 or not is_call else _NO_ROOT
         self._depth = 0
 
     def root(self, old: Any, spec: Spec, place: str, *aliases: Any) -> Any:
@@ -129,18 +139,47 @@ class Converter:
         older = self._previous and self._previous.by_class.get(type(value))
         return older or self._catalog.by_class.get(type(value))
 
-    def _named(self, name: str) -> Record | None:
-        return self._catalog.by_name.get(name) or self._catalog.by_name.get(name.partition("#")[0])
+    def _named(self, name: str, spec: Spec = ANY) -> Record | None:
+        catalog = self._catalog
+        if not isinstance(name, StoredName):
+            return catalog.by_name.get(name) or catalog.by_name.get(name.partition("#")[0])
+        if (key := (name, name.stamp, spec)) not in self._found:
+            self._found[key] = catalog.find(name, _annotated(spec))
+        return self._found[key]
 
-    def _current_class(self, value: Any, name: str) -> Record | None:
+    def _current_class(self, value: Any, name: str, spec: Spec) -> Record | None:
         """Return the class to convert a value to, such as ``Account`` for an ``AccountV1``."""
-        record = self._catalog.by_class.get(type(value))
-        is_older = self._previous is not None and type(value) in self._previous.by_class
-        return self._named(name) or record if is_older else record or self._named(name)
+        if older := self._previous and self._previous.by_class.get(type(value)):
+            return self._successor(older, spec)
+        return self._catalog.by_class.get(type(value)) or self._named(name, spec)
 
-    def _loss(self, what: str, name: str, record: Record) -> Exception:
-        dropped = getattr(record.cls, DROPS, ())
-        return _Dropped(what) if name in dropped else Lost(what)
+    def _successor(self, older: Record, spec: Spec) -> Record | None:
+        """The class for one of the previous version, which may number its classes differently."""
+        every, old = self._catalog.by_class, older.identity
+        same, found = every.get(older.cls), self._named(older.name)
+        if self._is_level_2 or found is None:
+            return found or same
+        named = [it for it in every.values() if it.identity.name == old.name]
+        annotated = [it for it in named if it.cls in _annotated(spec)]
+        if same in annotated or len(annotated) == 1:
+            return same if same in annotated else annotated[0]
+        if found.identity.module == old.module:
+            return found
+        beside = [it for it in named if it.identity.module == old.module and it is not same]
+        return next(iter(beside), found if old.is_versioned else same or found)
+
+    def _loss(self, what: str, name: str, record: Record, advice: str = "") -> Exception:
+        if name in getattr(record.cls, DROPS, ()):
+            return _Dropped(what)
+        advice = advice and f"; {advice}"
+        if self._is_call and not self._is_level_2:
+            return Lost(f"{what} would be lost; run code that has it{advice}")
+        more = "" if self._is_level_2 else f"; if newer code has saved it, run that{advice}"
+        return Lost(f"{what} would be lost; {_ADVICE}, or name it in @quorate.drops{more}")
+
+    def _class_loss(self, name: str) -> Exception:
+        bare = name.bare if isinstance(name, StoredName) else name
+        return self._loss(f"the class {bare}", bare, self._root, self._catalog.advice_for(name))
 
     def _convert(self, value: Any, spec: Spec, default: Any, change: Change) -> Any:
         kind = type(value)
@@ -179,35 +218,52 @@ class Converter:
             old = self._record_of(value)
             assert old is not None
             stored = StoredMember(old.name, member_names(value), plain_value(value))
-        record = self._current_class(value, stored.enum)
+        record = self._current_class(value, stored.enum, spec)
         found = ABSENT
         if record is not None and record.kind == f.MEMBER:
             found = record.member(stored.names, stored.value)
         if found is ABSENT and self._previous is not None and not self._is_lenient:
-            found = annotated_atom(stored.value, spec, self._catalog)  # by value, as at level 1
+            found = self._retyped(value, stored, spec)
             found = found if isinstance(found, Enum) else ABSENT
         if found is not ABSENT:
-            if change and not spec.is_any and not isinstance(found, tuple(spec.records)):
-                return annotated_atom(stored.value, spec, self._catalog)
+            fitting = tuple(spec.records if self._is_level_2 else _annotated(spec))
+            if change and not spec.is_any and not isinstance(found, fitting):
+                found = self._retyped(found, stored, spec)
+            if found is ABSENT:
+                raise Unfit(f"has {stored.enum}.{stored.name}, which its enum lacks; add it there")
             return found
         if self._is_lenient:
             return value
         if record is None:
-            raise self._loss(f"the class {stored.enum}", stored.enum, self._root)
+            raise self._class_loss(stored.enum)
         known = record.cls.__members__ if record.kind == f.MEMBER else {}
         gone = [name for name in stored.names if name not in known] or [stored.name]
-        errors = [self._loss(f"the member {record.name}.{name}", name, record) for name in gone]
+        alias = "if it was renamed, keep its old name as an alias"
+        errors = [self._loss(f"the member {record.name}.{it}", it, record, alias) for it in gone]
         rest = [name for name in stored.names if name in known]
         lost = [error for error in errors if isinstance(error, Lost)]
         if lost or not rest:
             raise (lost or errors)[0]
         return record.member(rest, None)  # the other bits of a flag
 
+    def _retyped(self, member: Any, stored: StoredMember, spec: Spec) -> Any:
+        """Convert a member for a place that has another type; ABSENT if it would change meaning."""
+        by_value = annotated_atom(stored.value, spec, self._catalog)
+        enums = [self._catalog.by_class[it] for it in _annotated(spec) if issubclass(it, Enum)]
+        if self._is_level_2 or not enums:
+            return by_value
+        by_name = [it.member(stored.names, stored.value) for it in enums]
+        if len(by_name := [it for it in by_name if it is not ABSENT]) == 1:
+            return by_name[0]
+        # A text is a name too, unless another member has taken it over.
+        is_renamed = isinstance(by_value, Enum) and not hasattr(type(member), by_value.name or "")
+        return by_value if is_renamed and type(stored.value) is str else ABSENT
+
     # ---- instances -----------------------------------------------------------------------------
 
     def _any_instance(self, value: Any, spec: Spec, change: Change) -> Any:
         name, state = self._stored(value)
-        record = self._current_class(value, name)
+        record = self._current_class(value, name, spec)
         record = record if record and record.kind != f.MEMBER else None
         is_constant = record and record.cls is type(value) and id(value) in self._catalog.labels
         if record and is_constant and spec.fields_of(record) is not None:
@@ -219,12 +275,54 @@ class Converter:
         is_mismatch = record is None or spec.fields_of(record) is None
         is_older = record is not None and record.name.partition("#")[0] != record.name
         if is_mismatch and (self._previous is not None or is_older or (change and record)):
-            record = class_for_keys(spec, state, self._catalog) or record
+            record = self._replacement(name, state, record, spec)
+        if record is None and self._drops_fields and not self._is_level_2:
+            return self._of_unknown_class(value, name, state, spec)
         if record is None:
-            raise self._loss(f"the class {name}", name, self._root)
+            raise self._class_loss(name)
         return self._instance(value, name, state, record, spec)
 
-    def _can_hold(self, old_name: str, field: str, record: Record) -> bool:
+    def _replacement(
+        self, name: str, state: dict[str, Any], record: Record | None, spec: Spec
+    ) -> Record | None:
+        """The class for an instance whose own class the annotation does not allow."""
+        found = class_for_keys(spec, state, self._catalog)
+        if found is None or self._is_level_2:
+            return found or record
+        if record and isinstance(name, StoredName) and name.stamp != UNKNOWN:
+            old, new = record.identity, found.identity
+            if old.name == new.name and (old.is_versioned or new.is_versioned):
+                return found
+            if record.attributes >= found.attributes:  # it may have stood in for that class before
+                return record
+            raise Unfit(
+                f"has a {old.name}, not a {new.name}; allow it in the annotation, or {_ADVICE}"
+            )
+        return found if len(self._with_fields(_fields_of(found), spec)) < 2 else record
+
+    def _with_fields(self, fields: Iterable[str], spec: Spec) -> list[Record]:
+        """The classes that an annotation allows and that have exactly these fields."""
+        every, wanted = self._catalog.by_class.values(), set(fields)
+        allowed = [it for it in every if it.kind != f.MEMBER and spec.fields_of(it) is not None]
+        return [it for it in allowed if set(_fields_of(it)) == wanted]
+
+    def _of_unknown_class(self, view: View, name: str, state: dict[str, Any], spec: Spec) -> Any:
+        """In a result, a class that only the other side has becomes its base, or else a dict."""
+        bases = [self._catalog.by_class[it] for it in spec.records]
+        if isinstance(name, StoredName):
+            bases = [it for it in bases if it.identity.name in name.bases]
+        fields = models.flattened(state)
+        may_be_renamed = any(it not in bases for it in self._with_fields(fields, spec))
+        if view.__quorate_form__[0] == f.RECORD and not may_be_renamed:
+            if len(bases) == 1 and bases[0].kind == f.RECORD:
+                return self._instance(view, name, state, bases[0], spec)
+            if spec.is_any or spec.mapping:
+                return self._convert(fields, ANY, ABSENT, Change.NO)
+        raise self._class_loss(name)
+
+    def _can_hold(self, old_name: str, field: str, record: Record, state: dict[str, Any]) -> bool:
+        if record.model is not None:
+            return field in record.attributes or models.can_hold(record.cls, field, state)
         if field in record.attributes:
             return True
         if not record.has_dict or not (record.is_plain or "*" in record.attributes):
@@ -235,7 +333,7 @@ class Converter:
 
     def _fits(self, name: str, state: dict[str, Any], record: Record) -> bool:
         has_all = state.keys() >= required_fields(record, self._catalog)
-        return has_all and all(self._can_hold(name, field, record) for field in state)
+        return has_all and all(self._can_hold(name, field, record, state) for field in state)
 
     def _view(self, value: Any, kind: int, name: str, state: dict[str, Any]) -> View:
         view = self._converted[id(value)] = View(kind, name)
@@ -256,22 +354,26 @@ class Converter:
         it = object.__new__(record.cls) if record.kind == f.RECORD else None
         if it is not None:
             self._converted.update(dict.fromkeys(map(id, (value, *aliases)), it))
-        specs = spec.fields_of(record) or record.specs
+        specs, stored = record.model or spec.fields_of(record) or record.specs, state
+        if models.GIVEN in state and not self._is_level_2:
+            state = models.flattened(state)
+        keeps_values = record.model and record.cls.model_config.get("use_enum_values")
         defaults = constant_defaults(record, self._catalog)
         kept: dict[str, Any] = {}
         for field, each in state.items():
             default_hash, kind = old.get(field, (b"", b""))
-            if not is_present and not self._can_hold(name, field, record):
-                if self._drops_fields:
-                    continue
-                error = self._loss(f"the field {record.name}.{field}", field, record)
-                if isinstance(error, Lost) and not is_default(
+            if not is_present and not self._can_hold(name, field, record, stored):
+                advice = f'if it was removed, write @quorate.drops("{field}")' * self._is_call
+                error = self._loss(f"the field {record.name}.{field}", field, record, advice)
+                if isinstance(error, Lost) and self._drops_fields:
+                    self.omitted.add(f"{record.name}.{field}")
+                elif isinstance(error, Lost) and not is_default(
                     each, default_hash, self._previous or self._catalog
                 ):
                     raise error
                 continue
             inner = specs.get(field, ANY)
-            if self._is_lenient or (is_present and inner.is_any):
+            if self._is_lenient or keeps_values or (is_present and inner.is_any):
                 change = Change.NO
             elif kind and field in self._field_info[record.name]:
                 change = (
@@ -286,6 +388,10 @@ class Converter:
                     raise
             except Unfit as error:
                 raise error.under(f".{field}") from None
+        self.defaulted.update(f"{record.name}.{k}" for k in _fields_of(record) if k not in state)
+        if record.model is not None:
+            record.fill(it, models.completed(record.cls, kept, stored).items())
+            return it
         absent = record.attributes if is_present else old.keys() - state.keys() - {"*"}
         return complete(it, record, kept, self._catalog, absent)
 
@@ -394,12 +500,26 @@ class Converter:
         name = factory.name if type(factory) is StoredFactory else older and older.name
         if not name:
             return factory
-        if record := self._named(name):
+        if (
+            record := self._successor(older, ANY)
+            if older and not self._is_level_2
+            else self._named(name)
+        ):
             return record.cls
-        error = self._loss(f"the class {name}", name, self._root)
+        error = self._class_loss(name)
         if isinstance(error, Lost) and not self._is_lenient:
             raise error
         return factory if self._is_lenient else None
+
+
+def _annotated(spec: Spec) -> set[type]:
+    return {*spec.records, *(type(it) for it in spec.literals if isinstance(it, Enum))}
+
+
+def _fields_of(record: Record) -> Collection[str]:
+    if record.model is not None:
+        return record.model
+    return record.set_in("__init__") if record.is_plain else record.fields
 
 
 def _check_distinct(keys: list[Any]) -> None:

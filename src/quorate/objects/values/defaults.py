@@ -15,6 +15,8 @@ from quorate.objects.values.records import Catalog, Record
 
 def required_fields(record: Record, catalog: Catalog) -> set[str]:
     """Return the attributes of a class that have no default, so a state must supply them."""
+    if record.model is not None:
+        return {name for name, it in record.cls.model_fields.items() if it.is_required()}
     if record.is_plain:
         if _needs_no_arguments(record.cls):
             return set()
@@ -38,7 +40,8 @@ def complete(
     missing = sorted(name for name in record.attributes if name not in state)
     missing = [name for name in missing if not (record.is_plain and name in optional)]
     for name in sorted(required_fields(record, catalog).intersection(missing)) if missing else ():
-        raise Unfit("has no value and no default", f".{name}")
+        advice = "" if catalog.is_level_2 else "; give it a default"
+        raise Unfit(f"has no value and no default{advice}", f".{name}")
     if record.kind == f.NAMED_TUPLE:
         return tuple.__new__(record.cls, [state[name] for name in record.fields])
     if record.is_plain and missing and _needs_no_arguments(record.cls):

@@ -13,6 +13,10 @@ A tag from ``FIRST_FORM`` on names a *form*. The forms are listed under the key 
     [RECORD or NAMED_TUPLE, class, attribute names]    the array has the attributes' values
     [MEMBER, class, member names, plain value]         the array has nothing more
 
+Calls and actors' states also have each class's stamp (``names.py``) where release 0.2 ignores it:
+at the end of the form, or as the values of a map of the member names. The stamps for an object's
+state are in the lineage of its class.
+
 Invariant: removing or reordering values never makes a base longer, except by the width of tags
 beyond ``NARROW_FORMS``. The tracker relies on it.
 """
@@ -92,6 +96,15 @@ class Unfit(Exception):
 def too_large(size_bytes: int, size_max: int, place: str) -> Unfit:
     """Return the error for a value whose encoding exceeds ``size_max``."""
     return Unfit(f"would be larger than {size_max:,} bytes", place, size_bytes)
+
+
+def renamed(unknown: str, missing: str, place: str) -> Unfit:
+    """Return the error for a result in which a field may have been renamed or moved."""
+    return Unfit(
+        f"has the field {unknown} but not {missing}; run the same code on both sides, or, if the "
+        f'field was removed, write @quorate.drops("{unknown.rpartition(".")[2]}")',
+        place,
+    )
 
 
 def parsed(data: bytes, place: str) -> Any:

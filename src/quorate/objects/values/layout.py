@@ -12,14 +12,23 @@ from typing import Any, Final
 from quorate.errors import InvalidClass
 from quorate.objects.declare import version_of
 from quorate.objects.values import format as f
+from quorate.objects.values import models
 from quorate.objects.values.changes import apply_changes
 from quorate.objects.values.constants import collect, collect_loggers
 from quorate.objects.values.conversion import Converter
+from quorate.objects.values.factories import constant_defaults
 from quorate.objects.values.format import SCALARS, Unfit, encode
-from quorate.objects.values.lineage import FieldInfo, Lineage, NewCode, field_info_of, upgrade_hash
+from quorate.objects.values.lineage import (
+    FieldInfo,
+    Lineage,
+    Names,
+    NewCode,
+    field_info_of,
+    upgrade_hash,
+)
 from quorate.objects.values.plain_decoder import PlainDecoder
 from quorate.objects.values.plain_encoder import EXACT, NoPlainForm, PlainEncoder
-from quorate.objects.values.reader import Reader, reads_of
+from quorate.objects.values.reader import Reader, StampOf, reads_of
 from quorate.objects.values.records import (
     Catalog,
     PublicRecord,
@@ -45,10 +54,13 @@ class Layout:
         modules: the user's modules. A class from elsewhere is allowed only if an annotation names
             it.
         previous: the layout of the class that it ``@upgrades``.
-        hides_private: its state is only the declared fields that do not begin with ``_``.
+        hides_private: it is an actor's class. Its state is only the declared fields that do not
+            begin with ``_``, and has stamps, as there is no lineage.
+        is_level_2: see ``Catalog``.
 
     Attributes:
         shape: a 63-bit hash of the declared version and of all nested fields and annotations.
+        first_shape: that of release 0.2, which ignores pydantic's fields and classes' modules.
         records: the classes whose instances may be in the state, without enums.
 
     Raises:
@@ -63,22 +75,33 @@ class Layout:
         previous: Layout | None = None,
         *,
         hides_private: bool = False,
+        is_level_2: bool = False,
     ) -> None:
         if kind_of(cls) != f.RECORD:
             raise InvalidClass(f"{name} has state outside __dict__; make it a dataclass")
         self.cls, self.name, self.previous, self.version = cls, name, previous, version_of(cls)
-        self.catalog = Catalog(modules)
+        self.catalog = Catalog(modules, is_level_2=is_level_2)
         self.record = self.catalog.add(cls, PublicRecord if hides_private else Record)
-        self.spec = Builder(self.catalog).root(cls, name, cls.__name__)
+        self.catalog.is_versioned = self.record.identity.is_versioned
+        builder = Builder(self.catalog)
+        self.spec = builder.root(cls, name, cls.__name__)
         collect(self.catalog)
         self._root_location = Location(self.spec, 1, self.record, None)
         self._field_info = field_info_of(self.catalog)
         collect_loggers(self.catalog, list(self.catalog.defaults.values()))
+        described = [self._described(it) for _, it in sorted(self.catalog.by_name.items())]
+        self.first_shape = self.shape = _hash([self.version, described])
+        if not is_level_2:
+            builder.add_models()
+            self.catalog.stamp()
+            if details := self._details():
+                self._field_info = field_info_of(self.catalog)
+                later = list(self.catalog.by_class.values())[len(described) :]
+                self.shape = _hash([self.first_shape, details, *map(self._described, later)])
+            self.catalog.templates.clear()
+            self.catalog.writes_stamps = hides_private
         every = self.catalog.by_class
         self.records: Sequence[type] = [it for it in every if not issubclass(it, Enum)]
-        described = [self._described(it) for _, it in sorted(self.catalog.by_name.items())]
-        digest = blake2b(encode([self.version, described]), digest_size=8).digest()
-        self.shape = int.from_bytes(digest) >> 1
         self._is_flat = not self.record.slots and self.record.has_dict
         self._scalars = {k: it.types & SCALARS for k, it in self.record.specs.items()}
 
@@ -90,6 +113,25 @@ class Layout:
         kinds = [[name, kind] for name, (_, kind) in self._field_info[record.name].items()]
         names = [base.name for base in bases if base and base.name.partition("#")[0] != record.name]
         return [record.name, record.kind, names, record.fields, kinds]
+
+    def _details(self) -> list[Any]:
+        """What the first shape does not cover."""
+        found: list[Any] = []
+        root = self.record.identity
+        for it in self.catalog.in_order():
+            if ";" in it.stamp and (it.identity.name, it.identity.module) != (
+                root.name,
+                root.module,
+            ):
+                found.append([it.name, it.stamp])
+            if it.model is not None:
+                fields = {name: spec.tokens(self.catalog) for name, spec in it.model.items()}
+                private, extra = (
+                    sorted(it.cls.__private_attributes__),
+                    it.cls.model_config.get("extra"),
+                )
+                found.append([it.name, fields, private, extra])
+        return found
 
     def _has_only_scalars(self, state: dict[Any, Any]) -> bool:
         """Whether all attributes are valid scalars, so that ``state`` can be encoded directly."""
@@ -225,12 +267,26 @@ class Layout:
             return self.version
         return self.previous._last_upgrade_version() if self.previous else 0  # noqa: SLF001
 
-    def follow(self, lineage: bytes) -> bytes:
-        """Return the encoded ``Lineage`` after activating this code; pass ``b""`` at first."""
+    def follow(self, lineage: bytes, active: Layout | None = None) -> bytes:
+        """Return the encoded ``Lineage`` after activating this code; pass ``b""`` at first.
+
+        ``active`` is the layout that this one replaces, as a lineage of level 2 lacks its stamps.
+        """
+        known = Lineage.read(lineage)
+        if not self.catalog.is_level_2:
+            if active is not None and known.shape:
+                known.name(known.shape, _names_of(active))
+            if self._has_saved(self.first_shape, known):
+                known.equate(self.first_shape, self.shape)
+            known.name(self.shape, _names_of(self))
         field_info = {name: dict(fields) for name, fields in self._field_info.items()}
         chain = self._last_upgrade_version() if self.previous else None
-        code = NewCode(self.shape, self.version, self._upgrade, chain)
-        return Lineage.read(lineage).follow(code, field_info)
+        return known.follow(NewCode(self.shape, self.version, self._upgrade, chain), field_info)
+
+    def _has_saved(self, shape: int, known: Lineage) -> bool:
+        """Whether objects with this shape need no conversion."""
+        names = known.names.get(shape)
+        return names.shape == self.shape if names else shape in (self.shape, self.first_shape)
 
     def convert(self, base: bytes, shape: int, version: int, lineage: bytes) -> Any:
         """Build an object of this version from a state that other code has saved.
@@ -246,7 +302,7 @@ class Layout:
     def _convert(
         self, base: bytes, shape: int, version: int, known: Lineage, *, is_newest: bool
     ) -> Any:
-        if shape == self.shape:
+        if self._has_saved(shape, known):
             return self.load(base)[0]
         previous = self.previous
         if previous is not None and version <= previous.version:
@@ -257,9 +313,9 @@ class Layout:
                 runs_upgrade = known.runs_upgrade(shape, is_chained=previous is not None)
             else:
                 runs_upgrade = previous is None and known.upgrade_applies(self._upgrade, shape)
-            it = self.from_views(
-                *self.load_as_views(base), known.field_info.get(shape), runs_upgrade=runs_upgrade
-            )
+            names = None if self.catalog.is_level_2 else known.names.get(shape)
+            views = self.load_as_views(base, names.stamps.get if names else None)
+            it, _ = self.from_views(*views, known.field_info.get(shape), runs_upgrade=runs_upgrade)
         self.save(it, _BYTES_MAX)
         return it
 
@@ -270,8 +326,8 @@ class Layout:
         old_info: FieldInfo | None,
         *,
         runs_upgrade: bool,
-    ) -> Any:
-        """Build an object from a state that was decoded without classes, by ``load_as_views``."""
+    ) -> tuple[Any, set[str]]:
+        """Build an object from ``load_as_views``; also return the fields that had no value."""
         field_info = old_info, self._field_info
         converter = Converter(self.catalog, field_info, orders, is_lenient=runs_upgrade)
         it = converter.root(old, self.spec, self.name)
@@ -281,11 +337,13 @@ class Layout:
             converter = Converter(self.catalog, field_info, {})
             it = converter.root(new, self.spec, self.name, it)
             converter.check_unread(old, read, it)
-        return it
+        return it, converter.defaulted
 
-    def load_as_views(self, base: bytes) -> tuple[Any, dict[int, list[Any]]]:
+    def load_as_views(
+        self, base: bytes, stamp_of: StampOf = None
+    ) -> tuple[Any, dict[int, list[Any]]]:
         """Decode any version's state as ``View`` objects; also return the order of each set."""
-        reader = Reader(self.catalog, as_views=True)
+        reader = Reader(self.catalog, as_views=True, stamp_of=stamp_of)
         return reader.base(f.parsed(base, self.name), None, self.name), reader.orders
 
     def _upgraded(self, old: Any) -> Any:
@@ -301,6 +359,14 @@ class Layout:
         converter = Converter(self.catalog, field_info, {}, previous.catalog)
         new = self._upgraded(old) if self._has_own_upgrade else old
         return converter.root(new, self.spec, self.name, old)
+
+
+def _names_of(layout: Layout) -> Names:
+    return Names(layout.shape, {it.name: it.stamp for it in layout.catalog.in_order()})
+
+
+def _hash(described: Any) -> int:
+    return int.from_bytes(blake2b(encode(described), digest_size=8).digest()) >> 1
 
 
 def plain(base: bytes) -> bytes:
@@ -331,32 +397,61 @@ class Packer:
         InvalidClass: the annotation names a type that cannot be encoded.
     """
 
-    def __init__(self, hint: Any, where: str, modules: Sequence[ModuleType]) -> None:
-        self._where, self._catalog = where, Catalog(modules)
-        self._spec = Builder(self._catalog).root(hint, where)
+    def __init__(
+        self, hint: Any, where: str, modules: Sequence[ModuleType], *, is_level_2: bool = False
+    ) -> None:
+        self._where, self._catalog = where, Catalog(modules, is_level_2=is_level_2)
+        builder = Builder(self._catalog)
+        self._spec = builder.root(hint, where)
+        if not is_level_2:
+            builder.add_models()
+            self._catalog.stamp(with_bases=True)
+            self._catalog.writes_stamps = True
 
-    def pack(self, value: Any, size_max: int) -> bytes:
+    def pack(self, value: Any, size_max: int, *, is_checked: bool = True) -> bytes:
         """Encode a value. Raises Unfit."""
         data = Writer(self._catalog, size_max).pack(value, self._where)
-        self._check(value)
+        if is_checked:
+            self._check(value)
         return data
 
-    def unpack(self, data: bytes) -> Any:
+    def unpack(self, data: bytes, *, is_checked: bool = True) -> Any:
         """Decode an untrusted value, and check it against the annotation. Raises Unfit."""
-        value = Reader(self._catalog, is_untrusted=True).unpack(data, self._where)
-        self._check(value)
+        reader = Reader(self._catalog, is_untrusted=True)
+        value = reader.unpack(data, self._where)
+        for record, names, *_ in () if self._catalog.is_level_2 else reader.forms:
+            if record.kind == f.RECORD and self._is_edited(record, names, reader.numbered):
+                raise Unfit(f"has a {record.name} with other fields than in this code", self._where)
+        if is_checked:
+            self._check(value)
         return value
+
+    def _is_edited(self, record: Record, names: tuple[str, ...], values: list[Any]) -> bool:
+        """Whether instances with these attributes come from another version of their class."""
+        if record.model is not None:
+            states = (record.state(it) for it in values if type(it) is record.cls)
+            return not all(models.is_current(record.cls, it) for it in states)
+        if not record.is_plain:
+            return names != record.fields and not set(names).issuperset(record.fields)
+        missing = record.set_in("__init__").difference(names)
+        if missing and not record.attributes.issuperset(names) and "*" not in record.attributes:
+            return True
+        return not missing.isdisjoint(constant_defaults(record, self._catalog))
 
     def convert(self, data: bytes, *, may_drop: bool) -> Any:
         """Like ``unpack``, for a value that another version of the user's classes has encoded.
 
-        ``may_drop`` is for a node's result: trust the data, and discard unknown fields.
+        ``may_drop`` is for a result: trust the data, and discard fields that are only new.
         """
         reader = Reader(self._catalog, as_views=True, is_untrusted=not may_drop)
         view = reader.unpack(data, self._where)
-        field_info = None, field_info_of(self._catalog)
-        converter = Converter(self._catalog, field_info, reader.orders, drops_fields=may_drop)
-        return self._built(converter.value, view)
+        converter = Converter(
+            self._catalog, (None, {}), reader.orders, drops_fields=may_drop, is_call=True
+        )
+        value = self._built(converter.value, view)
+        if converter.omitted and converter.defaulted:
+            raise f.renamed(min(converter.omitted), min(converter.defaulted), self._where)
+        return value
 
     def from_plain(self, data: bytes) -> Any:
         """Decode untrusted plain msgpack into a value of the annotated type. Raises Unfit."""

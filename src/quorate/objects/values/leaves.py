@@ -21,6 +21,11 @@ from uuid import UUID
 from zoneinfo import ZoneInfo
 
 from quorate.objects.values.format import FIRST_LEAF, Unfit
+from quorate.objects.values.models import is_parsed_zone
+
+UNKNOWN_ZONE: Final = (
+    "has a time zone that cannot be encoded; use datetime.timezone or ZoneInfo(key)"
+)
 
 _EPOCH: Final = datetime(1970, 1, 1)  # noqa: DTZ001
 _MICROSECOND: Final = timedelta(microseconds=1)
@@ -44,7 +49,9 @@ def _zone_part(zone: Any) -> Any:
     if type(zone) is timezone:
         offset, *name = zone.__getinitargs__()  # type: ignore[attr-defined]
         return (offset // _MICROSECOND, *name)
-    raise Unfit("has a time zone that cannot be encoded; use datetime.timezone or ZoneInfo(key)")
+    if is_parsed_zone(zone):
+        return _zone_part(timezone(zone.utcoffset(None)))
+    raise Unfit(UNKNOWN_ZONE)
 
 
 def _zone(part: Any) -> Any:

@@ -17,6 +17,7 @@ from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
 from msgspec import Struct, msgpack
+from msgspec.structs import astuple
 
 from quorate.objects.values import format as f
 from quorate.objects.values import syntax
@@ -64,11 +65,19 @@ class NewCode(NamedTuple):
     chain: int | None
 
 
+class Names(NamedTuple):
+    """The present form of a shape, which may be one of level 2, and the stamp of each class."""
+
+    shape: int
+    stamps: dict[str, str]
+
+
 class Lineage(Struct, array_like=True):
     """The history of a class's schemas and ``upgrade`` methods; its dicts are oldest first.
 
     Attributes:
         eras: by shape, its declared version and its era.
+        names: by shape, from feature level 3.
     """
 
     shape: int = 0
@@ -79,6 +88,7 @@ class Lineage(Struct, array_like=True):
     era: int = 0
     era_max: int = 0
     eras: dict[int, tuple[int, int]] = {}
+    names: dict[int, Names] = {}
 
     @staticmethod
     def read(data: bytes) -> Lineage:
@@ -105,7 +115,19 @@ class Lineage(Struct, array_like=True):
         while len(encode(kept)) > FIELD_INFO_BYTES_MAX:
             del kept[0]
         self.field_info = dict(kept)
-        return encode(self)
+        return encode(self if self.names else astuple(self)[:-1])
+
+    def equate(self, first: int, shape: int) -> None:
+        """Note that a shape of level 2 is now called ``shape``, which is no change of fields."""
+        if first in self.eras and shape not in self.eras:
+            _remember(self.eras, shape, self.eras[first])
+        self.shape = shape if self.shape == first else self.shape
+
+    def name(self, shape: int, names: Names) -> None:
+        """Record what the classes are that objects with this shape have."""
+        _remember(self.names, shape, names)
+        while len(self.names) > 2 and len(encode(self.names)) > FIELD_INFO_BYTES_MAX:
+            del self.names[next(iter(self.names))]
 
     def _next(self, code: NewCode) -> tuple[int, Transition]:
         """Return the era (data generation) of new code, and the eras its ``upgrade`` connects."""

@@ -20,6 +20,7 @@ import msgspec
 from msgspec.msgpack import Ext
 
 from quorate.objects.values import format as f
+from quorate.objects.values import models
 from quorate.objects.values.defaults import complete
 from quorate.objects.values.factories import BUILT_IN, constant_defaults, default_item
 from quorate.objects.values.format import SCALARS, Unfit, encode
@@ -250,6 +251,8 @@ class PlainDecoder:
             raise error.under(f".{name}") from None
 
     def _instance(self, data: dict[Any, Any], record: Record, spec: Spec) -> Any:
+        if record.model is not None and models.GIVEN not in data:  # not what ``get`` has returned
+            return self._validated(data, record)
         for name in data:
             if type(name) is not str:
                 raise Unfit("has a field whose name is not a str")
@@ -262,6 +265,18 @@ class PlainDecoder:
         state = {name: self._field(name, each, specs, defaults) for name, each in data.items()}
         self._ancestors.pop()
         return complete(it, record, state, self._catalog)
+
+    def _validated(self, data: dict[Any, Any], record: Record) -> Any:
+        cls = record.cls
+        known = {key for name, it in cls.model_fields.items() for key in (name, it.alias)}
+        for name in () if cls.model_config.get("extra") == "allow" else data:
+            if name not in known:
+                raise Unfit("is not a field of the class", f".{name}"[:100])
+        aliases = {name: it.alias for name, it in cls.model_fields.items() if it.alias}
+        try:
+            return cls(**{aliases.get(name, name): it for name, it in data.items()})
+        except ValueError as error:
+            raise Unfit(f"is not valid: {error}"[:500]) from None
 
     def _may_have(self, record: Record, name: str) -> bool:
         """Whether code that is not a method of the class could have set this attribute."""

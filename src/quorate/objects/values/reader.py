@@ -18,6 +18,7 @@ from quorate.objects.values.factories import BUILT_IN, Template
 from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit
 from quorate.objects.values.keys import check_collisions, is_by_identity
 from quorate.objects.values.leaves import LEAF_BY_TAG, LEAVES
+from quorate.objects.values.names import StoredName
 from quorate.objects.values.records import ABSENT, Catalog, Record, member_form, member_names
 
 _MAPPINGS: Final[dict[int, Callable[[], Any]]] = {
@@ -31,6 +32,8 @@ _MANY: Final = 8
 _HASHED_MAX: Final = 1 << 20
 _EXPANDED_MAX: Final = 1 << 22
 _TEXT_BYTES_PER_VALUE: Final = 16
+
+StampOf = Callable[[str], str | None] | None
 
 
 class View:
@@ -102,6 +105,7 @@ class Reader:
         as_views: return placeholders such as ``View`` instead of instances of these classes.
         is_untrusted: the data comes from a client. Refuse unknown loggers, and values that are slow
             to hash or compare, because that work is not metered.
+        stamp_of: returns the stamp of a class, by its name, if the data has none.
 
     Attributes:
         forms: the class layouts and enum members that occurred, like the keys of ``Writer.forms``.
@@ -115,7 +119,10 @@ class Reader:
         *,
         as_views: bool = False,
         is_untrusted: bool = False,
+        stamp_of: StampOf = None,
     ) -> None:
+        self._stamp_of = stamp_of
+        self._stamps: dict[str, str] = {}
         self._catalog, self._as_views = catalog, as_views
         self._is_foreign = is_untrusted
         self._hashed = self._size = self._repeated = 0
@@ -190,8 +197,12 @@ class Reader:
 
     def _read_forms(self, table: Sequence[Any]) -> None:
         for kind, name, names, *value in table:
+            if not self._catalog.is_level_2:
+                for stamp in names.values() if type(names) is dict else value * (kind != f.MEMBER):
+                    self._stamps[name] = stamp
             names = tuple(names)
             if self._as_views:
+                name = self._stamped(name)
                 member = kind == f.MEMBER and StoredMember(name, names, *value)
                 self._forms.append((kind, name, member or names))
                 continue
@@ -205,10 +216,19 @@ class Reader:
             self._forms.append((kind, record, names))
             self.forms.append(member_form(record, names) if kind == f.MEMBER else (record, names))
 
+    def _stamped(self, name: str) -> str:
+        stamp = self._stamps.get(name) or (self._stamp_of and self._stamp_of(name))
+        return StoredName(name, stamp) if stamp else name
+
     def _record(self, name: str) -> Record:
-        if name not in self._catalog.by_name:
-            raise Unfit(f"has an instance of {name[:100]}, a class that this code lacks")
-        return self._catalog.by_name[name]
+        catalog = self._catalog
+        record = catalog.by_name.get(name)
+        if record is None or self._stamps.get(name, record.stamp) != record.stamp:
+            record = catalog.find(name := self._stamped(name))
+        if record is None:
+            advice = "" if catalog.is_level_2 else f"; {catalog.advice_for(name)}"
+            raise Unfit(f"has an instance of {name[:100]}, a class that this code lacks{advice}")
+        return record
 
     def _value(self, tree: Any, depth: int) -> Any:
         kind = type(tree)
@@ -265,7 +285,8 @@ class Reader:
         if constant is None:
             return it
         record = self._catalog.by_class[type(constant)]
-        if type(it) is View and it.__quorate_form__ == (record.kind, record.name):
+        kind, name = it.__quorate_form__ if type(it) is View else (None, "")
+        if kind == record.kind and self._catalog.find(name) is record:
             state = vars(it)
         elif type(it) is record.cls:
             state = record.state(it)
@@ -340,13 +361,14 @@ class Reader:
         if written is None or type(written) is str:
             return written and BUILT_IN[written]
         if type(written) is list:
-            return StoredFactory(*written) if self._as_views else self._record(*written).cls
+            (name,) = written
+            return StoredFactory(self._stamped(name)) if self._as_views else self._record(name).cls
         if self._is_foreign:  # the template must be readable when it is used
             inner = Reader(self._catalog, is_untrusted=True)
             inner._depth, inner._repeated = depth + 1, self._repeated
             inner.unpack(written)
             self._repeated = inner._repeated
-        return template(written, self._catalog, as_views=self._as_views)
+        return template(written, self._catalog, as_views=self._as_views, stamp_of=self._stamp_of)
 
     def _all(self, trees: list[Any], depth: int) -> list[Any]:
         """Decode the items of a container; return ``trees`` itself if all are scalars."""
@@ -424,10 +446,12 @@ def _members(members: frozenset[Any]) -> set[Any]:
     }
 
 
-def _read(catalog: Catalog, as_views: bool, data: bytes) -> Any:
-    return Reader(catalog, as_views=as_views).unpack(data)
+def _read(catalog: Catalog, as_views: bool, stamp_of: StampOf, data: bytes) -> Any:
+    return Reader(catalog, as_views=as_views, stamp_of=stamp_of).unpack(data)
 
 
-def template(data: bytes, catalog: Catalog, *, as_views: bool = False) -> Template:
+def template(
+    data: bytes, catalog: Catalog, *, as_views: bool = False, stamp_of: StampOf = None
+) -> Template:
     """Return a defaultdict factory that decodes a new copy of ``data`` on each call."""
-    return Template(data, partial(_read, catalog, as_views))
+    return Template(data, partial(_read, catalog, as_views, stamp_of))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import sys
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 from enum import Enum, Flag
 from functools import cached_property, partial
 from itertools import repeat
@@ -14,9 +14,10 @@ from pathlib import PurePath
 from types import BuiltinFunctionType, MemberDescriptorType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, Generic, is_typeddict
 
-from quorate.objects.declare import Shared, unversioned
+from quorate.objects.declare import Shared
 from quorate.objects.values import syntax
 from quorate.objects.values.format import INTS, MEMBER, NAMED_TUPLE, RECORD, SCALARS, Unfit
+from quorate.objects.values.names import Identity, StoredName
 
 if TYPE_CHECKING:
     from quorate.objects.values.specs import Spec
@@ -73,7 +74,9 @@ class Record:
 
     Attributes:
         name: the name of the class in encoded states.
-        fields: the declared fields; a plain class has none.
+        stamp: what tells it from other classes of that name (``names.py``).
+        fields: the declared fields; a plain class has none, nor has a pydantic model.
+        model: the annotation of each field of a pydantic model; None for other classes.
         defaults: by field, a function that returns the default.
         specs: the annotation of each field; other attributes may hold anything.
         is_value: frozen, and compared by all fields: equal instances have equal contents.
@@ -81,9 +84,9 @@ class Record:
 
     def __init__(self, cls: Any) -> None:
         self.cls, self.kind = cls, kind_of(cls)
-        self.name = ".".join(
-            map(unversioned, cls.__qualname__.rpartition("<locals>.")[2].split("."))
-        )
+        self.identity = Identity(cls)
+        self.name, self.stamp = self.identity.name, ""
+        self.model: dict[str, Spec] | None = None
         declared = list(_declared(cls))
         self.fields = tuple(name for name, _, _ in declared)
         self.constants = {name: it for name, it, _ in declared if it is not ABSENT}
@@ -279,10 +282,34 @@ class PublicRecord(Record):
         return {name: each for name, each in super().state(it).items() if name[:1] != "_"}
 
 
+class UrlRecord(Record):
+    """Describes a URL of pydantic, which is saved as its text."""
+
+    def __init__(self, cls: Any) -> None:
+        super().__init__(cls)
+        self.fields, self.attributes, self.is_plain = ("url",), frozenset({"url"}), False
+
+    def state(self, it: Any) -> dict[str, Any]:
+        """Return the text, as the only attribute."""
+        return {"url": str(it)}
+
+    def fill(self, it: Any, state: Iterable[tuple[str, Any]]) -> None:
+        """Parse the text."""
+        self.cls.__init__(it, dict(state)["url"])
+
+    def fill_column(self, instances: Sequence[Any], name: str, values: Sequence[Any]) -> None:
+        """Parse many texts."""
+        for it, value in zip(instances, values, strict=True):
+            self.fill(it, [(name, value)])
+
+
 class Catalog:
     """The allowlist of classes that decoding may instantiate, by class and by name.
 
     Attributes:
+        is_level_2: accept, refuse and convert exactly as release 0.2, since nodes compare results.
+        writes_stamps: encodings have the stamp of each class.
+        is_versioned: it is of a class like ``StockV1``, for which ``Item`` may mean ``ItemV1``.
         constants: the immutable instances in the user's modules, by label (``constants.py``).
         labels: the label of each of these constants, by ``id``.
         mutable_globals: the other containers and instances in the user's modules, by ``id``.
@@ -290,7 +317,9 @@ class Catalog:
         has_sharing: some state has had two references to one value, as every cycle has.
     """
 
-    def __init__(self, modules: Sequence[ModuleType]) -> None:
+    def __init__(self, modules: Sequence[ModuleType], *, is_level_2: bool = False) -> None:
+        self.is_level_2 = is_level_2
+        self.writes_stamps = self.is_versioned = False
         self.modules = sorted(modules, key=_stem)
         self.by_class: dict[type, Record] = {}
         self.by_name: dict[str, Record] = {}
@@ -320,6 +349,39 @@ class Catalog:
             self.by_name[record.name] = record
         return self.by_class[cls]
 
+    def stamp(self, *, with_bases: bool = False) -> None:
+        """Give each class its stamp, once all have been added."""
+        known = self.identities()
+        for cls, record in self.by_class.items():
+            bases = filter(None, map(self.by_class.get, cls.__mro__[1:] if with_bases else ()))
+            names = [f"^{it.identity.name}" for it in bases]
+            record.stamp = ";".join([record.identity.stamp(known), *names])
+
+    def identities(self) -> list[Identity]:
+        """The names of all classes."""
+        return [it.identity for it in self.by_class.values()]
+
+    def find(self, name: str, annotated: Container[type] = ()) -> Record | None:
+        """The class that other code has written as ``name``; None unless that is certain."""
+        same = self.by_name.get(name)
+        if not isinstance(name, StoredName) or (same and same.stamp == name.stamp):
+            return same
+        found = name.choose(self.identities(), annotated)
+        found = [it for it in found if it.declared] or found
+        if not self.is_versioned:
+            found = [it for it in found if not it.is_versioned] or found
+        if same and same.identity in found:
+            return same
+        return self.by_class[found[0].cls] if found else None
+
+    def advice_for(self, name: str) -> str:
+        """What to do about a class that ``find`` does not find."""
+        wanted = name.to_declare(self.identities()) if isinstance(name, StoredName) else name
+        return (
+            "if it was renamed or moved, or its name is shared, "
+            f'put @quorate.named("{wanted[:200]}") above it'
+        )
+
     def in_order(self) -> list[Record]:
         """Return all records: that of the class added first, then the others sorted by name."""
         first, *others = self.by_class.values()
@@ -327,13 +389,7 @@ class Catalog:
 
     def own_classes(self) -> list[type]:
         """Return all classes in the user's modules whose instances could be encoded."""
-        found: dict[type, None] = {}
-        scopes: list[Any] = list(self.modules)
-        for scope in scopes:  # grows meanwhile
-            for each in list(vars(scope).values()):
-                if isinstance(each, type) and self.is_own(each) and each not in found:
-                    found[each] = None
-                    scopes.append(each)
+        found = classes_in(self.modules)
         held = [it for it in found if kind_of(it) is not None and not issubclass(it, Shared)]
         return sorted(held, key=lambda it: (it.__qualname__, self.stems[it.__module__]))
 
@@ -360,6 +416,18 @@ class Catalog:
     def logger_name(self, rest: str, stem: str = "") -> str:
         """Rebuild a logger's name in this process from the result of ``logger_parts``."""
         return next((name for name, each in self.stems.items() if each == stem), stem) + rest
+
+
+def classes_in(modules: Sequence[ModuleType]) -> list[type]:
+    """Return the classes that these modules define, also within other classes."""
+    found: dict[type, None] = {}
+    scopes, names = list[Any](modules), {it.__name__ for it in modules}
+    for scope in scopes:  # grows meanwhile
+        for each in list(vars(scope).values()):
+            if isinstance(each, type) and each.__module__ in names and each not in found:
+                found[each] = None
+                scopes.append(each)
+    return list(found)
 
 
 def is_standard(cls: type) -> bool:

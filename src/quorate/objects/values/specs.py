@@ -27,6 +27,7 @@ import msgspec
 
 from quorate.errors import InvalidClass
 from quorate.objects.declare import unversioned
+from quorate.objects.values import models
 from quorate.objects.values.format import (
     COLLECTIONS,
     MAPPINGS,
@@ -37,7 +38,14 @@ from quorate.objects.values.format import (
     encode,
 )
 from quorate.objects.values.leaves import LEAVES
-from quorate.objects.values.records import Catalog, Record, is_declared, is_standard, kind_of
+from quorate.objects.values.records import (
+    Catalog,
+    Record,
+    UrlRecord,
+    is_declared,
+    is_standard,
+    kind_of,
+)
 
 ATOMS: Final = frozenset({*SCALARS, *LEAVES, Logger, RootLogger})
 
@@ -282,6 +290,34 @@ class Builder:
                     self._level, self._allows_any = 0, True
         return spec
 
+    def add_models(self) -> None:
+        """Compile the fields of pydantic's classes. This comes last, so it renumbers no class."""
+        every = self._catalog.by_class
+        while more := [it for it in every.values() if it.model is None and models.is_model(it.cls)]:
+            for record in more:
+                hints = models.hints_of(record.cls)
+                record.model = {name: self._spec_or_any(hint) for name, hint in hints.items()}
+        for record in every.values():
+            for name, make in models.field_defaults(record.constants).items():
+                del record.defaults[name]
+                record.defaults |= {name: make} if make else {}
+        for _, spec in self._made:  # ``Page(...)`` is no instance of ``Page[int]``
+            for cls in filter(models.is_model, list(spec.records)):
+                if (
+                    origin := vars(cls).get("__pydantic_generic_metadata__", {}).get("origin")
+                ) in every:
+                    spec.records.setdefault(origin, {})
+
+    def _spec_or_any(self, hint: Any) -> Spec:
+        """Pydantic has annotations, such as ``EmailStr``, that are not the type of their values."""
+        made = len(self._made)
+        try:
+            return self._spec([hint], "")
+        except (InvalidClass, NameError, TypeError):
+            del self._made[made:]
+            self._level = 0
+            return ANY
+
     def _may_fit(self, cls: type) -> bool:
         """Whether instances of ``cls`` could satisfy an annotation that does not name ``cls``."""
         if self._allows_any or kind_of(cls) != RECORD:
@@ -369,18 +405,20 @@ class Builder:
         cls = get_origin(hint) or hint
         kind = kind_of(cls) if isinstance(cls, type) else None
         is_root = self._level == 1 and cls in self._catalog.by_class
+        is_url = models.is_url(cls) and not self._catalog.is_level_2
+        is_known = is_root or is_url or (models.is_model(cls) and not self._catalog.is_level_2)
         if kind is None or not (
-            kind != RECORD or is_root or is_declared(cls) or self._catalog.is_own(cls)
+            kind != RECORD or is_known or is_declared(cls) or self._catalog.is_own(cls)
         ):
             shown = getattr(cls, "__name__", None) or str(cls)
             advice = "use built-in values, dataclasses, and classes from the same files"
             raise InvalidClass(f"{where}: {shown} cannot be encoded; {advice}")
-        record = self._catalog.add(cls)
+        record = self._catalog.add(cls, UrlRecord if is_url else Record)
         self._allows_any |= record.is_plain
         if kind == MEMBER:
             with contextlib.suppress(TypeError):
                 spec.tests.append(msgspec.msgpack.Decoder(cls).decode)
-        hints = _hints(hint, record.fields)
+        hints = {"url": str} if is_url else _hints(hint, record.fields)
         is_repeated = cls in spec.records  # with other type arguments
         spec.records[cls] = record.specs if hint is cls or is_repeated else {}
         if hint is not cls:

@@ -15,17 +15,19 @@ from quorate.objects.declare import DROPS
 from quorate.objects.values import format as f
 from quorate.objects.values.format import Unfit
 from quorate.objects.values.layout import Layout
+from quorate.objects.values.names import UNKNOWN
 
 _ROOT: Final = Ext(0, bytes(4))
 _ROOT_BYTES: Final = f.encode(_ROOT)
 
 
 def fit(
-    layout: Layout, base: bytes, version: int, kept: dict[str, bytes]
+    layout: Layout, base: bytes, version: int, kept: dict[str, bytes], shape: int = 0
 ) -> tuple[Any, dict[str, bytes]]:
     """Load a state of this or a lower version; return the object and its unknown fields, encoded.
 
     ``kept`` has the unknown fields of earlier loads; those that this code declares are restored.
+    ``shape`` is that of the state. Without stamps, it shows whether ``#2`` still means one class.
 
     Raises:
         Unfit: something would be lost, or does not fit.
@@ -33,7 +35,7 @@ def fit(
     previous, fields = layout.previous, layout.record.fields
     dropped = getattr(layout.cls, DROPS, ())
     if previous is not None and version <= previous.version:
-        old, kept = fit(previous, base, version, kept)
+        old, kept = fit(previous, base, version, kept, shape)
         for name in kept:
             if name in fields and name not in dropped:
                 raise Unfit(f"has the field {name}; add it to {previous.cls.__name__}", layout.name)
@@ -42,26 +44,28 @@ def fit(
     if previous is not None and version < layout.version:
         raise Unfit(f"has version {version}, which this code cannot convert", layout.name)
     runs_upgrade = version < layout.version and hasattr(layout.cls, "upgrade")
-    view, orders = layout.load_as_views(base)
+    stamp_of = None if shape in (0, layout.first_shape) else lambda _: UNKNOWN
+    view, orders = layout.load_as_views(base, stamp_of)
     rest = {name: part for name, part in kept.items() if name not in dropped}
     for name in [name for name in kept if name in fields or runs_upgrade]:
-        part, more = layout.load_as_views(kept[name])
+        part, more = layout.load_as_views(kept[name], lambda _: UNKNOWN)
         vars(view)[name] = vars(part)[name]
         orders.update(more)
         rest.pop(name, None)
-    if not runs_upgrade and (unknown := [name for name in vars(view) if name not in fields]):
-        lacking = [name for name in unknown if name not in dropped]
-        if lacking and (new := [name for name in fields if name not in vars(view)]):
-            raise Unfit(
-                f"has the field {lacking[0]} but not {new[0]}. If newer code has saved it, run "
-                "that. If this code renames the field, convert it with @quorate.upgrades; if it "
-                f'removes the field, write @quorate.drops("{lacking[0]}")',
-                layout.name,
-            )
-        rest |= _extract(base, lacking, layout.name)
-        for name in unknown:
-            del vars(view)[name]
-    return layout.from_views(view, orders, None, runs_upgrade=runs_upgrade), rest
+    unknown = [] if runs_upgrade else [name for name in vars(view) if name not in fields]
+    lacking = [name for name in unknown if name not in dropped]
+    for name in unknown:
+        del vars(view)[name]
+    it, defaulted = layout.from_views(view, orders, None, runs_upgrade=runs_upgrade)
+    if defaulted and (old := next(iter([*lacking, *rest]), "")):
+        new = min(defaulted).removeprefix(f"{layout.record.name}.")
+        raise Unfit(
+            f"has the field {old} but not {new}. If newer code has saved it, run that. If this "
+            "code renames or moves the field, convert it with @quorate.upgrades; if it removes the "
+            f'field, write @quorate.drops("{old}")',
+            layout.name,
+        )
+    return it, rest | _extract(base, lacking, layout.name)
 
 
 def _extract(base: bytes, names: list[str], place: str) -> dict[str, bytes]:

@@ -15,7 +15,8 @@ from quorate.objects.values import format as f
 from quorate.objects.values.factories import BUILT_IN, Template, is_constant
 from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit, encode
 from quorate.objects.values.keys import CHANGED_KEY, Keys
-from quorate.objects.values.leaves import LEAVES
+from quorate.objects.values.leaves import LEAVES, UNKNOWN_ZONE
+from quorate.objects.values.models import is_parsed_zone, is_secret
 from quorate.objects.values.reader import template
 from quorate.objects.values.records import (
     Catalog,
@@ -126,6 +127,8 @@ class Writer:
                 _check_scalar(value)
             return value
         if kind in LEAVES:
+            if self._catalog.is_level_2 and is_parsed_zone(getattr(value, "tzinfo", None)):
+                raise Unfit(UNKNOWN_ZONE)
             leaf = LEAVES[kind]
             parts = leaf.parts(value)
             self._spend(len(parts[0]) if type(parts[0]) is str else 1)
@@ -176,7 +179,8 @@ class Writer:
             record.check(names)
             self._spend(sum(map(len, names)))
             tag = self.forms[record, names] = f.FIRST_FORM + len(self.forms)
-            self._table.append((record.kind, record.name, names))
+            form = (record.kind, record.name, names)
+            self._table.append((*form, record.stamp) if self._catalog.writes_stamps else form)
         return tag
 
     def _member(self, record: Record, member: Any) -> int:
@@ -184,7 +188,10 @@ class Writer:
         key = member_form(record, member)
         if key not in self.forms:
             self.forms[key] = f.FIRST_FORM + len(self.forms)
-            self._table.append((f.MEMBER, record.name, member_names(member), plain_value(member)))
+            names: Collection[str] = member_names(member)
+            if self._catalog.writes_stamps:
+                names = dict.fromkeys(names, record.stamp)
+            self._table.append((f.MEMBER, record.name, names, plain_value(member)))
         return self.forms[key]
 
     # ---- containers ----------------------------------------------------------------------------
@@ -290,8 +297,10 @@ class Writer:
         if isinstance(factory, type):
             if BUILT_IN.get(factory.__name__) is factory:
                 return factory.__name__
-            if factory in self._catalog.by_class:
-                return [self._catalog.by_class[factory].name]
+            if record := self._catalog.by_class.get(factory):
+                if self._catalog.writes_stamps and record.kind != f.MEMBER:
+                    self._form(record, record.fields, 0)  # only a form has room for the stamp
+                return [record.name]
         templates, key = self._catalog.templates, getattr(factory, "__code__", None)
         data = templates.get(key)
         if data is None:
@@ -326,6 +335,8 @@ def _described(kind: type, catalog: Catalog) -> str:
     for base in (dict, list, tuple, set, frozenset, deque, str, int, float, bytes):
         if issubclass(kind, base) and not (issubclass(kind, Enum) or hasattr(kind, "_fields")):
             return f"a subclass of {base.__name__}; keep the data in an attribute instead"
+    if is_secret(kind) and not catalog.is_level_2:
+        return "a secret, which would be stored as clear text; if that is meant, use a str"
     if issubclass(kind, BaseException):
         return "an exception; keep its text or its arguments instead"
     if catalog.is_own(kind) and kind_of(kind) is None:
