@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import signal
 import socket
 import subprocess
@@ -18,7 +19,7 @@ from quorate.cli.main import cli
 from quorate.errors import UsageError
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_records import Letter, Record, Reminder
-from support import ROOT
+from support import ROOT, till
 from support.groups import Groups
 from support.harness import PATIENCE, environment, quorate_command
 from support.ports import HOST
@@ -57,6 +58,10 @@ class Member:
 class Renamed(Member): ...
 
 
+@dataclass
+class Till(Member): ...
+
+
 async def check(hosts, name, *options):
     line = [
         "worker",
@@ -87,7 +92,9 @@ async def fill(stage):
 
 async def everything(client):
     await client.sync()
-    paths = [it for it in await client.descendants("/actors") if "/lock" not in it]
+    paths = [
+        it for it in await client.descendants("/actors") if not re.search("/lock|/workers", it)
+    ]
     return {path: await client.get(path) for path in paths}
 
 
@@ -122,6 +129,21 @@ async def test_a_class_that_the_cluster_does_not_know_is_not_fine(stage):
     assert code == 4 and '@quorate.named("Member")' in text
     code, report = await check(stage.hosts, "Member,Renamed", "--json")
     assert (code, [it["is_known"] for it in report["classes"]]) == (4, [True, False])
+
+
+@staged
+async def test_a_worker_that_would_be_refused_is_predicted(stage, monkeypatch):
+    """With its own words: for another class under a name in use, and for a plain rename."""
+    await fill(stage)
+    await (await stage.worker(Till)).close()
+    before = await everything(stage.client)
+    monkeypatch.delitem(globals(), "Member")
+    for cls in (till.Till, Renamed):
+        code, report = await check(stage.hosts, f"{cls.__module__}:{cls.__name__}", "--json")
+        assert (code, await everything(stage.client)) == (1, before)
+        with pytest.raises(quorate.InvalidClass) as refusal:
+            await stage.worker(cls)
+        assert [it["reason"] for it in report["problems"]] == [str(refusal.value)]
 
 
 @pytest.mark.parametrize("depth", [3, 5, 6], ids=["class", "folder", "record"])

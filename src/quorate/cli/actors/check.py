@@ -14,13 +14,14 @@ from typing import Final
 import click
 
 from quorate.actors.classes import ActorClass
+from quorate.actors.serving import worker
 from quorate.cli.actors.scan import UNCHECKED, Problem, Scan
 from quorate.cli.columns import Painted, print_table
 from quorate.cli.live import bar
 from quorate.cli.options import EXIT_AT_RISK, EXIT_UNKNOWN
 from quorate.cli.progress import Progress
 from quorate.client import Client
-from quorate.errors import QuorateError, UsageError
+from quorate.errors import QuorateError
 from quorate.printable import printable
 from quorate.protocol.actor_layout import ROOT
 
@@ -56,10 +57,9 @@ def check(client: Client, classes: Iterable[type], *, as_json: bool) -> int:
 
     progress = Progress(quiet=as_json and sys.stdout.isatty())
     with progress, redirect_stdout(sys.stderr):  # what the classes print is no part of the report
-        kinds = [ActorClass(cls) for cls in dict.fromkeys(classes)]
-        names = [kind.name for kind in kinds]
-        if not names or len(set(names)) < len(names):
-            raise UsageError(f"a worker needs classes, and only one of each name; not {names}")
+        classes = list(dict.fromkeys(classes))
+        worker(client, classes)  # refuses what cannot be served; it is never opened
+        kinds = list(map(ActorClass, classes))
         scan = Scan(client, kinds, on_problem, lambda: progress.update(line))
         asyncio.run(read_all())
     if found:
@@ -112,7 +112,8 @@ class _Tables:
         if self._counts:
             self._print_problems()
         for name in [it.name for it in scan.tallies if it.is_known is False]:
-            click.echo(printable(_describe_unknown(name, scan.others)))
+            if not any(what == "class" and name in it for (what, _), it in self._names.items()):
+                click.echo(printable(_describe_unknown(name, scan.others)))
         if verdict == "readable":
             click.echo("this code can read all of it")
 
@@ -125,7 +126,7 @@ class _Tables:
         print_table(("what", "count", "names", "reason"), rows, ["count"])
         click.echo()
         if unreadable := sum(n for (what, _), n in counts if what != UNCHECKED):
-            click.echo(f"this code cannot read {unreadable:,} of them; --json names each one")
+            click.echo(f"problems: {unreadable:,}; --json names each one")
         if unreadable < self._counts.total():
             click.echo("the check is incomplete")
 

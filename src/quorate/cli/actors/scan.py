@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from quorate.actors.classes import ActorClass
 from quorate.actors.readable import check_letter, check_record
+from quorate.actors.serving import name_refusals
 from quorate.cli.actors.znodes import Mail
 from quorate.client import Client, NoAuth, NoNode
 from quorate.client.actor_host import host_of
@@ -74,8 +75,12 @@ class Scan:
     async def run(self) -> None:
         """Raises QuorateError if the nodes stop answering."""
         await self._client.sync()
-        for kind, tally in zip(self._kinds, self.tallies, strict=True):
-            partitions = await self._check_class(kind, tally)
+        pairs = list(zip(self._kinds, self.tallies, strict=True))
+        counts = [await self._check_class(*pair) for pair in pairs]
+        classes = [kind.cls for kind, tally in pairs if tally.is_known is not None]
+        for name, reason in (await name_refusals(self._client, classes)).items():
+            self._on_problem(Problem("class", name, None, f"{ROOT}/{name}", reason))
+        for (kind, tally), partitions in zip(pairs, counts, strict=True):
             for number in range(partitions):
                 self.position = kind.name, number, partitions
                 await self._check_records(kind, number, tally)
