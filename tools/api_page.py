@@ -95,7 +95,7 @@ PARTS = {
         {
             "Running a worker": "worker Worker",
             "Calling an actor": "ActorHandle",
-            "Inside a method": "actor send remind forget deactivate this_call ThisCall",
+            "Inside a method": "actor send remind forget delete deactivate this_call ThisCall",
         },
     ),
     "api-merging.md": Part(

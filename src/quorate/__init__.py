@@ -21,7 +21,16 @@ from quorate.late_imports import late_import
 choose()
 
 if TYPE_CHECKING:
-    from quorate.actors.context import ThisCall, actor, deactivate, forget, remind, send, this_call
+    from quorate.actors.context import (
+        ThisCall,
+        actor,
+        deactivate,
+        delete,
+        forget,
+        remind,
+        send,
+        this_call,
+    )
     from quorate.actors.serving import Worker, worker
     from quorate.client import *
     from quorate.client.actor_handles import ActorHandle
@@ -141,6 +150,7 @@ __all__ = [
     "connect",
     "connect_sync",
     "deactivate",
+    "delete",
     "drops",
     "escape",
     "forget",
@@ -160,7 +170,9 @@ __all__ = [
 
 _BLOCKING = {"connect_sync": "connect", "SyncClient": "Client", "SyncHold": "Hold"}
 _OF_ACTORS = {
-    **dict.fromkeys(("actor", "deactivate", "forget", "remind", "send", "this_call"), "context"),
+    **dict.fromkeys(
+        ("actor", "deactivate", "delete", "forget", "remind", "send", "this_call"), "context"
+    ),
     "ThisCall": "context",
     "Worker": "serving",
     "worker": "serving",

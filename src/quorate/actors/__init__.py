@@ -4,7 +4,10 @@ This is the worker, a library above the client (docs/actors.md). Callers need on
 ``client/actor_handles.py`` and ``client/core/actors/``.
 
     core/         the decision logic, without I/O or users' code; its docstring defines the terms
+    bytecode      what a method awaits and reads
+    aliases       finds references into the fields from private attributes and globals
     classes       checks an actor's class, and encodes its state as that of replicated objects
+    live_object   keeps an object's fields equal to a state, and shared with nothing
     instance      runs the methods of one actor's object, and undoes failed commands
     leaked_tasks  detects tasks that a failed command has left running
     context       what methods call: ``actor``, ``send``, ``remind``, ``this_call``

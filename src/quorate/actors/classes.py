@@ -3,29 +3,22 @@
 from __future__ import annotations
 
 import dataclasses
-import dis
 import inspect
-from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable
+from collections import deque
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any
 
+from quorate.actors.bytecode import awaited_names, code_reached, is_getter, private_names, suspends
 from quorate.client.schedule import Schedule, schedule_of
 from quorate.errors import InvalidClass
 from quorate.objects.declare import PREVIOUS, version_of
 from quorate.objects.interface import Method, interface_of, unresolved
 from quorate.objects.value_codec import modules_of
 from quorate.objects.values import Layout, Unfit
+from quorate.objects.values.format import SCALARS
 from quorate.objects.values.records import Record
 from quorate.objects.values.unknown_fields import fit, refers_to_root
 from quorate.protocol.actor_records import STATE_BYTES_MAX, Reminder, State
-
-_SUSPENDS: Final = frozenset({"GET_AWAITABLE", "GET_ANEXT"})
-_READS: Final = (
-    *("LOAD_FAST", "LOAD_ATTR", "BUILD_TUPLE", "RETURN_"),
-    *("RESUME", "POP_TOP", "CALL_INTRINSIC_1", "RERAISE"),  # every coroutine has these
-)
-_EMPTY: Final = (list, dict, set, tuple, frozenset, bytearray, deque, Counter, OrderedDict)
 
 
 class ActorClass:
@@ -33,9 +26,11 @@ class ActorClass:
 
     Attributes:
         methods: the commands and queries, by their encoded names.
-        blank: the state of every new actor; None if defaults may differ between actors.
         has_only_fields: no dataclass in its state saves an attribute that msgspec would skip.
+        is_flat: its fields can hold only scalars.
         getters: the encoded calls of methods that only return fields, so answers can be cached.
+        awaited: by method, the names that it may await; they may be commands of other actors.
+        private: by the encoded name of a query, the ``_`` attributes that it may use, if any.
         whole: reads and sets all attributes of an object, including the unsaved ones.
 
     Raises:
@@ -54,26 +49,35 @@ class ActorClass:
             for each in self.layout.catalog.by_class.values()
             if each.fields
         )
+        self.is_flat = all(
+            each.type in (*SCALARS, *(it.__name__ for it in SCALARS))
+            for each in dataclasses.fields(self.cls)
+        )
         fields = set(self.layout.record.fields)
-        getters = [it for it in self.methods.values() if _is_getter(it.function, fields)]
+        getters = [it for it in self.methods.values() if is_getter(it.function, fields)]
         self.getters = {it.encode((), {}) for it in getters if not it.signature.parameters}
+        codes = {
+            name: code_reached(each.function, self.cls, self.layout.catalog.stems)
+            for name, each in interface.methods.items()
+        }
+        self.awaited = {name: awaited_names(each) for name, each in codes.items()}
+        self.private = {
+            name.encode(): found
+            for name, each in codes.items()
+            if interface.methods[name].is_query and (found := private_names(each))
+        }
         if hasattr(self.cls, "upgrade") and self.version == 1:
             raise InvalidClass(
                 f"{self.name}.upgrade runs when the version of an actor rises; declare one with "
                 "@quorate.upgrades(PreviousClass) or @quorate.version(2)"
             )
         try:
-            new = self.state_of(self.cls(), {})
+            self.state_of(self.cls(), {})
         except Unfit as error:
             raise InvalidClass(str(error)) from None
         except Exception as error:
             reason = "the first call creates the actor, so give every field a default"
             raise InvalidClass(f"{self.cls.__name__}() raised {error!r}; {reason}") from error
-        is_constant = all(map(_is_constant, self.layout.record.factories.values()))
-        has_code = (
-            hasattr(self.cls, "__post_init__") or self.cls.__init__.__code__.co_filename[:1] != "<"
-        )
-        self.blank = new if is_constant and not has_code else None
 
     def method_of(self, asked: bytes) -> tuple[Method | None, bytes]:
         """Split an encoded call into its method (None if unknown) and its encoded arguments."""
@@ -98,7 +102,7 @@ class ActorClass:
         """Convert a stored state (None: a new actor) for this class; a string says why not."""
         try:
             if stored is None:
-                return self.blank or self.state_of(self.cls(), {})
+                return self.state_of(self.cls(), {})
             if stored.shape == self.layout.shape:
                 return stored
             if stored.version > self.version:
@@ -125,21 +129,6 @@ def calendar_of(cron: str, zone: str) -> Schedule:
     return schedule_of(None, cron, zone)
 
 
-def suspends(function: Callable[..., Any]) -> bool:
-    """Whether an ``async`` function may suspend: it awaits, or its bytecode cannot be inspected."""
-    code = getattr(function, "__code__", None)
-    if code is None or hasattr(function, "__wrapped__"):
-        return True
-    return any(each.opname in _SUSPENDS for each in dis.get_instructions(code))
-
-
-def _is_getter(function: Callable[..., Any], fields: set[str]) -> bool:
-    """Whether a method does nothing but return fields."""
-    if suspends(function) or not fields.issuperset(function.__code__.co_names):
-        return False
-    return all(each.opname.startswith(_READS) for each in dis.get_instructions(function))
-
-
 def _layout_of(cls: type, name: str) -> Layout:
     if "__dataclass_fields__" not in vars(cls) and vars(cls).get("__annotations__"):
         raise InvalidClass(f"{cls.__name__} declares fields, so put @dataclass above it")
@@ -161,12 +150,3 @@ def _layout_of(cls: type, name: str) -> Layout:
         return Layout(cls, name, modules_of(cls), older, hides_private=True)
     except NameError as error:
         raise unresolved(name, error) from None
-
-
-def _is_constant(factory: Any) -> bool:
-    """Whether a default factory is known to give equal values: ``lambda: defaultdict(int)``."""
-    code = getattr(factory, "__code__", None)
-    names = {each.__name__ for each in (*_EMPTY, defaultdict, int, float, str, bool, bytes)}
-    if code is None or code.co_freevars or any(map(inspect.iscode, code.co_consts)):
-        return factory in _EMPTY
-    return names.issuperset(code.co_names)

@@ -10,9 +10,11 @@ from typing import Any, Final, Literal, NamedTuple, ParamSpec, TypeVar, cast
 from zoneinfo import ZoneInfo
 
 from quorate.actors.classes import ActorClass, calendar_of
-from quorate.actors.core.method_run import MethodRun
+from quorate.actors.core.method_run import Callee, MethodRun
+from quorate.actors.leaked_tasks import is_awaited_by
 from quorate.client.actor_handles import RUNNING, TIMEOUT_MS, Handle, Stub, message_of
 from quorate.client.core.actors.host import Stop
+from quorate.client.core.actors.identity import Description
 from quorate.errors import CallFailed, UsageError
 from quorate.protocol.actor_records import Reminder
 
@@ -59,20 +61,29 @@ class Running:
         run, (_, kind, key, timeout_ms) = self.run, stub.target
         if not run.is_over and (kind, key) == (run.actor.kind, run.actor.key):
             self._refuse_in_hook()
-        if run.is_open:
-            begin = run.query if stub.method.is_query else run.call
-            return begin(kind, key, asked, timeout_ms, then)
-        if stub.method.is_query:
+        is_query = stub.method.is_query
+        callee = Callee(stub.described, key, asked, is_query, timeout_ms)
+        if is_query and run.joins_queries:
+            return run.call(callee, then, for_update=self._may_update(stub))
+        if not is_query:
+            if run.is_open:
+                return run.call(callee, then)
+            if run.job.is_query and not run.is_over:
+                raise UsageError(f"a query changes nothing, so it cannot call {stub.method.title}")
+            self._refuse_if_undone()
+        if run.is_over or not (run.is_open or is_awaited_by(self.task)):
             return stub.begin(self.caller, asked, then)
-        if run.job.is_query and not run.is_over:
-            raise UsageError(f"a query changes nothing, so it cannot call {stub.method.title}")
-        self._refuse_if_undone()
-        return stub.begin(self.caller, asked, then)
+        return run.call_unjoined(callee, then)
 
-    def send(self, kind: str, key: str, asked: bytes) -> bool:
+    def _may_update(self, query: Stub) -> bool:
+        """Whether the method may go on to a command there; two such readers would deadlock."""
+        methods, awaited = query.interface.methods, self.kind.awaited[self.run.job.method]
+        return any(name in methods and not methods[name].is_query for name in awaited)
+
+    def send(self, cls: Description, key: str, asked: bytes) -> bool:
         """Send a message with the command's save; False if no command is running."""
         if self.run.is_open:
-            self.run.send(kind, key, asked)
+            self.run.send(Callee(cls, key, asked))
         self._refuse_if_undone()
         return self.run.is_open
 
@@ -105,7 +116,7 @@ def this_call() -> ThisCall:
 
 
 def actor(key: str, cls: type[A], *, timeout_ms: float = TIMEOUT_MS) -> A:
-    """A handle of another actor. Its commands, if awaited, are saved atomically with this one."""
+    """A handle of another actor. Calls that a command awaits are part of its transaction."""
     return cast("A", Handle(_running("actor"), key, cls, timeout_ms))
 
 
@@ -119,7 +130,7 @@ def send(method: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.k
     """
     running = _running("send")
     stub = method if isinstance(method, Stub) else _stub_of_own_method(running, method, "send")
-    running.run.send(*message_of(stub, args, kwargs))
+    running.run.send(Callee(*message_of(stub, args, kwargs)))
 
 
 def remind(
@@ -184,6 +195,16 @@ def deactivate() -> None:
     run = _running("deactivate").run
     run.require_open("quorate.deactivate")
     run.wants_exit = True
+
+
+def delete() -> None:
+    """Delete this actor's state and reminders with this command. A later call finds a new actor.
+
+    The command's messages are still sent, and those that wait for this actor still run.
+    """
+    run = _running("delete").run
+    run.require_open("quorate.delete")
+    run.delete()
 
 
 def _stub_of_own_method(running: Running, method: Any, what: str) -> Stub:

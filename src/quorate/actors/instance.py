@@ -6,34 +6,30 @@ A method that can suspend runs in an asyncio task. Any other runs at once, which
 from __future__ import annotations
 
 from asyncio import CancelledError, Task, create_task, current_task
-from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from contextvars import Context
-from dataclasses import fields, is_dataclass
-from enum import Enum
 from functools import partial
 from typing import Any
 
-from msgspec import msgpack
-
+from quorate.actors.aliases import Aliases
 from quorate.actors.classes import ActorClass
 from quorate.actors.context import Running
 from quorate.actors.core.method_run import Done, MethodRun, Outcome, failure
 from quorate.actors.leaked_tasks import TaskCounter
+from quorate.actors.live_object import LiveObject
 from quorate.client.actor_handles import RUNNING
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
-from quorate.errors import CallFailed, OutcomeUnknown, Refused
+from quorate.client.executor_calls import ExecutorCalls
+from quorate.errors import OutcomeUnknown, Refused
 from quorate.objects.interface import Method, raised
+from quorate.objects.raising import is_refusal
 from quorate.objects.values import Unfit
 from quorate.objects.wire import ANSWER_BYTES_MAX, RESULT
-from quorate.protocol.actor_records import STATE_BYTES_MAX, State
+from quorate.protocol.actor_records import State
 
 Ended = Callable[[Any, BaseException | None], None]
 """A callback for the end of a coroutine; it is given the result and the exception, if any."""
-
-_encode = msgpack.Encoder(enc_hook=lambda it: list(it) if type(it) is deque else vars(it)).encode
 
 
 class Kind(ActorClass):
@@ -42,12 +38,14 @@ class Kind(ActorClass):
     Attributes:
         context: the context variables of the task that opened the worker; each method gets a copy.
         tasks: keeps the running tasks alive, because the event loop refers to them only weakly.
+        indexed: the queries that were seen to reach the fields through a ``_`` attribute.
     """
 
     def __init__(self, cls: type, now_ms: Callable[[], int]) -> None:
         super().__init__(cls)
         self.context, self.task_counter = Context(), TaskCounter(now_ms)
         self.tasks: set[Task[Any]] = set()
+        self.aliases, self.indexed = Aliases(self.layout.catalog), set[bytes]()
 
     def instance(self) -> Instance:
         """Make the ``Instance`` for a new activation; no user's code runs yet."""
@@ -55,13 +53,12 @@ class Kind(ActorClass):
 
 
 class Instance:
-    """A user's object. An undo restores its fields in place, and keeps attributes named ``_*``."""
+    """A user's object. An undo restores its fields, and keeps attributes named ``_*``."""
+
+    _live: LiveObject
 
     def __init__(self, kind: Kind) -> None:
-        self._kind = kind
-        self._object: Any = None
-        self._state: State | None = None  # the state that the object's fields hold
-        self._fingerprint: object = None
+        self._kind, self._is_running = kind, False
         self._answers: tuple[State | None, dict[bytes, Outcome]] = None, {}  # cached for getters
         self._copy: tuple[State, Any, object] | None = None  # state, copy for queries, fingerprint
 
@@ -70,18 +67,17 @@ class Instance:
 
         def ended(_: Any, error: BaseException | None) -> None:
             reason = "" if error is None else f"__aenter__ {self._report_error(run, error)}"
-            if not reason and self._fingerprint_of(self._object) != self._fingerprint:
-                reason = self._describe_change(self._object, state, "__aenter__")
+            if not reason and live.has_changed:
+                reason = live.describe_change(live.it, state, "__aenter__")
             done(failure(reason) if reason else Outcome(RESULT, state))
 
         try:
-            self._object = self._kind.cls()
-            self._restore(state)
+            live = self._live = LiveObject(self._kind, self._kind.aliases, state)
         except Exception as error:
             done(failure(str(error) if isinstance(error, Unfit) else repr(error)))
             return None
-        if hasattr(self._object, "__aenter__"):
-            return self._start(run, self._object.__aenter__, ended, suspends=True)
+        if hasattr(live.it, "__aenter__"):
+            return self._start(run, live.it.__aenter__, ended, suspends=True)
         done(Outcome(RESULT, state))
         return None
 
@@ -94,112 +90,112 @@ class Instance:
             done(Outcome(RESULT))
 
         self._is_changed_by_task(run)
-        if hasattr(self._object, "__aexit__"):
-            leave = partial(self._object.__aexit__, None, None, None)
+        if hasattr(self._live.it, "__aexit__"):
+            leave = partial(self._live.it.__aexit__, None, None, None)
             return self._start(run, leave, ended, suspends=True)
         done(Outcome(RESULT))
         return None
 
+    def prepare(self, state: State, run: MethodRun) -> bool:
+        """Give the fields the values of ``state``; False if that takes a new object."""
+        live = self._live
+        live.unshare()
+        if self._is_changed_by_task(run) or (state is not live.state and state != live.state):
+            live.restore(state)
+        return not live.is_detached
+
+    def _is_changed_by_task(self, run: MethodRun) -> bool:
+        """Whether a background task has changed a field since the last command; warns if so."""
+        live = self._live
+        if not live.has_changed:
+            return False
+        if reason := live.describe_change(live.it, live.state, "a task"):
+            run.host.report(f"{run.actor}: {reason}; that change is not saved")
+        return True
+
     def command(self, state: State, run: MethodRun, done: Done) -> Stop | None:
-        """Run the command of ``run.job`` on ``state``; if it fails, undo its changes."""
+        """Run the method of ``run.job`` after ``prepare``; if it fails, undo its changes."""
+        live, is_query = self._live, run.job.is_query
 
         def finish(answer: bytes) -> Outcome:
-            size_max = max(STATE_BYTES_MAX, len(state.base))  # an oversized state may still shrink
-            self._state = self._kind.state_of(self._object, state.kept, size_max)
-            self._fingerprint = self._fingerprint_of(self._object)
-            return Outcome(answer, self._state)
+            if live.is_detached:  # by a query meanwhile, so changes may have missed the fields
+                run.restart()
+            elif not is_query:
+                return Outcome(answer, live.save(state))
+            elif live.has_changed and (reason := live.describe_change(live.it, state, "a query")):
+                return failure(reason)
+            return Outcome(answer, state)
 
         def end(outcome: Outcome) -> None:
-            if outcome.state is None:
-                self._restore(state)
+            if live.has_changed if is_query else outcome.state is None and not run.has_yielded:
+                live.restore(state)
+            self._is_running = False
             done(outcome)
 
-        if self._is_changed_by_task(run) or (state is not self._state and state != self._state):
-            self._restore(state)
-        return self._call(run, self._object, finish, end)
+        self._is_running = True
+        return self._call(run, live.it, finish, end)
+
+    # ---- queries -------------------------------------------------------------------------------
+
+    def needs_turn(self, state: State | None, asked: bytes) -> bool:
+        """Whether a query may see unsaved changes, through a ``_`` attribute such as an index."""
+        kind, live = self._kind, self._live
+        if not kind.private or (name := asked[: asked.find(b" ")]) not in kind.private:
+            return False
+        if self._can_use_object(state, asked):
+            return False
+        return live.is_detached or name in kind.indexed or self._is_indexed(name)
+
+    def _can_use_object(self, state: State | None, asked: bytes) -> bool:
+        """Whether a query can run on the object itself, because it ends before any command."""
+        live = self._live
+        is_busy = self._is_running or live.is_detached or self._kind.awaits(asked)
+        return not is_busy and state == live.state and not live.has_changed
+
+    def _is_indexed(self, name: bytes, copy: Any = None) -> bool:
+        """Whether the ``_`` attributes that a query uses lead into the fields, or into ``copy``."""
+        live, kind = self._live, self._kind
+        used = [it for key, it in live.private_of(live.it).items() if key in kind.private[name]]
+        if not live.is_reached_from(used, copy, is_sampled=True):
+            return False
+        kind.indexed.add(name)
+        return True
 
     def query(self, state: State, run: MethodRun, done: Done) -> Stop | None:
         """Run the query of ``run.job`` on a copy of ``state``; it fails if it changes a field."""
-        asked = run.job.asked
+        asked, kind, live = run.job.asked, self._kind, self._live
         if self._answers[0] is state and (cached := self._answers[1].get(asked)) is not None:
             done(cached)
             return None
-        kind, kept, self._copy = self._kind, self._copy, None
+        uses_private = (method := asked[: asked.find(b" ")]) in kind.private
+        if uses_private and self._can_use_object(state, asked):
+            return Instance.command(self, state, run, done)
+        kept, self._copy = self._copy, None
         if kept is None or kept[0] is not state:
             copy = kind.layout.load(state.base)[0]
-            kept = state, copy, self._fingerprint_of(copy)
-        copy, before, shared = kept[1], kept[2], self._private_attributes(self._object)
+            kept = state, copy, live.fingerprint_of(copy)
+        copy, before, shared = kept[1], kept[2], live.private_of(live.it)
         if shared:
             kind.whole.fill(copy, shared.items())
 
         def finish(answer: bytes) -> Outcome:
-            if self._fingerprint_of(copy) == before:
+            if live.fingerprint_of(copy) == before:
                 self._copy = kept
-            elif reason := self._describe_change(copy, state, "a query"):
+            elif reason := live.describe_change(copy, state, "a query"):
                 return failure(reason)
-            for name, each in self._private_attributes(copy).items():
-                if shared.get(name, shared) is not each:
-                    kind.whole.fill(self._object, [(name, each)])
+            for name, each in live.private_of(copy).items():
+                if shared.get(name, shared) is not each and not live.is_reached_from([each], copy):
+                    kind.whole.fill(live.it, [(name, each)])
             if asked in kind.getters:
                 self._answers = state, self._answers[1] if self._answers[0] is state else {}
                 self._answers[1][asked] = Outcome(answer, state)
             return Outcome(answer, state)
 
-        return self._call(run, copy, finish, done)
+        def end(outcome: Outcome) -> None:
+            live.is_detached |= self._is_indexed(method, copy)  # it has cached a part of the copy
+            done(outcome)
 
-    # ---- state ---------------------------------------------------------------------------------
-
-    def _private_attributes(self, it: Any) -> dict[str, Any]:
-        whole = self._kind.whole
-        state = whole.state(it) if whole.slots else it.__dict__
-        if tuple(state) == self._kind.layout.record.fields:
-            return {}
-        return {name: each for name, each in state.items() if name[:1] == "_"}
-
-    def _fingerprint_of(self, it: Any) -> object:
-        """A value that changes when the object's fields do; much cheaper than their stored form."""
-        if not self._kind.has_only_fields:
-            return self._exact_fingerprint_of(it)
-        try:
-            return _encode(self._kind.layout.record.state(it))
-        except Exception:  # such as for a cycle
-            return self._exact_fingerprint_of(it)
-
-    def _exact_fingerprint_of(self, it: Any) -> object:
-        try:
-            return self._kind.layout.save(it, 2 * STATE_BYTES_MAX)[0]
-        except Unfit:
-            return object()
-
-    def _restore(self, state: State) -> None:
-        layout, it = self._kind.layout, self._object
-        saved = layout.record.state(layout.load(state.base)[0])
-        for name in layout.record.state(it).keys() - saved.keys():
-            object.__delattr__(it, name)
-        layout.record.fill(it, saved.items())
-        self._state, self._fingerprint = state, self._fingerprint_of(it)
-
-    def _is_changed_by_task(self, run: MethodRun) -> bool:
-        """Whether a background task has changed a field since the last command; warns if so."""
-        if self._state is None or self._fingerprint_of(self._object) == self._fingerprint:
-            return False
-        if reason := self._describe_change(self._object, self._state, "a task"):
-            run.host.report(f"{run.actor}: {reason}; that change is not saved")
-        return True
-
-    def _describe_change(self, it: Any, state: State, who: str) -> str:
-        """An error message if ``who`` has made the object's fields differ from ``state``, or ""."""
-        layout = self._kind.layout
-        with suppress(Unfit):
-            if layout.save(it, len(state.base))[0] == state.base:
-                return ""
-        old, new = layout.record.state(layout.load(state.base)[0]), layout.record.state(it)
-        for name, value in new.items():
-            if name not in old:
-                return f"{who} has set {name}, which is no field; declare it, or call it _{name}"
-            if not _is_alike(old[name], value, {}):
-                return f"{who} has changed the field {name}, and only a command can"
-        return ""
+        return self._call(run, copy, finish, end if uses_private else done)
 
     # ---- calls ---------------------------------------------------------------------------------
 
@@ -261,13 +257,17 @@ class Instance:
         value, caught, run, running.task = None, None, running.run, current_task()
         if run.yields_to_joined_call():
             return None, CancelledError()
+        threads = ExecutorCalls() if run.is_command else None
         try:
             value = await begin()
         except (KeyboardInterrupt, GeneratorExit):
             raise
         except BaseException as error:
             caught = error
-        if run.is_command and (caught is not None or run.doom or run.waiting):
+        has_failed = bool(caught is not None or run.doom or (run.waiting and run.commands()))
+        if threads is not None and (ended := threads.end(has_failed=has_failed)) is not None:
+            run.threads = partial(ended.add_done_callback, context=self._kind.context.copy())
+        if run.is_command and has_failed:
             run.has_leaked_tasks = True  # a cancelled await may have left a thread running
             if run.is_conflict or not isinstance(caught, (CancelledError, TimeoutError)):
                 run.has_leaked_tasks = await self._kind.task_counter.has_leaked_tasks()
@@ -291,9 +291,7 @@ class Instance:
         # Raised again in the caller, these would seem to concern its own call or process.
         if isinstance(error, (OutcomeUnknown, SystemExit)):
             return failure(f"{reason}; nothing changed")
-        # A new deployment may cure a CallFailed, so a message is retried rather than set aside.
-        is_refusal = isinstance(error, Refused) and not isinstance(error, CallFailed)
-        return Outcome(raised(error, True, method), reason=reason, is_refusal=is_refusal)
+        return Outcome(raised(error, True, method), reason=reason, is_refusal=is_refusal(error))
 
     def _report_error(self, run: MethodRun, error: BaseException) -> str:
         """Describe what a method has raised; log it unless it is ``Refused`` or a cancellation."""
@@ -311,24 +309,3 @@ class Instance:
 def _are_alike(errors: Sequence[Exception]) -> bool:
     """Whether the first error of a task group can stand for all."""
     return len(errors) == 1 or all(isinstance(each, Refused) for each in errors)
-
-
-def _is_alike(old: Any, new: Any, seen: dict[tuple[int, int], Any]) -> bool:
-    """Whether two values are equal but for the keys that reading a defaultdict has added."""
-    if type(old) is not type(new) or (id(old), id(new)) in seen:
-        return type(old) is type(new)
-    seen[id(old), id(new)] = old, new  # kept alive, so that no other value gets these ids
-    if isinstance(old, dict):
-        added = [key for key in new if key not in old]
-        factory = new.default_factory if isinstance(new, defaultdict) else None
-        return all(
-            key in new and _is_alike(each, new[key], seen) for key, each in old.items()
-        ) and all(factory and _is_alike(factory(), new[key], seen) for key in added)
-    if isinstance(old, (list, tuple, deque)):
-        return len(old) == len(new) and all(map(partial(_is_alike, seen=seen), old, new))
-    if is_dataclass(old) and not hasattr(old, "__dict__"):
-        names = [each.name for each in fields(old)]
-        return all(_is_alike(getattr(old, it, None), getattr(new, it, None), seen) for it in names)
-    if hasattr(old, "__dict__") and not isinstance(old, Enum):
-        return _is_alike(vars(old), vars(new), seen)
-    return bool(old == new) or repr(old) == repr(new)

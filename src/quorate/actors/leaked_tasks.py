@@ -44,6 +44,17 @@ class TaskCounter:
         result.set_result(counts)
 
 
+def is_awaited_by(method: object) -> bool:
+    """Whether the current task is a method's own, or one for which asyncio waits, as in gather."""
+    task = asyncio.current_task()
+    callbacks = [getattr(it, "func", it) for it, _ in getattr(task, "_callbacks", None) or ()]
+    return task is method or any(
+        isinstance(getattr(each, "__self__", None), asyncio.Task)
+        or str(getattr(each, "__module__", "")).startswith("asyncio.")
+        for each in callbacks
+    )
+
+
 def _context_of(task: Any) -> Context:
     if hasattr(task, "get_context"):  # from Python 3.12
         return task.get_context() or Context()

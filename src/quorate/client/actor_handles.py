@@ -22,10 +22,11 @@ from quorate.client.actor_host import host_of
 from quorate.client.address import milliseconds
 from quorate.client.core.actors.caller import Caller, Then
 from quorate.client.core.actors.host import Stop
+from quorate.client.core.actors.identity import Description
 from quorate.client.core.actors.wire import Reply
 from quorate.client.driver import Driver
 from quorate.errors import UsageError
-from quorate.objects.interface import Method, interface_of
+from quorate.objects.interface import Interface, Method, interface_of
 from quorate.protocol.actor_layout import KEY_BYTES_MAX
 from quorate.protocol.actor_records import ASKED_BYTES_MAX
 
@@ -55,7 +56,7 @@ class Running(Protocol):
         """
         ...
 
-    def send(self, kind: str, key: str, asked: bytes) -> bool:
+    def send(self, cls: Description, key: str, asked: bytes) -> bool:
         """Queue a message to commit with the running command; return False if no command runs."""
         ...
 
@@ -123,11 +124,12 @@ class Target(NamedTuple):
 class Stub:
     """A callable that invokes one method of one remote actor."""
 
-    __slots__ = ("described", "method", "target")
+    __slots__ = ("described", "interface", "method", "target")
 
     def __init__(self, handle: Handle, method: Method) -> None:
         self.target: Target = vars(handle)["_target"]
-        self.method, self.described = method, description_of(vars(handle)["_interface"])
+        self.interface: Interface = vars(handle)["_interface"]
+        self.method, self.described = method, description_of(self.interface)
 
     def __repr__(self) -> str:
         return f"<{self.target.kind}({self.target.key!r}).{self.method.name}>"
@@ -252,11 +254,11 @@ def handle_of(scope: Scope, key: str, cls: type, timeout_ms: float) -> Any:
 
 def message_of(
     stub: Stub, args: Sequence[Any], kwargs: Mapping[str, Any]
-) -> tuple[str, str, bytes]:
-    """Encode a message to an actor as (class name, key, call); raise ``UsageError`` for a query."""
+) -> tuple[Description, str, bytes]:
+    """Encode a message to an actor as (class, key, call); raise ``UsageError`` for a query."""
     if stub.method.is_query:
         raise UsageError(f"{stub.method.title} is a query, and nobody would get its result")
-    return stub.target.kind, stub.target.key, stub.encode(args, kwargs)
+    return stub.described, stub.target.key, stub.encode(args, kwargs)
 
 
 def posting(
@@ -274,7 +276,7 @@ def posting(
         host = host_of(driver, scope.root)
         # A command's message commits with its state, or each retry of the command would send it.
         if not (running and running.caller is host.caller and running.send(*message)):
-            await host.post(stub.described, *message[1:], due_ms)
+            await host.post(*message, due_ms)
 
     return post
 

@@ -67,17 +67,6 @@ async def test_gr_5_deactivate_ends_the_activation_after_the_save(on):
 
 
 @staged
-async def test_an_idle_actor_with_only_defaults_loses_its_record(on):
-    """Without a jump of the date; one with another state keeps it."""
-    worker = await on.worker(Meter, idle_ms=300)
-    await on.client.actor("kept", Meter).add(1)
-    for amount in (1, -1):
-        await on.client.actor("blank", Meter).add(amount)
-    await until(lambda: not worker.core.active)
-    assert [bool(await on.znode(Meter, key)) for key in ("kept", "blank")] == [True, False]
-
-
-@staged
 async def test_beyond_active_max_the_least_recently_used_end(on):
     """No call fails for that."""
     worker = await on.worker(Meter, active_max=2)

@@ -2,8 +2,6 @@
 
 import asyncio
 import enum
-import uuid
-from collections import defaultdict, deque
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -217,26 +215,6 @@ def test_what_would_not_come_back_is_refused():
     for it, reason in [(wrong, "total"), (undeclared, "not a field"), (circular, "actor itself")]:
         with pytest.raises(Unfit, match=reason):
             saved(it)
-
-
-@pytest.mark.parametrize(
-    ("factory", "is_blank"),
-    [
-        (list, True),
-        (lambda: defaultdict(list), True),
-        (lambda: deque(maxlen=3), True),
-        (uuid.uuid4, False),
-        (lambda: datetime.now(UTC).date(), False),
-    ],
-)
-def test_only_constant_defaults_need_no_record(factory, is_blank):
-    """A random id or today's date would differ in the next activation."""
-
-    @dataclass
-    class Made(Base):
-        value: object = field(default_factory=factory)
-
-    assert (ActorClass(Made).blank is not None) == is_blank
 
 
 def test_a_class_that_cannot_be_an_actor_is_refused_with_the_remedy():

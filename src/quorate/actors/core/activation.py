@@ -1,8 +1,8 @@
-"""An actor in a worker's memory: loads its record, chooses its next work, and answers queries.
+"""An actor in a worker's memory: loads its record, and chooses its next work.
 
 Invariants:
     * a command is answered only after all the state that it has seen is saved
-    * a query sees the last save; if others may know of a later commit, it reads the record's znode
+    * no command runs while another transaction holds the actor, or an earlier command's thread runs
     * an answer without a save is a read, and needs the lease of the partition's lock
 """
 
@@ -11,23 +11,24 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from quorate.actors.core import upkeep
 from quorate.actors.core.backlog import Backlog
-from quorate.actors.core.batch import BATCH_MAX, Batch
+from quorate.actors.core.batch import BATCH_MAX, RETRYABLE, Batch
 from quorate.actors.core.code import Code
 from quorate.actors.core.crash_marks import CrashMark, SuspectQueue
+from quorate.actors.core.deadlocks import HOOK, Vertex
 from quorate.actors.core.executor import Executor
 from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
 from quorate.actors.core.joining import JoinedCalls
 from quorate.actors.core.method_run import MethodRun, Outcome
+from quorate.actors.core.queries import Queries
 from quorate.actors.core.record import CachedRecord
 from quorate.actors.core.wakeups import MAIL, WakeupSchedule
 from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.wire import Ending, Status
-from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import Actor
-from quorate.protocol.actor_records import Record, State
 
 
 class Activation:
@@ -49,35 +50,35 @@ class Activation:
     ) -> None:
         self.actor, self._code, self._hold, self._wakeups = actor, code, hold, wakeups
         self._host, self._store, self._on_ended = hold.host, hold.store, on_ended
-        self._executor = Executor(actor, code, hold, suspended, self._begin_queries)
+        self._executor = Executor(
+            actor, code, hold, suspended, self._begin_queries, self._start_fiber
+        )
         self.backlog = Backlog(actor, hold, wakeups)
-        self.joins = JoinedCalls(hold, wakeups, self._executor, announce_call)
+        self.joins = JoinedCalls(actor, hold, wakeups, self._executor, announce_call)
         self.mark = CrashMark(actor, hold, wakeups, suspects)
         self._record: CachedRecord | None = None  # None whenever the znode must be read again
         self._batch: Batch | None = None
-        self._queries: dict[Job, bool] = {}  # whether each has begun
+        self._queries = Queries(hold, self._executor, self.joins, self._store_defaults)
         hold.counts["activations"] += 1
 
     # ---- arrivals ------------------------------------------------------------------------------
 
     def queue_length(self, job: Job) -> int:
         """The length of the queue that ``job`` would enter: queries, commands or joined calls."""
-        if job.is_query:
-            return len(self._queries)
-        return len(self.backlog.calls if job.joint is None else self.joins.queue)
+        if job.is_joined:
+            return len(self.joins.queue)
+        return len(self._queries.jobs if job.is_query else self.backlog.calls)
 
     def on_call(self, job: Job) -> None:
-        """Queue a call. A query begins at once if the actor is loaded."""
-        if job.is_query:
-            self._queries[job] = False
-            if self._record is not None and self._executor.instance is not None:
-                self._begin_query(job, self._record)
-                return
-        elif job.joint is None:
-            self.backlog.add_call(job)
+        """Queue a call. A query that needs no lock, or has it, begins once the actor is loaded."""
+        if job.is_query and (not job.is_joined or self.joins.is_held_by(job.joint)):
+            self._add_query(job)
+            return
         self._start_fiber()
-        if job.joint is not None and not job.is_query:
+        if job.is_joined:
             self.joins.on_call(job)
+        else:
+            self.backlog.add_call(job)
 
     def wake(self) -> None:
         """Make the actor look for messages and due reminders."""
@@ -87,10 +88,12 @@ class Activation:
     def _on_answer_confirmed(self, call_id: str) -> None:
         if self._record is not None:
             self._record.drop_answer(call_id)
+            if self._record.content.state is None:
+                self._start_fiber()
 
     def deactivate_if_idle(self) -> None:
         """Begin to remove the actor from memory, unless its fiber or a query is running."""
-        if not self.is_working and not self._queries:
+        if not self.is_working and not self._queries.jobs:
             self._executor.request_exit()
             self._start_fiber()
 
@@ -98,7 +101,9 @@ class Activation:
     def is_idle(self) -> bool:
         """Whether the actor runs nothing, and no job waits for the end of a backoff."""
         is_deferred = self.backlog.resume_ms >= self._host.now_ms()
-        return not (self.is_working or self._queries or is_deferred)
+        return not (
+            self.is_working or self._queries.jobs or is_deferred or self._executor.has_threads
+        )
 
     def _start_fiber(self) -> None:
         if not self.is_working and not self._has_ended:
@@ -109,7 +114,7 @@ class Activation:
     # ---- the fiber -----------------------------------------------------------------------------
 
     def _work(self) -> Steps[None]:
-        has_exited = False
+        has_exited, executor, joins = False, self._executor, self.joins
         while True:
             record = self._record
             if record is None:
@@ -117,16 +122,19 @@ class Activation:
                     break
                 has_exited = False
                 yield from self._load()
-            elif self._queries and not all(self._queries.values()):
+            elif executor.is_outdated and not executor.must_exit:
+                yield executor.exit
+            elif self._queries.jobs and not all(self._queries.jobs.values()):
                 yield from self._admit_queries(record)
-            elif self._executor.must_exit:
+            elif executor.has_threads:
+                break
+            elif executor.must_exit and not joins.shares.held:
                 yield from self._deactivate(record)
                 has_exited = True
-            elif self.joins.queue and self.joins.claim_actor(self.backlog, record):
-                if (yield from self.joins.serve(record)) is Ending.UNKNOWN:
-                    self._record = None  # queries wait until the outcome is settled
-                    self._refusals = self._refusals or 1  # the next load checks the alarm too
-                    yield from self.joins.prevent_commit(record)
+            elif joins.queue and (job := joins.next_call(self.backlog, record)):
+                yield from self._join(job, record)
+            elif joins.shares.held:
+                yield from joins.wait_for_readers()
             elif self._hold.is_closing or self.backlog.is_deferred():
                 break
             elif self.backlog.has_unread:
@@ -137,12 +145,35 @@ class Activation:
                 yield from self._save(batch)
                 self._executor.forget_command()
                 self._wakeups.on_progress(self.actor.key)
+            elif record.content.state is None and self._can_remove(record):
+                self._was_woken = False
+                executor.request_exit()
             else:
                 break
         self._end_fiber()
 
+    def _join(self, job: Job, record: CachedRecord) -> Steps[None]:
+        """Let a queued call's transaction hold the actor, or take one step towards that."""
+        joins = self.joins
+        if job.is_disconnected or record.state is None:
+            del joins.queue[job]
+            job.fail(f"it cannot be loaded: {record.defect}")
+        elif not record.is_stored:  # later, a query could not store them without failing the commit
+            if not (yield from self._store_defaults(record, job)):
+                joins.queue.pop(job, None)
+        elif joins.is_shared(job, record):
+            del joins.queue[job]
+            self._add_query(job)
+        elif (yield from joins.serve(job, record)) is Ending.UNKNOWN:
+            self._record = None  # queries wait until the outcome is settled
+            self._refusals = self._refusals or 1  # the next load checks the alarm too
+            yield from joins.prevent_commit(record)
+
+    def _can_remove(self, record: CachedRecord) -> bool:
+        return not self._queries.jobs and upkeep.can_remove(record, self._hold, self._wakeups)
+
     def _has_work(self) -> bool:
-        has_calls = self.backlog.calls or self.joins.queue or self._queries
+        has_calls = self.backlog.calls or self.joins.queue or self._queries.jobs
         return bool(has_calls) or self._was_woken or self.backlog.has_unread
 
     def _end_fiber(self) -> None:
@@ -158,9 +189,9 @@ class Activation:
             assert self._executor.instance is None, "__aexit__ runs before an activation ends"
             self._has_ended = True
             self._on_ended(self.actor)
-        elif resume_ms:
+        elif resume_ms and not self._executor.has_threads:
             self._host.later(max(resume_ms - self._host.now_ms(), 1), self._start_fiber)
-        elif self._record.defect:  # an operator may repair the znode before the next job
+        elif self._record.state is None:  # an operator may repair the znode before the next job
             if self._record.is_foreign and key in wakeups.alarms:
                 wakeups.pause(key, MAIL)
             self._record = None
@@ -194,7 +225,7 @@ class Activation:
             znode = yield from self._store.latest(actor.path("state"))
         else:
             (znode,) = yield from self._store.read(requests.get, actor.path("state"))
-        record = CachedRecord(actor, self._code, znode)
+        record = CachedRecord(actor, self._code, znode, self._wakeups.alarms.get(actor.key, 0))
         known_ms, due_ms = self._wakeups.alarms.get(actor.key, 0), record.alarm_ms
         if not record.is_foreign and (known_ms != due_ms or (due_ms and self._refusals)):
             # A commit in doubt, or an operator, may have changed the record or the alarm.
@@ -218,10 +249,15 @@ class Activation:
         self.backlog.forget_messages()
         self._wakeups.review_pauses(self.actor.key, record.reminders)
         yield self._executor.exit
-        if record.is_superfluous and not self._hold.has_doubted:
-            deletion = self._store.deletion(self.actor.path("state"), record.version)
-            yield from self._hold.commit([deletion])
         self._record = None
+        while record.is_writing:  # a query stores the defaults
+            yield self._store.sleep(1)
+        if not self._queries.jobs:
+            record.tidy(self._host.date_ms(), self._wakeups.alarms.get(self.actor.key, 0))
+        if record.is_dirty:
+            yield from self._save(self._begin_batch(record))
+        elif self._can_remove(record):
+            yield from upkeep.remove(record, self._hold, self._wakeups)
 
     def abandon(self) -> None:
         """Tell all callers to try the partition's next worker, because this one gives it up."""
@@ -231,7 +267,7 @@ class Activation:
             command.job.reply(Status.AGAIN)
         for job in self._batch.jobs if self._batch is not None else ():
             job.reply(Status.AGAIN)
-        for job in self._queries:
+        for job in self._queries.jobs:
             job.reply(Status.MOVED)
         self.backlog.refuse_calls()
         self.joins.abandon()
@@ -244,19 +280,25 @@ class Activation:
 
     # ---- queries -------------------------------------------------------------------------------
 
-    def _waiting_queries(self) -> list[Job]:
-        return [job for job, has_begun in self._queries.items() if not has_begun]
+    def _add_query(self, job: Job) -> None:
+        if job.is_joined:
+            self.joins.shares.grant(job)
+        if self._record is not None and self._executor.instance is not None:
+            self._begin_query(job, self._record)
+        else:
+            self._queries.jobs[job] = False
+            self._start_fiber()
 
     def _admit_queries(self, record: CachedRecord) -> Steps[None]:
         instance = yield from self._executor.enter(record)
         if isinstance(instance, Outcome):
-            for job in self._waiting_queries():
-                self._answer_query(job, instance)
+            for job in self._queries.waiting():
+                self._queries.end(job, Status.DONE, instance.answer)
         else:
             self._begin_queries(record)
 
     def _begin_queries(self, record: CachedRecord) -> None:
-        for job in self._waiting_queries():
+        for job in self._queries.waiting():
             self._begin_query(job, record)
 
     @property
@@ -266,29 +308,62 @@ class Activation:
         return is_publishing or self.joins.joint is not None
 
     def _begin_query(self, job: Job, record: CachedRecord) -> None:
-        self._queries[job] = True
-        if self.joins.has_joined(job.joint):
-            self._run_query(job, record.state)
-        elif self._may_be_stale:
-            self._hold.fibers.advance(self._run_query_on_znode(job))
+        instance, may_be_stale = self._executor.instance, self._may_be_stale
+        state = None if may_be_stale else record.saved_state
+        if job.joint is None and instance is not None and instance.needs_turn(state, job.asked):
+            self._queries.jobs.pop(job, None)
+            self.backlog.add_call(job)
+            self._start_fiber()
         else:
-            self._run_query(job, record.saved_state)
+            self._queries.begin(job, record, may_be_stale=may_be_stale)
 
-    def _run_query_on_znode(self, job: Job) -> Steps[None]:
-        data = yield from self._store.read_latest(self.actor.path("state"))
-        stored = Record() if data is None else records.decode(data, Record)
-        self._run_query(job, None if stored is None else self._code.fit(stored.state))
+    def _store_defaults(self, record: CachedRecord, job: Job) -> Steps[bool]:
+        """See that the state which a call reads is stored; if that fails, answer the call."""
+        error = None
+        while record is self._record and not record.is_stored and error is None:
+            if record.is_dirty or record.is_writing:
+                yield self._store.sleep(1)
+            else:
+                error = yield from upkeep.store_defaults(record, self._hold, self._wakeups)
+        if record.is_stored:
+            return True
+        if error is not None and not isinstance(error, RETRYABLE):
+            job.fail(f"the defaults of its fields cannot be saved: {error}")
+            return False
+        if error is not None:  # the record must be read again
+            self._refusals += 1
+            self._executor.request_exit()
+            self._start_fiber()
+        job.reply(Status.MOVED)
+        return False
 
-    def _run_query(self, job: Job, state: State | str | None) -> None:
-        instance = self._executor.instance
-        if instance is None or not isinstance(state, State) or not self._hold.is_sure:
-            del self._queries[job]
-            job.reply(Status.MOVED)
-        else:
-            self._hold.counts["queries"] += 1
-            begin = partial(instance.query, state)
-            self._executor.start(job, begin, partial(self._answer_query, job))
+    # ---- deadlocks -----------------------------------------------------------------------------
 
-    def _answer_query(self, job: Job, outcome: Outcome) -> None:
-        del self._queries[job]
-        job.reply(Status.DONE, outcome.answer)
+    def _queued(self, name: str) -> Job | None:
+        jobs = (*self.joins.queue, *self.backlog.calls, *self._queries.waiting())
+        return next((job for job in jobs if job.id == name), None)
+
+    def blockers_of(self, vertex: Vertex) -> list[Vertex]:
+        """The jobs for which a job waits that has not begun."""
+        if vertex.age is None and (job := self._queued(vertex.job)) is not None:
+            holders = self.joins.holders(job.joint)
+            return [it for it in holders if it.age == HOOK or job not in self._queries.jobs]
+        run = self._executor.command
+        is_next = run is not None and run.job.id == vertex.job
+        return [each for each in self.joins.holders() if is_next and each.age == HOOK]
+
+    def break_cycle(self, vertex: Vertex, reason: str) -> None:
+        """Undo the command that a vertex names as a holder, or fail the call that it names."""
+        run = self._executor.command
+        if run is not None and run.job.id == vertex.job and not run.is_over:
+            if vertex.age is not None:
+                run.restart(gives_way=True)
+            elif self.blockers_of(vertex):
+                run.cancel()
+                run.job.fail(reason)
+        elif vertex.age is None and (job := self._queued(vertex.job)) is not None:
+            self.joins.queue.pop(job, None)
+            self._queries.jobs.pop(job, None)
+            if job in self.backlog.calls:
+                self.backlog.calls.remove(job)
+            job.fail(reason)

@@ -96,6 +96,10 @@ class Backlog:
             self._kind = (self._kind + 1) % 3
         return None
 
+    def has_job(self, record: CachedRecord) -> bool:
+        """Whether a call, a message or a due reminder waits."""
+        return self.has_unread or self.peek(record) is not None
+
     def take(self, job: Job) -> None:
         """Remove the job that ``peek`` has returned."""
         self._kind = (self._kind + 1) % 3
@@ -103,10 +107,10 @@ class Backlog:
             first = self._messages.pop() if job.mail else self.calls.popleft()
             assert first is job, "calls and messages run in the order of their arrival"
 
-    def put_back(self, job: Job) -> None:
-        """Return a job that was undone to the front of its queue."""
+    def put_back(self, job: Job, *, is_last: bool = False) -> None:
+        """Return a job that was undone to the front of its queue; a call may go to the end."""
         if job.ask is not None:
-            self.calls.appendleft(job)
+            self.calls.insert(len(self.calls) if is_last else 0, job)
         elif job.mail:
             self._messages.append(job)
 

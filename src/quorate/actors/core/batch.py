@@ -19,7 +19,7 @@ from quorate.actors.core.job import Job
 from quorate.actors.core.joining import JoinedCalls
 from quorate.actors.core.method_run import MethodRun, Outcome
 from quorate.actors.core.peer import Confirm
-from quorate.actors.core.record import CachedRecord, parts_of
+from quorate.actors.core.record import ABSENT, CachedRecord, parts_of
 from quorate.actors.core.wakeups import MAIL, WakeupSchedule
 from quorate.client.core import requests
 from quorate.client.core.actors.caller import LOSSES_MAX
@@ -28,7 +28,6 @@ from quorate.client.core.actors.wire import Change, Ending, Status
 from quorate.client.core.participant import TRANSIENT
 from quorate.client.errors import BadVersion, Conflict, NodeExists, NoNode
 from quorate.errors import QuorateError
-from quorate.objects.wire import failed
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_records import Letter, Trial
 
@@ -41,7 +40,7 @@ ASIDE: Final = b"a"
 """The first byte of the stored answer of a call that was set aside for crashing workers."""
 
 _OUTDATED: Final = (BadVersion, NoNode, NodeExists)
-_RETRYABLE: Final = (*_OUTDATED, Conflict, *TRANSIENT)
+RETRYABLE: Final = (*_OUTDATED, Conflict, *TRANSIENT)
 _FORGOTTEN: Final = b"it was sent again too late to tell whether it has happened"
 _ENDS_WORKERS: Final = "several workers have ended or stalled while they ran it"
 
@@ -118,6 +117,12 @@ class Batch:
                 record.set_reminder(job.method, job.letter.reminder)
             self._consume(job.mail)
             return True
+        if job.reminder is not None and job.reminder.cron:
+            try:  # before its I/O, which would otherwise repeat without a save
+                self._code.next_occurrence(job.reminder, job.reminder.due_ms)
+            except QuorateError as error:
+                self._postpone(job, f"this worker cannot compute its schedule: {error}")
+                return False
         run, outcome, has_effect = yield from executor.execute(record, job, joins)
         if run.is_over and not run.has_yielded:
             joins.on_own_command()
@@ -132,19 +137,21 @@ class Batch:
         self._size_bytes += len(job.answer) + sum(len(it) + 100 for _, it in record.outbox[sent:])
         if job.ask is None:
             self._complete(job, is_replaced=job.method in run.reminders)
-        elif has_effect:
+        elif has_effect and not job.is_query:
             record.keep_answer(job.id, job.date_ms, job.answer)
         return True
 
     def _answer_if_repeat(self, job: Job) -> bool:
         """If the job is a call that has or may have run before, set its answer and return True."""
-        if job.ask is None:
+        if job.ask is None or job.is_query:
             return False
         if (kept := self._record.content.answers.get(job.id)) is not None:
             self._counts["repeats"] += 1
             is_aside = kept[1][:1] == ASIDE
             job.status, job.answer = Status.UNKNOWN if is_aside else Status.DONE, kept[1][is_aside:]
-        elif job.ask.is_repeat and self._record.may_have_forgotten(job.date_ms):
+        elif job.ask.is_repeat and (
+            self._record.may_have_forgotten(job.date_ms) or job.date_ms <= self._hold.forgot_ms
+        ):
             job.status, job.answer = Status.UNKNOWN, _FORGOTTEN
         elif job.ask.is_repeat and self._record.is_foreign:
             job.status, job.answer = Status.UNKNOWN, self._record.defect.encode()
@@ -173,17 +180,21 @@ class Batch:
         if run.is_conflict:
             self._counts["conflicts"] += not run.has_yielded
             self.jobs.remove(job)
-            self._backlog.put_back(job)
+            self._backlog.put_back(job, is_last=run.gives_way)
             self._backlog.defer(1 << min(job.conflicts, 7))
             job.conflicts += not run.has_yielded
         elif job.ask is not None:
             self._counts["failed_calls"] += 1
         elif not outcome.is_refusal:
             self._postpone(job, outcome.reason)
-        elif job.mail:
-            self._set_aside(job.as_letter(outcome.reason), job.mail)
-        else:
+        elif job.reminder is not None and (job.reminder.every_ms or job.reminder.cron):
+            self._host.report(
+                f"{self._actor}.{job.method}: the reminder runs again at its next occurrence: "
+                f"{outcome.reason}"
+            )
             self._complete(job, is_replaced=False)
+        else:
+            self._set_aside(job.as_letter(outcome.reason), job.mail)
 
     def _postpone(self, job: Job, reason: str) -> None:
         """Retry a failed message or reminder after a pause. A message's znode gets the reason."""
@@ -225,18 +236,28 @@ class Batch:
     def save(self, confirm: Confirm) -> Steps[QuorateError | None]:
         """Commit the batch and answer its callers; or return the error if the cluster refuses."""
         record, run, change = self._record, self._last_run, None
+        while record.is_writing:  # a query stores the defaults
+            yield self._store.sleep(1)
         if record.is_dirty and not record.is_foreign:
             change = record.change(self._wakeups.alarms, self._host.date_ms())
         others = list(run.changes.values()) if run is not None else []
         self._changes = [change, *others] if change is not None else others
-        parts = [part for each in self._changes for part in parts_of(self._store, each)]
-        parts += self._parts + self._mark.deletion()
-        error = None
+        parts = self._operations()
+        # Somebody else may have set or deleted the record that these jobs have seen.
+        must_check = change is None and bool(self.jobs) and record.version != ABSENT
+        error, record.is_writing = None, True
         if parts:
+            parts += parts_of(self._store, record.check()) if must_check else ()
             self.is_publishing = bool(others or record.outbox or self._parts)
             self._counts["saves"] += 1
             error = yield from self._hold.commit(parts)
+            if error and not isinstance(error, RETRYABLE) and change and record.is_empty:
+                change.alarms = change.alarms[0], 0  # a full cluster must let an actor be deleted
+                error = yield from self._hold.commit(self._operations())
             self.is_publishing = False
+        elif must_check:
+            error = yield from self._compare_version()
+        record.is_writing = False
         self._mark.end(is_saved=error is None)
         if run is not None:
             # The record that has changed may be a callee's, which must then be read again.
@@ -249,6 +270,19 @@ class Batch:
             self._wakeups.set_alarm(self._actor.key, change.alarms[1])
         self._on_saved(confirm, has_written=bool(parts))
         return None
+
+    def _operations(self) -> list[requests.Request[Any]]:
+        parts = [part for each in self._changes for part in parts_of(self._store, each)]
+        return parts + self._parts + self._mark.deletion()
+
+    def _compare_version(self) -> Steps[QuorateError | None]:
+        at = self._store.at(self._actor.path("state"))
+        _, stat = yield from self._store.send_retrying(
+            lambda: [requests.sync(*at), requests.exists(*at)]
+        )
+        if isinstance(stat, QuorateError):
+            return stat
+        return None if stat.version == self._record.version else BadVersion(f"{at[1]} has changed")
 
     def _on_saved(self, confirm: Confirm, *, has_written: bool) -> None:
         assert self._record.is_foreign or not self._record.is_dirty, "no answer before its save"
@@ -276,15 +310,13 @@ class Batch:
         if self._has_run and not jobs:  # the save had only the reason for a message's retry
             self.refusals = 0
             return
-        if len(jobs) == 1 and not isinstance(error, _RETRYABLE):
+        if len(jobs) == 1 and not isinstance(error, RETRYABLE):
             job, reason = jobs[0], f"it cannot be saved: {error}"
             self.refusals = 0
             if job.ask is None:
                 self._postpone(job, reason)
-            elif job.ask.is_repeat:  # an earlier attempt may have been saved
-                job.reply(Status.UNKNOWN, reason.encode(errors="replace"))
             else:
-                job.reply(Status.DONE, failed(reason))
+                job.fail(reason)
             return
         if self.refusals >= REFUSALS_MAX:
             raise error

@@ -10,13 +10,21 @@ from quorate.protocol.actor_records import Reminder, State
 
 
 class Instance(Protocol):
-    """A user's object. Each method calls ``done`` once, and may return a function to cancel it."""
+    """A user's object. A method with ``done`` calls it once, and may return how to cancel it."""
 
     def enter(self, state: State, run: MethodRun, done: Done) -> Stop | None:
         """Create the user's object with the fields of ``state``, and run its ``__aenter__``."""
 
+    def prepare(self, state: State, run: MethodRun) -> bool:
+        """Give the fields the values of ``state``; False if that takes a new object."""
+        ...
+
+    def needs_turn(self, state: State | None, asked: bytes) -> bool:
+        """Whether a query on ``state`` cannot run beside commands, and must run like one."""
+        ...
+
     def command(self, state: State, run: MethodRun, done: Done) -> Stop | None:
-        """Run the command of ``run.job`` on ``state``; if it fails, undo its changes."""
+        """Run the method of ``run.job`` after ``prepare``; if it fails, undo its changes."""
 
     def query(self, state: State, run: MethodRun, done: Done) -> Stop | None:
         """Run the query of ``run.job`` on a copy of ``state``."""
@@ -26,11 +34,10 @@ class Instance(Protocol):
 
 
 class Code(Protocol):
-    """A user's actor class. ``blank`` is its initial state, if that is the same for all actors."""
+    """A user's actor class."""
 
     name: str
     version: int
-    blank: State | None
 
     def awaits(self, asked: bytes) -> bool:
         """Whether the method that the encoded call ``asked`` names can suspend."""
@@ -41,7 +48,11 @@ class Code(Protocol):
         ...
 
     def next_occurrence(self, reminder: Reminder, after_ms: int) -> int | None:
-        """The date at which a reminder is next due after ``after_ms``; None if never again."""
+        """The date at which a reminder is next due after ``after_ms``; None if never again.
+
+        Raises:
+            QuorateError: this process cannot compute its schedule.
+        """
 
     def instance(self) -> Instance:
         """Make the ``Instance`` for a new activation; no user's code runs yet."""

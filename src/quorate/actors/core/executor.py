@@ -4,16 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from typing import Final
 
+from quorate.actors.core import deadlocks
 from quorate.actors.core.code import Code, Instance
 from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
 from quorate.actors.core.method_run import Begin, Done, MethodRun, Outcome, Waiters, failure
 from quorate.actors.core.record import CachedRecord
-from quorate.client.core.actors.fibers import Steps
+from quorate.client.core.actors.fibers import Steps, Wait
 from quorate.errors import QuorateError
 from quorate.protocol.actor_layout import Actor, partition_of
 from quorate.protocol.actor_records import Letter, encode
+
+THREADS_MS: Final = 10_000
+"""How long an actor waits for the threads of an earlier command; then it gets a higher fence."""
 
 
 class Executor:
@@ -26,25 +31,42 @@ class Executor:
         hold: Hold,
         suspended: dict[MethodRun, None],
         on_entered: Callable[[CachedRecord], None],
+        on_threads_ended: Callable[[], None],
     ) -> None:
         self.instance: Instance | None = None  # between its __aenter__ and its __aexit__
         self.command: MethodRun | None = None  # while it runs, and during its save
-        self.must_exit = False  # the object must be discarded before the next command
+        self.hook: MethodRun | None = None  # the latest __aenter__ or __aexit__
+        self.must_exit = False  # the activation must end before the next command
+        self.is_outdated = False  # the object is that of a deleted actor
+        self.has_threads = False  # threads of a command outlast it, so no other may begin
+        self._on_threads_ended = on_threads_ended
         self._actor, self._code, self._hold = actor, code, hold
         self._suspended, self._on_entered = suspended, on_entered
 
-    def start(self, job: Job, begin: Begin, then: Done) -> None:
-        """Start a method that saves nothing: a query, ``__aenter__`` or ``__aexit__``."""
-        MethodRun(self._actor, job, self._hold, self._suspended).start(begin, then)
+    def new_run(self, job: Job) -> MethodRun:
+        """Make the run of a method that saves nothing: a query, ``__aenter__`` or ``__aexit__``."""
+        return MethodRun(self._actor, job, self._hold, self._suspended)
 
     def _run_hook(self, begin: Begin, name: bytes, then: Done) -> None:
         job = Job(f"{self._actor.kind}/{self._actor.key}/{self._hold.lock.fence}", 0, name)
-        self.start(job, begin, then)
+        run = self.hook = self.new_run(job)
+        run.start(begin, then)
+        if not run.is_over:
+            self._hold.fibers.advance(self._watch_hook(run))
+
+    def _watch_hook(self, run: MethodRun) -> Steps[None]:
+        vertex = deadlocks.Vertex(self._actor, run.job.id, deadlocks.HOOK)
+        period_ms = deadlocks.PERIOD_MS_MIN
+        while not run.is_over:
+            if run.pending_calls():
+                yield from deadlocks.break_cycle_of_hook(run.caller, vertex, run.job.method)
+            yield self._hold.store.sleep(period_ms)
+            period_ms = min(2 * period_ms, deadlocks.PERIOD_MS_MAX)
 
     def enter(self, record: CachedRecord) -> Steps[Instance | Outcome]:
         """Return the actor's object, created and entered if need be; or the failure to load it."""
         if record.state is None:
-            return failure(f"it cannot be loaded: {record.defect}")
+            return failure(f"it cannot be loaded: {record.defect or 'a default has raised'}")
         if self.instance is None:
             instance = self._code.instance()
             begin = partial(instance.enter, record.state)
@@ -62,6 +84,7 @@ class Executor:
     def exit(self, then: Callable[[object], None]) -> None:
         """Discard the actor's object, if there is one; call ``then`` after its ``__aexit__``."""
         instance, self.instance, self.must_exit = self.instance, None, False
+        self.is_outdated = False
         if instance is None:
             then(None)
         else:
@@ -74,20 +97,48 @@ class Executor:
         assert self.command not in self._suspended, "an actor runs one command at a time"
         run = MethodRun(self._actor, job, self._hold, self._suspended, waiters, record.reminders)
         self.command = run
+        if self.instance is not None and (
+            self.is_outdated or record.state is None or not self.instance.prepare(record.state, run)
+        ):
+            yield self.exit
         instance = yield from self.enter(record)
         if isinstance(instance, Outcome):
             return run, instance, False
+        if run.doom:
+            return run, Outcome(run.doom), False
         assert record.state is not None
         outcome: Outcome = yield partial(run.start, partial(instance.command, record.state))
         self.must_exit |= run.has_leaked_tasks
-        self._hold.counts["commands"] += not run.has_yielded
+        self._hold.counts["queries" if job.is_query else "commands"] += not run.has_yielded
+        if run.threads is not None:
+            self._hold.fibers.advance(self._wait_for_threads(job, run.threads))
         if outcome.state is None:
             return run, outcome, False
         try:
             messages = yield from self._encode_messages(run)
         except QuorateError as error:
             return run, failure(f"its message cannot be sent: {error}"), False
+        while record.is_writing:  # a query stores the defaults
+            yield self._hold.store.sleep(1)
+        self.is_outdated = run.deletes
+        if job.is_query and job.is_joined:
+            record.is_unseen = False
+            return run, outcome, False
         return run, outcome, record.apply(run, outcome.state, messages)
+
+    def _wait_for_threads(self, job: Job, threads: Wait) -> Steps[None]:
+        def fence() -> None:
+            self._hold.host.report(
+                f"{self._actor}.{job.method} has left a thread that still runs; the actor goes on "
+                "with a higher fence. Give the blocking call a timeout"
+            )
+            self._hold.renew()
+
+        self.has_threads, stop = True, self._hold.host.later(THREADS_MS, fence)
+        yield threads
+        stop()
+        self.has_threads = False
+        self._on_threads_ended()
 
     def forget_command(self) -> None:
         """Clear ``command``, once its save is over or its changes were sent to its caller."""
@@ -95,8 +146,8 @@ class Executor:
 
     def _encode_messages(self, run: MethodRun) -> Steps[list[tuple[Actor, bytes]]]:
         hold, messages = self._hold, []
-        for kind, key, asked in run.sends:
-            partitions = yield from hold.store.prepare(kind, hold.settings.partitions)
+        for cls, key, asked, *_ in run.sends:
+            partitions = yield from hold.store.prepare(cls.name, hold.settings.partitions, cls)
             letter = Letter(hold.host.unique(12).hex(), asked, hold.host.date_ms())
-            messages.append((Actor(kind, partition_of(key, partitions), key), encode(letter)))
+            messages.append((Actor(cls.name, partition_of(key, partitions), key), encode(letter)))
         return messages

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from enum import IntEnum
-from typing import Any
+from typing import Any, Final
 
 from quorate.actors.core.settings import WorkerSettings
 from quorate.client.core.actors.caller import Caller
@@ -21,6 +21,8 @@ from quorate.client.core.requests import Multi, Request
 from quorate.client.errors import ClientClosed, SessionExpired
 from quorate.errors import DidNotHappen, QuorateError, UsageError
 from quorate.protocol.actor_layout import folder_of
+
+DOUBTS_MAX: Final = 10_000
 
 
 class Phase(IntEnum):
@@ -43,8 +45,10 @@ class Hold:
         fibers: run the partition's generators until RELEASING; ``on_error`` gets what they raise.
         has_joined: an actor has joined a transaction, which another worker may have committed.
             This worker's node may lag behind that commit, so loads must ``sync`` first.
-        has_doubted: the outcome of such a transaction was unknown. No record may be deleted,
-            because that would reset the version that keeps a late commit out.
+        doubted: the keys of the actors that have not heard the outcome of such a transaction. Their
+            records must stay, because a deletion would reset the version that keeps a commit out.
+        forgot_ms: the latest date among the unconfirmed answers of removed records.
+        renew: hands the partition over, so that its next hold has a higher fence.
     """
 
     def __init__(
@@ -54,6 +58,7 @@ class Hold:
         settings: WorkerSettings,
         counts: Counter[str],
         on_error: Callable[[Exception], None],
+        renew: Callable[[], None],
     ) -> None:
         self.caller, self.host, self.store = caller, caller.host, caller.store
         self.place, self.settings, self.counts = place, settings, counts
@@ -61,7 +66,9 @@ class Hold:
         self.lock = ContenderCore(path, root=self.host.root, note=note, acl=self.store.acl)
         self.fibers, self.on_error = Fibers(on_error), on_error
         self.phase = Phase.STARTING
-        self.is_serving = self.is_closing = self.has_joined = self.has_doubted = False
+        self.is_serving = self.is_closing = self.has_joined = False
+        self.doubted: dict[str, None] = {}
+        self.forgot_ms, self.renew = 0, renew
         self._guard: list[Request[Any]] = []
 
     def folder(self, name: str) -> str:
@@ -75,10 +82,20 @@ class Hold:
         self.is_serving, self.is_closing = phase <= Phase.CLOSING, phase >= Phase.CLOSING
         self.fibers.is_stopped = phase is Phase.RELEASING
 
-    def note_join(self, *, is_in_doubt: bool = False) -> None:
-        """Note that an actor has joined a transaction, and whether the outcome is unknown."""
+    def note_join(self) -> None:
+        """Note that an actor has joined a transaction."""
         self.has_joined = True
-        self.has_doubted |= is_in_doubt
+
+    def note_doubt(self, key: str) -> None:
+        """Note that an actor has left a transaction that may still try to commit."""
+        self.doubted[key] = None
+        if len(self.doubted) > DOUBTS_MAX:
+            self.renew()
+
+    @property
+    def name(self) -> str:
+        """The name of the lock's znode, by which other workers' transactions check the hold."""
+        return self.lock.path.rpartition("/")[2]
 
     @property
     def is_sure(self) -> bool:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from quorate.actors.core.peer import Confirm, Peer
 from quorate.client.core.actors.wire import Ask, Joint, Reply, Status
+from quorate.objects.wire import failed
 from quorate.protocol.actor_records import Letter, Reminder, method_of
 
 
@@ -18,6 +19,7 @@ class Job:
         id: stays the same if the job runs again, on any worker; so does ``date_ms``.
         asked: the method's name and its encoded arguments.
         is_suspect: an earlier worker may have crashed while it ran this job; set by its creator.
+        is_joined: it is a call that holds its actor for the transaction ``joint``.
         due_ms: when the caller stops waiting, on the monotonic clock.
         lost: the connections that broke during its joined calls; a ``MethodRun`` adds at most one.
         answer: the result of its latest run. ``Batch`` sets this, ``status`` and ``conflicts``.
@@ -28,7 +30,7 @@ class Job:
     letter: Letter | None = None
     reminder: Reminder | None = None
     mail, answer, status = "", b"", Status.DONE
-    is_suspect = is_query = False
+    is_suspect = is_query = is_joined = False
     due_ms = conflicts = 0
     _peer: Peer | None = None
     _on_reply: Callable[[Ask], None] | None = None  # None once the call is answered
@@ -42,8 +44,10 @@ class Job:
         """Make the job for a call from ``peer``. ``on_reply`` runs once, when it is answered."""
         job = Job(ask.id, ask.date_ms, ask.asked)
         job.ask, job.joint, job.is_query = ask, ask.joint, ask.is_query
+        if ask.joint is not None:
+            job.is_joined = bool(ask.joint.lock) or not ask.is_query
         job._peer, job._on_reply = peer, on_reply
-        job.is_suspect, job.due_ms = ask.is_repeat, now_ms + ask.left_ms
+        job.is_suspect, job.due_ms = ask.is_repeat and not ask.is_query, now_ms + ask.left_ms
         return job
 
     @property
@@ -56,6 +60,11 @@ class Job:
         """Whether the job is a call whose connection has closed, so that no reply can be sent."""
         return self._peer is not None and self._peer.is_closed
 
+    @property
+    def is_answered(self) -> bool:
+        """Whether a call has had its reply, as when it was failed to break a deadlock."""
+        return self._on_reply is None
+
     def as_letter(self, reason: str = "") -> Letter:
         """The job as it is stored in a crash mark or in ``failed``, with why it has failed."""
         letter = self.letter or Letter(self.id, self.asked, self.date_ms, reminder=self.reminder)
@@ -64,6 +73,13 @@ class Job:
     def reply(self, status: Status, answer: bytes = b"", confirm: Confirm | None = None) -> None:
         """Answer the caller. ``confirm`` gets the job's id when the caller confirms receipt."""
         self.send(Reply(0, status, answer), confirm)
+
+    def fail(self, reason: str) -> None:
+        """Tell the caller why this attempt had no effect. An earlier one may have been saved."""
+        if self.ask is not None and self.ask.is_repeat and not self.is_query:
+            self.reply(Status.UNKNOWN, reason.encode(errors="replace"))
+        else:
+            self.reply(Status.DONE, failed(reason))
 
     def send(self, reply: Reply, confirm: Confirm | None = None) -> None:
         """Send a reply to the caller; do nothing if the job is no call or is already answered."""

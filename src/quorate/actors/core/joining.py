@@ -4,25 +4,26 @@ The participant runs the transaction's calls, returns what it would write, and t
 command until it hears the outcome. If it hears none, it writes its old record again. The commit
 checks the record's version too, so only one of the two writes can succeed, and nobody blocks.
 
-Deadlocks are found by edge chasing (Chandy, Misra and Haas, 1983): an actor that awaits a callee
-tells it which actors wait in turn. When such a probe completes a cycle, the youngest transaction is
-undone. As a fallback, so is any transaction that waits ``PATIENCE_MS`` for an older one.
+A call waits as long as it must. Only a deadlock undoes a transaction, the youngest in the cycle.
+Most are found at once by edge chasing (Chandy, Misra and Haas, 1983): an actor that awaits a callee
+tells it which actors wait in turn. An actor whose queue stands still searches for the others.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from typing import Final, NamedTuple
 
+from quorate.actors.core import deadlocks
 from quorate.actors.core.backlog import Backlog
+from quorate.actors.core.deadlocks import Vertex
 from quorate.actors.core.executor import Executor
 from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
 from quorate.actors.core.method_run import MethodRun, Outcome, describe_cycle
 from quorate.actors.core.record import CachedRecord, parts_of
+from quorate.actors.core.shares import POLL_MS, Shares, is_lost
 from quorate.actors.core.wakeups import WakeupSchedule
-from quorate.client.core import requests
 from quorate.client.core.actors import wire
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.wire import Change, Ending, Joint, Reply, Status
@@ -31,11 +32,9 @@ from quorate.objects.wire import failed
 from quorate.protocol.actor_layout import Actor
 
 PATIENCE_MS: Final = 250
+"""Where a search cannot see the whole graph, a transaction waits only so long for an older one."""
 STREAK_MAX: Final = 16
 BEHIND_MAX: Final = 64
-POLL_MS: Final = 100
-COMMIT_MS: Final = 10_000
-"""How long a joined actor allows for the commit, beyond the first actor's time to run."""
 
 
 class _Waiting(NamedTuple):
@@ -48,6 +47,7 @@ class JoinedCalls:
 
     def __init__(
         self,
+        actor: Actor,
         hold: Hold,
         wakeups: WakeupSchedule,
         executor: Executor,
@@ -55,6 +55,8 @@ class JoinedCalls:
     ) -> None:
         self.queue: dict[Job, _Waiting] = {}  # the calls that have not begun, oldest first
         self.joint: Joint | None = None  # the transaction that the actor has joined
+        self.shares = Shares(actor.key, hold)
+        self._actor, self._is_searching = actor, False
         self._hold, self._host, self._wakeups = hold, hold.host, wakeups
         self._executor, self._announce_call = executor, announce_call
         self._is_expected = False  # a call from this same worker is on its way
@@ -67,13 +69,37 @@ class JoinedCalls:
         """Whether the actor is currently a participant in the transaction ``joint``."""
         return self.joint is not None and joint is not None and joint.id == self.joint.id
 
+    def is_held_by(self, joint: Joint | None) -> bool:
+        """Whether the transaction ``joint`` has begun at the actor, joined it or read it."""
+        if joint is None:
+            return False
+        run = self._executor.command
+        mine = self.joint or (run.joint if run else None)
+        return joint.id in self.shares.held or (mine is not None and mine.id == joint.id)
+
+    def holders(self, joint: Joint | None = None) -> list[Vertex]:
+        """The jobs for whose end a queued job of the transaction ``joint`` waits."""
+        hook, run = self._executor.hook, self._executor.command
+        if hook is not None and not hook.is_over:
+            return [Vertex(self._actor, hook.job.id, deadlocks.HOOK)]
+        if run is not None and (self.joint is None or self.has_joined(joint)):
+            age = (run.job.date_ms, run.job.id) if self.joint is None else None
+            return [Vertex(self._actor, run.job.id, age)]
+        joints = [self.joint] if self.joint else [it.joint for it in self.shares.held.values()]
+        others = [it for it in joints if joint is None or it.id != joint.id]
+        return [Vertex(it.chain[0], it.age[1], it.age) for it in others]
+
     def on_call(self, job: Job) -> None:
         """Queue a joined call, and check it for a deadlock for as long as it waits."""
         assert job.joint is not None
         behind = dict.fromkeys(job.joint.held, job.joint.age)
         self.queue[job], self._is_expected = _Waiting(self._host.now_ms(), behind), False
         self._resume()
-        self._keep_checking(job)
+        if job in self.queue:
+            self._check_deadlock(job)
+        if self.queue and not self._is_searching:
+            self._is_searching = True
+            self._hold.fibers.advance(self._keep_searching())
 
     def on_over(self, over: wire.Over) -> None:
         """Handle the end of a transaction: refuse its queued calls, and stop taking part in it."""
@@ -84,7 +110,8 @@ class JoinedCalls:
             self._ending = over.ending
             if (run := self._executor.command) is not None:
                 run.cancel()
-            self._resume()
+        self.shares.release(over.joint, over.ending)
+        self._resume()
 
     def abandon(self) -> None:
         """Refuse the queued calls and release all callees, because the partition is given up."""
@@ -92,6 +119,8 @@ class JoinedCalls:
             self._refuse(job)
         for run in self._runs:
             run.release_callees(Ending.UNKNOWN)
+        for joint in list(self.shares.held):
+            self.shares.release(joint, Ending.UNKNOWN)
 
     def _refuse(self, job: Job) -> None:
         del self.queue[job]
@@ -101,7 +130,7 @@ class JoinedCalls:
 
     def claim_actor(self, backlog: Backlog, record: CachedRecord) -> bool:
         """Decide whether the actor serves a joined call next, rather than a job of ``backlog``."""
-        if self._hold.is_closing or not (backlog.has_unread or backlog.peek(record)):
+        if self._hold.is_closing or not backlog.has_job(record):
             self._streak = 0
         elif self._streak < STREAK_MAX or backlog.is_deferred():
             self._streak += 1
@@ -126,11 +155,47 @@ class JoinedCalls:
 
     # ---- deadlocks -----------------------------------------------------------------------------
 
-    def _keep_checking(self, job: Job) -> None:
-        if job in self.queue:
-            self._check_deadlock(job)
-        if job in self.queue:
-            self._host.later(PATIENCE_MS, partial(self._keep_checking, job))
+    def _keep_searching(self) -> Steps[None]:
+        """While calls are queued, drop expired ones, and search whenever the holders stay."""
+        period_ms = deadlocks.PERIOD_MS_MIN
+        while self.queue:
+            holders = self.holders()
+            yield self._hold.store.sleep(period_ms)
+            for job in [job for job in self.queue if self._has_expired(job)]:
+                self._drop(job)
+            is_stuck = bool(self.queue) and holders == self.holders()
+            if is_stuck and not (yield from self._search(holders)):
+                period_ms = min(2 * period_ms, PATIENCE_MS)
+            else:
+                period_ms = deadlocks.PERIOD_MS_MIN
+        self._is_searching = False
+
+    def _has_expired(self, job: Job) -> bool:
+        return job.is_disconnected or job.due_ms <= self._host.now_ms()
+
+    def _drop(self, job: Job) -> None:
+        del self.queue[job]
+        job.reply(Status.MOVED)  # its caller times out, and does not run again
+
+    def _search(self, holders: list[Vertex]) -> Steps[bool]:
+        """Refuse each queued call whose transaction is the youngest in a cycle; say if any was."""
+        jobs = {job: job.joint for job in self.queue if job.joint}
+        graph = yield from deadlocks.explore(self._hold.caller, holders)
+        is_partial = None in graph.values() and holders == self.holders()
+        oldest, size = min((it.age for it in holders if it.age), default=None), len(self.queue)
+        for job, joint in sorted(jobs.items(), key=lambda each: each[1].age, reverse=True):
+            if job not in self.queue:
+                continue
+            cycle = deadlocks.cycle_through(graph, vertex := Vertex(self._actor, job.id), joint.age)
+            is_late = self._host.now_ms() - self.queue[job].since_ms >= PATIENCE_MS
+            if cycle and not any(each.age for each in cycle):  # branches of one command
+                del self.queue[job]
+                job.fail(describe_cycle([*dict.fromkeys(it.actor for it in cycle), self._actor]))
+            elif cycle or (is_partial and is_late and oldest and oldest < joint.age):
+                self._refuse(job)
+            if job not in self.queue:
+                graph[vertex] = []
+        return len(self.queue) < size
 
     def on_behind(self, news: wire.Behind) -> None:
         """Handle a deadlock probe: note who waits for a call queued here, and look for a cycle."""
@@ -146,57 +211,76 @@ class JoinedCalls:
         self._announce_call(callee)
 
     def _check_deadlock(self, job: Job) -> None:
-        """Refuse a queued call that has expired or may be deadlocked; else forward its probe."""
+        """Refuse a queued call that is known to close a cycle; else forward its probe."""
         run, theirs = self._executor.command, job.joint
         mine = self.joint or (run.joint if run else None)
-        if job.is_disconnected or job.due_ms <= self._host.now_ms():
-            self._refuse(job)
-        elif mine is None or theirs is None:
+        if mine is None or theirs is None:
             return
-        elif mine.id == theirs.id:
+        if mine.id == theirs.id:
             if run is not None and run.waits_for(theirs.chain):  # two branches of one command
                 del self.queue[job]
                 cycle = [*theirs.chain, run.actor, theirs.chain[-1]]
                 job.reply(Status.DONE, failed(describe_cycle(cycle)))
-        elif mine.age < theirs.age:
-            since_ms, behind = self.queue[job]
-            is_late = self._host.now_ms() - since_ms >= PATIENCE_MS
+        elif mine.age < theirs.age and run is not None:
+            behind = self.queue[job].behind
             closed = [actor for actor, age in behind.items() if age == theirs.age]
-            if is_late or (run is not None and run.waits_for(closed)):
+            if run.waits_for(closed):
                 self._refuse(job)
         if job in self.queue and run is not None:
             run.forward_waiters(self.queue[job].behind)
 
     # ---- a transaction -------------------------------------------------------------------------
 
-    def serve(self, record: CachedRecord) -> Steps[Ending]:
-        """Join the first waiting call's transaction, run its calls, and return its outcome."""
-        job = next(iter(self.queue))
-        if job.is_disconnected or record.defect:
-            del self.queue[job]
-            job.reply(Status.DONE, failed(f"it cannot be loaded: {record.defect}"))
-            return Ending.ABORTED
+    def next_call(self, backlog: Backlog, record: CachedRecord) -> Job | None:
+        """The queued call that may take the actor now, if any."""
+        first, readers = next(iter(self.queue), None), self.shares.held
+        if first is None or not readers:
+            return first if first and self.claim_actor(backlog, record) else None
+        for job in self.queue if len(readers) == 1 else ():
+            if self.is_held_by(job.joint):  # the only reader goes on to write
+                return job
+        # Readers that keep arriving must not starve a job of the backlog.
+        is_early = self.queue[first].since_ms <= next(iter(readers.values())).since_ms
+        may_pass = is_early or self._hold.is_closing or not backlog.has_job(record)
+        return first if may_pass and self.is_shared(first, record) else None
+
+    def is_shared(self, job: Job, record: CachedRecord) -> bool:
+        """Whether a joined call can hold the actor together with other transactions."""
+        if not job.is_query or job.joint is None or job.joint.lock is not wire.Lock.SHARED:
+            return False
+        instance = self._executor.instance
+        return instance is None or not instance.needs_turn(record.state, job.asked)
+
+    def wait_for_readers(self) -> Steps[None]:
+        """Wait for a call or the end of a transaction, but not for long."""
+        yield self._sleep
+        yield from self.shares.expire()
+
+    def serve(self, job: Job, record: CachedRecord) -> Steps[Ending]:
+        """Join a queued call's transaction, run its calls, and return its outcome."""
+        assert job.joint is not None
         assert self.joint is None and not record.is_dirty, "an abort must undo nothing else"
         self._hold.note_join()
         self.joint, self._ending, joining = job.joint, None, self._host.unique(8)
         event: Job | Ending = job
-        wants_exit = False
+        wants_exit, change = False, record.check(self._hold.name)
         while isinstance(event, Job):
             del self.queue[event]
             run, outcome, _ = yield from self._executor.execute(record, event, self)
             self._runs.append(run)
             wants_exit |= run.wants_exit and outcome.state is not None
-            change = record.change(self._wakeups.alarms, self._host.date_ms())
-            change.hold = self._hold.lock.path.rpartition("/")[2]
-            change.joining, change.step = joining, len(self._runs)
-            event.send(_reply_of(run, outcome, change))
+            if not event.is_query and not event.is_answered:
+                change = record.change(self._wakeups.alarms, self._host.date_ms())
+                change.hold, change.joining, change.step = self._hold.name, joining, len(self._runs)
+            event.send(reply_of(run, outcome, change))
             self._executor.forget_command()
             self._wakeups.on_progress(record.actor.key)
             event = yield from self._wait(event)
+        self.shares.release(job.joint.id, event)
         self.joint, runs, self._runs = None, self._runs, []
         for run in runs:
             run.release_callees(event)
-        if event is Ending.COMMITTED:
+        if event is Ending.COMMITTED and change.record:
             record.on_saved(change)
             self._wakeups.set_alarm(record.actor.key, change.alarms[1])
             if wants_exit:
@@ -207,22 +291,17 @@ class JoinedCalls:
 
     def _wait(self, last: Job) -> Steps[Job | Ending]:
         """Wait for the transaction's next call or its outcome; UNKNOWN if its caller is gone."""
-        joint, store = last.joint, self._hold.store
-        assert joint is not None
-        due_ms = self._host.now_ms() + joint.span_ms + COMMIT_MS
-        poll_ms = self._host.now_ms() + POLL_MS
+        since_ms = polled_ms = self._host.now_ms()
         while self._ending is None:
-            for job in self.queue:
+            for job in () if self._executor.has_threads else self.queue:
                 if self.has_joined(job.joint):
                     return job
-            if self._host.now_ms() < poll_ms:
+            if self._host.now_ms() < polled_ms + POLL_MS:
                 yield self._sleep
-                continue
-            if last.is_disconnected or self._host.now_ms() > due_ms:
-                return Ending.UNKNOWN
-            if isinstance((yield store.send(requests.exists(*store.at(joint.hold)))), NoNode):
+            elif (yield from is_lost(self._hold, last, since_ms)):
                 break
-            poll_ms = self._host.now_ms() + POLL_MS
+            else:
+                polled_ms = self._host.now_ms()
         return Ending.UNKNOWN if self._ending is None else self._ending
 
     def _sleep(self, resume: Callable[[], None]) -> None:
@@ -236,7 +315,7 @@ class JoinedCalls:
 
     def prevent_commit(self, record: CachedRecord) -> Steps[None]:
         """Rewrite the saved record, so that a transaction in doubt fails unless it committed."""
-        self._hold.note_join(is_in_doubt=True)
+        self._hold.note_doubt(self._actor.key)
         self._hold.counts["doubts"] += 1
         same = Change(record.actor, record.version, record.data, (0, 0), [])
         error = yield from self._hold.commit(parts_of(self._hold.store, same))
@@ -244,10 +323,12 @@ class JoinedCalls:
             raise error  # ends the hold, which also prevents the commit
 
 
-def _reply_of(run: MethodRun, outcome: Outcome, change: Change) -> Reply:
+def reply_of(run: MethodRun, outcome: Outcome, change: Change | None) -> Reply:
     """The reply to a joined call, with what the actor and its own callees would write."""
-    changes, doom = [*run.changes.values(), change], run.doom
-    if outcome.state is None and (run.changes or run.has_leaked_tasks):
+    changes, doom = [*run.changes.values(), *filter(None, [change])], run.doom
+    if run.job.is_query:
+        doom = b""  # it has no effect to undo
+    if outcome.state is None and (run.has_commanded or run.has_leaked_tasks):
         doom = doom or outcome.answer  # only an abort undoes the work of callees and leaked tasks
     if sum(each.size_bytes for each in changes) > wire.RESULT_BYTES_MAX:
         changes, doom = [], failed("its transaction is too large; nothing changed")

@@ -1,6 +1,6 @@
-"""One run of a method, with its unsaved effects and the commands that it awaits.
+"""One run of a method, with its unsaved effects and the calls that it awaits.
 
-An awaited command joins the run's transaction: the callee returns what it would write, and the
+An awaited call joins the run's transaction: the callee returns what to write or to check, and the
 first actor commits it all. If a callee's effect may be only partly known, the transaction fails.
 """
 
@@ -17,8 +17,10 @@ from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
 from quorate.client.core.actors import wire
 from quorate.client.core.actors.caller import Call, Then
+from quorate.client.core.actors.fibers import Wait
 from quorate.client.core.actors.host import Stop
-from quorate.client.core.actors.wire import Age, Change, Ending, Joint, Reply, Status
+from quorate.client.core.actors.identity import Description
+from quorate.client.core.actors.wire import Age, Change, Ending, Joint, Lock, Reply, Status
 from quorate.errors import CallFailed, UsageError
 from quorate.objects.wire import FAILED, failed
 from quorate.protocol.actor_layout import KEY_BYTES_MAX, Actor
@@ -46,6 +48,16 @@ class Outcome(NamedTuple):
     is_refusal: bool = False
 
 
+class Callee(NamedTuple):
+    """An actor, with an encoded call of one of its methods."""
+
+    cls: Description
+    key: str
+    asked: bytes
+    is_query: bool = False
+    timeout_ms: int = 0
+
+
 Done: TypeAlias = Callable[[Outcome], None]
 OnReply: TypeAlias = Callable[[Reply | Exception | None], None]
 Begin: TypeAlias = Callable[["MethodRun", Done], Stop | None]
@@ -67,18 +79,23 @@ class MethodRun:
 
     Attributes:
         joint: the transaction of several actors that the run has begun or joined, if any.
-        sends: the receiver's class and key, and the encoded call, of each message to send.
+        sends: the messages to send.
         reminders: the reminders that the method has set, by name; None for a removed one.
         changes: what each actor that has joined the transaction would write.
         waiting: the joined calls that have no reply yet.
         doom: if not empty, the run fails with this answer even if the method returns normally.
         is_conflict: the run must be undone, and its job run again.
         has_leaked_tasks: set by ``Instance`` if tasks of a failed method may still be running.
+        threads: set by ``Instance`` to a wait for the threads that the method has abandoned.
         wants_exit: set by ``quorate.deactivate``.
+        deletes: the method has called ``quorate.delete``.
+        has_commanded: a command of another actor has joined through this run.
+        gives_way: it was undone for a call that may be queued behind it.
     """
 
     is_conflict = has_leaked_tasks = has_yielded = is_over = has_failed = wants_exit = False
-    _was_cancelled = False
+    deletes = has_commanded = gives_way = _was_cancelled = False
+    threads: Wait | None = None
     doom, _sent_bytes = b"", 0
     _unserved_ms: int | None = None  # since when a callee's partition has had no worker
     _stop: Stop | None = None
@@ -93,17 +110,17 @@ class MethodRun:
         waiters: Waiters | None = None,
         old_reminders: dict[str, Reminder] | None = None,
     ) -> None:
-        self.actor, self.job, self.is_command = actor, job, waiters is not None
+        self.actor, self.job, self.is_command = actor, job, waiters is not None and not job.is_query
         self.host, self.caller, self.fence = hold.host, hold.caller, hold.lock.fence
         self.began_ms, self.joint, self.on_bug = self.host.now_ms(), job.joint, hold.on_error
         self._hold, self._suspended, self._waiters = hold, suspended, waiters
         self._old_reminders, self._timeout_ms = old_reminders or {}, hold.settings.call_timeout_ms
-        self.sends: list[tuple[str, str, bytes]] = []
+        self.sends: list[Callee] = []
         self.reminders: dict[str, Reminder | None] = {}
         self.changes: dict[Actor, Change] = {}
         self.waiting: dict[Call, OnReply] = {}
-        self._calls: list[Call] = []
-        self._queries: list[Call] = []
+        self._calls: dict[Call, Callee] = {}
+        self._unjoined: list[Call] = []
         self._call_counts: dict[tuple[str, ...], int] = {}
         self._probes: dict[tuple[Call, Actor], None] = {}
 
@@ -146,7 +163,7 @@ class MethodRun:
     def restart_if_callee_is_unserved(self) -> None:
         """Restart the job if it awaits an actor that stays without a worker. A drain polls this."""
         now_ms = self.host.now_ms()
-        calls = [call for call in (*self.waiting, *self._queries) if not call.is_over]
+        calls = self.pending_calls() if self.is_command else ()
         if all(call.route is not None and call.route.address for call in calls):
             self._unserved_ms = None
         elif self._unserved_ms is None:
@@ -154,9 +171,13 @@ class MethodRun:
         elif now_ms - self._unserved_ms >= _UNSERVED_MS:
             self.restart()
 
-    def restart(self) -> None:
+    def pending_calls(self) -> list[Call]:
+        """The calls to actors for which the method waits."""
+        return [call for call in (*self.waiting, *self._unjoined) if not call.is_over]
+
+    def restart(self, *, gives_way: bool = False) -> None:
         """Cancel the method as a conflict, so that it is undone and its job runs again."""
-        self.is_conflict = True
+        self.is_conflict, self.gives_way = True, gives_way
         self.cancel()
 
     def _on_done(self, then: Done, outcome: Outcome) -> None:
@@ -167,7 +188,10 @@ class MethodRun:
             del self._suspended[self]
         for call, on_reply in list(self.waiting.items()):
             self._abandon_call(call, "it has ended before its call of")
-            on_reply(None)
+            if call.ask.is_query and call in self._calls and self.caller.failure is None:
+                self.call_unjoined(self._calls[call], on_reply)  # for a task that goes on
+            else:
+                on_reply(None)
         if self.doom and (outcome.state is not None or not outcome.answer):
             outcome = Outcome(self.doom, reason=_reason_of(self.doom))
         elif not outcome.answer:
@@ -177,14 +201,14 @@ class MethodRun:
 
     def release_callees(self, ending: Ending) -> None:
         """Send the transaction's outcome to the called actors, so that they can take other work."""
-        calls, self._calls = self._calls, []
+        calls, self._calls = self._calls, {}
         for call in calls:
             if call.written_to is not None and self.joint is not None:
                 call.written_to.put(wire.Over(call.ask.actor, self.joint.id, ending))
 
     def forward_waiters(self, behind: dict[Actor, Age]) -> None:
         """Send deadlock probes: tell each awaited callee, once, which actors wait for this run."""
-        for call in self.waiting:
+        for call in self.commands():
             news = [actor for actor in behind if (call, actor) not in self._probes]
             if news and self.joint and call.written_to and len(self._probes) < _PROBES_MAX:
                 self._probes.update(dict.fromkeys((call, actor) for actor in news))
@@ -193,7 +217,11 @@ class MethodRun:
 
     def waits_for(self, actors: list[Actor]) -> bool:
         """Whether the method is awaiting a command of any of ``actors``."""
-        return any(call.ask.actor in actors for call in self.waiting)
+        return any(call.ask.actor in actors for call in self.commands())
+
+    def commands(self) -> list[Call]:
+        """The joined commands that have no reply yet."""
+        return [call for call in self.waiting if not call.ask.is_query]
 
     # ---- for the method ------------------------------------------------------------------------
 
@@ -208,16 +236,16 @@ class MethodRun:
             where = "a task that has outlived its command" if self.is_command else self.job.method
             raise UsageError(f"{what} is saved with a command, so {where} cannot use it")
 
-    def send(self, kind: str, key: str, asked: bytes) -> None:
-        """Queue a message for the actor ``key`` of class ``kind``; the command's save sends it."""
+    def send(self, message: Callee) -> None:
+        """Queue a message; the command's save sends it."""
         self.require_open("quorate.send")
-        self._sent_bytes += len(asked) + len(key) + 100
+        self._sent_bytes += len(message.asked) + len(message.key) + 100
         if self._sent_bytes > SENT_BYTES_MAX:
             raise CallFailed(
                 "a command's messages must fit one request; send some, and a message to self "
                 "that sends the next"
             )
-        self.sends.append((kind, key, asked))
+        self.sends.append(message)
 
     def remind(self, name: str, reminder: Reminder, *, has_date: bool) -> None:
         """Set a reminder with the save. An unchanged schedule keeps its date, unless given one."""
@@ -229,41 +257,67 @@ class MethodRun:
         """Remove the reminder for the method ``name`` when the command is saved."""
         self.reminders[name] = None
 
-    def call(self, kind: str, key: str, asked: bytes, timeout_ms: int, then: OnReply) -> Stop:
-        """Call another actor's command in this transaction. ``then`` gets None on cancellation."""
-        assert self._waiters is not None and not self.is_over, "only a running command has callees"
+    def delete(self) -> None:
+        """Delete the actor's state and its reminders when the command is saved."""
+        self.deletes, self.reminders = True, dict.fromkeys(self._old_reminders)
+
+    @property
+    def joins_queries(self) -> bool:
+        """Whether a query that the method awaits is part of a transaction."""
+        return not self.is_over and (self.is_command if self.joint is None else self.joint.lock > 0)
+
+    def call(self, callee: Callee, then: OnReply, *, for_update: bool = False) -> Stop:
+        """Call an actor in this transaction. ``then`` gets None on cancellation.
+
+        A query shares its actor with those of other transactions, unless it is ``for_update``.
+        """
+        cls, key, asked, is_query, timeout_ms = callee
+        assert not self.is_over, "only a running method has callees"
         if self.joint is None:
             age, path = (self.job.date_ms, self.job.id), self._hold.lock.path
-            self.joint = Joint(self.host.unique(8), age, path, self._timeout_ms, [], [])
+            # Two readers that go on to write deadlock, and would do so again.
+            least = Lock.EXCLUSIVE if self.job.conflicts else Lock.SHARED
+            self.joint = Joint(self.host.unique(8), age, path, self._timeout_ms, [], [], least)
         chain = [*self.joint.chain, self.actor]
-        if any((each.kind, each.key) == (kind, key) for each in chain):
-            raise CallFailed(describe_cycle([*chain, Actor(kind, 0, key)]))
+        if not is_query and any((each.kind, each.key) == (cls.name, key) for each in chain):
+            raise CallFailed(describe_cycle([*chain, Actor(cls.name, 0, key)]))
         if self.is_conflict or self._hold.fibers.is_stopped:
             then(None)
             return lambda: None
         held = list(dict.fromkeys([*self.joint.held, self.actor, *self.changes]))
+        lock = Lock.EXCLUSIVE if for_update else self.joint.lock
         call = self.caller.call(
-            kind,
+            cls.name,
             key,
             asked,
             lambda reply: self._on_reply(call, reply),
-            is_query=False,
+            is_query=is_query,
+            described=cls,
             timeout_ms=timeout_ms,
-            joint=replace(self.joint, chain=chain, held=held),
-            name=self._next_call_id(kind, key, method_of(asked)),
+            joint=replace(self.joint, chain=chain, held=held, lock=lock),
+            name=self._next_call_id(cls.name, key, method_of(asked)),
         )
         self.waiting[call] = then
-        self._calls.append(call)
-        self._waiters.on_awaiting(call.ask.actor)
+        self._calls[call] = callee
+        if self._waiters is not None and not is_query:
+            self._waiters.on_awaiting(call.ask.actor)
         return partial(self._abandon_call, call, "it has cancelled its call of")
 
-    def query(self, kind: str, key: str, asked: bytes, timeout_ms: int, then: Then) -> Stop:
-        """Call a query, which sees the changes of the transaction but does not join it."""
+    def call_unjoined(self, callee: Callee, then: Then) -> Stop:
+        """Make a call that joins no transaction, and note that the method waits for it."""
         call = self.caller.call(
-            kind, key, asked, then, is_query=True, timeout_ms=timeout_ms, joint=self.joint
+            callee.cls.name,
+            callee.key,
+            callee.asked,
+            then,
+            is_query=callee.is_query,
+            timeout_ms=callee.timeout_ms,
+            joint=self.joint if self.is_open else None,  # of release 0.2; the query only sees it
+            described=callee.cls,
         )
-        self._queries = [each for each in self._queries if not each.is_over]
-        self._queries.append(call)
+        if len(self._unjoined).bit_count() == 1:  # seldom, or a wide gather would be quadratic
+            self._unjoined = [each for each in self._unjoined if not each.is_over]
+        self._unjoined.append(call)
         return partial(self.caller.cancel, call)
 
     def _next_call_id(self, *callee: str) -> str:
@@ -274,14 +328,18 @@ class MethodRun:
     def _abandon_call(self, call: Call, why: str) -> None:
         if self.waiting.pop(call, None) is not None:
             self.caller.cancel(call)
-            self.doom = self.doom or failed(f"{why} {call}; nothing changed")
+            if not call.ask.is_query:
+                self.doom = self.doom or failed(f"{why} {call}; nothing changed")
 
     def _on_reply(self, call: Call, reply: Reply | Exception) -> None:
         then = self.waiting.pop(call)
         if isinstance(reply, Exception):
-            self.doom = self.doom or failed(f"{reply}; nothing changed")
-            then(CallFailed(f"{reply}; nothing changed"))
+            if not call.ask.is_query:
+                self.doom = self.doom or failed(f"{reply}; nothing changed")
+                reply = CallFailed(f"{reply}; nothing changed")
+            then(reply)
             return
+        self.has_commanded |= bool(reply.changes) and not call.ask.is_query
         if not self.is_conflict:  # one crash breaks several calls, but must count once
             self.job.lost.update(dict.fromkeys(reply.lost[-1:]))
         self.doom = self.doom or reply.doom
@@ -297,7 +355,10 @@ class MethodRun:
     def _merge(self, change: Change) -> None:
         known = self.changes.setdefault(change.actor, change)
         # An actor that has left the transaction and joined again has lost its earlier steps.
-        self.is_conflict |= known.joining != change.joining
+        are_writes = bool(known.record and change.record)
+        self.is_conflict |= (
+            known.joining != change.joining if are_writes else known.version != change.version
+        )
         if change.step > known.step:
             self.changes[change.actor] = change
 

@@ -8,6 +8,7 @@ from typing import Final
 from quorate.actors.core.activation import Activation
 from quorate.actors.core.code import Code
 from quorate.actors.core.crash_marks import SuspectQueue
+from quorate.actors.core.deadlocks import BREAK, WAITS, Vertex
 from quorate.actors.core.hold import Hold, Phase
 from quorate.actors.core.job import Job
 from quorate.actors.core.method_run import MethodRun
@@ -18,6 +19,8 @@ from quorate.client.core.actors.wire import Behind, Over, Status
 from quorate.client.core.participant import TRANSIENT, Stage
 from quorate.client.errors import ClientClosed
 from quorate.errors import QuorateError
+from quorate.objects.wire import RESULT
+from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import Actor, partition_of
 
 QUEUE_MAX: Final = 1_000
@@ -37,13 +40,13 @@ class Partition:
     def __init__(
         self,
         code: Code,
-        make_hold: Callable[[Callable[[Exception], None]], Hold],
+        make_hold: Callable[[Callable[[Exception], None], Callable[[], None]], Hold],
         pool: ActivationPool,
         suspects: SuspectQueue,
         on_released: Callable[[int], None],
         on_bug: Callable[[Exception], None],
     ) -> None:
-        hold = self._hold = make_hold(self.give_up)
+        hold = self._hold = make_hold(self.give_up, self._renew)
         self.code, self.number, self.lock = code, hold.place[1], hold.lock
         self.host, self._store, settings = hold.host, hold.store, hold.settings
         self.address, self._drain_ms = settings.address, settings.drain_ms
@@ -94,7 +97,9 @@ class Partition:
 
     def on_call(self, key: str, job: Job) -> None:
         """Pass a call to the actor ``key``, which is activated if need be; or refuse the call."""
-        if (status := self._refusal_of(key, job)) is not None:
+        if job.is_query and job.asked.startswith((WAITS, BREAK)):
+            job.reply(Status.DONE, RESULT + records.encode(self._on_search(key, job.asked)))
+        elif (status := self._refusal_of(key, job)) is not None:
             job.reply(status)
         else:
             self._activate(key).on_call(job)
@@ -107,12 +112,24 @@ class Partition:
             else:
                 activation.joins.on_behind(news)
 
+    def _on_search(self, key: str, asked: bytes) -> list[Vertex]:
+        """Answer a search for deadlocks with the jobs for which a job waits; or break a cycle."""
+        body, found = asked.partition(b" ")[2], self.active.get(key)
+        if found is not None and asked.startswith(BREAK):
+            if victim := records.decode(body, tuple[Vertex, str]):
+                found.break_cycle(*victim)
+        elif found is not None and (vertex := records.decode(body, Vertex)):
+            runs = [it for it in self._suspended if (it.actor.key, it.job.id) == (key, vertex.job)]
+            asks = [call.ask for run in runs for call in run.pending_calls()]
+            return [Vertex(ask.actor, ask.id) for ask in asks] or found.blockers_of(vertex)
+        return []
+
     def _refusal_of(self, key: str, job: Job) -> Status | None:
         found = self.active.get(key)
-        if job.joint is not None and found is not None and found.joins.has_joined(job.joint):
+        if job.joint is not None and found is not None and found.joins.is_held_by(job.joint):
             return None
-        # A command that a drain waits for may itself wait for a query or a joined command.
-        if self._hold.is_closing and not job.is_query:
+        # A command that a drain waits for may itself wait for a query or a joined call.
+        if self._hold.is_closing and (job.is_joined or not job.is_query):
             if job.joint is None:
                 return Status.MOVED
             if not self._takes_joins:
@@ -161,6 +178,9 @@ class Partition:
             self._hold.advance_to(Phase.DRAINING)
             self._due_ms = self.host.now_ms() + self._drain_ms
             self._hold.fibers.advance(self._drain())
+
+    def _renew(self) -> None:
+        self.host.later(0, lambda: self.drain() if self._hold.phase is Phase.SERVING else None)
 
     def _drain(self) -> Steps[None]:
         """Keep serving while a slow command runs; then refuse new commands, and finish the rest."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from quorate.actors.core.code import Code
 from quorate.actors.core.method_run import MethodRun
 from quorate.client.core import requests
@@ -19,6 +21,9 @@ from quorate.protocol.actor_records import Record, Reminder, State
 ABSENT: Final = -1
 ANSWER_KEEP_MS: Final = 300_000
 ANSWERS_BYTES_MAX: Final = 256 << 10
+STALE_BYTES_MAX: Final = 256
+"""Answers that nobody needs stay in the record of an idle actor only if not worth a write."""
+_NO_FIELDS: Final = records.encode({})
 
 
 class CachedRecord:
@@ -33,10 +38,16 @@ class CachedRecord:
         state: the fields that the next command sees; None if there is a defect.
         saved_state: the fields as of the last save, which queries see.
         outbox: the receiver and the data of each message that the next save sends.
+        is_stored: the znode has every value of ``saved_state``; none is only a default.
+        is_unseen: the znode has only defaults, which no method has returned from.
+        is_writing: a write is under way, and no other may begin. Its writer sets this.
     """
 
-    def __init__(self, actor: Actor, code: Code, znode: Znode | None) -> None:
+    is_unseen = is_writing = False
+
+    def __init__(self, actor: Actor, code: Code, znode: Znode | None, alarm_ms: int = 0) -> None:
         self.actor, self.code = actor, code
+        self._removal_ms = 0 if znode is None else alarm_ms  # when to look at an empty record
         self.version = ABSENT if znode is None else znode.version
         self.data = records.encode(Record()) if znode is None else znode.data
         record = records.decode(self.data, Record)
@@ -47,6 +58,13 @@ class CachedRecord:
         state = code.fit(record.state) if record else "its znode holds other data, or a later form"
         self.defect = state if isinstance(state, str) else ""
         self.state = self.saved_state = None if isinstance(state, str) else state
+        self.is_stored = self._has_all_values()
+        if not self.is_empty:
+            self._removal_ms = 0
+
+    def _has_all_values(self) -> bool:
+        stored = _NO_FIELDS if self.content.state is None else self.content.state.base
+        return self.state is not None and self.state.base == stored
 
     @property
     def reminders(self) -> dict[str, Reminder]:
@@ -56,15 +74,53 @@ class CachedRecord:
     def apply(self, run: MethodRun, state: State, messages: list[tuple[Actor, bytes]]) -> bool:
         """Add the effects of a successful command; return whether it has any that need a save."""
         self.outbox += messages
-        has_effect = bool(messages or run.changes)
-        # A default such as a random id is fixed by the first command, even if that changes nothing.
-        if state != (self.content.state or self.code.blank):
-            self.state = self.content.state = state
-            has_effect = True
+        has_effect = bool(messages) or run.has_commanded
         for name, reminder in run.reminders.items():
             has_effect |= self.set_reminder(name, reminder)
+        if run.deletes:
+            has_effect |= self._delete_state(run.host.date_ms())
+        elif state != self.content.state and (
+            has_effect or self.content.state or state.base != _NO_FIELDS
+        ):
+            self.state = self.content.state = state
+            has_effect = True
         self.is_dirty |= has_effect
+        self.is_unseen &= run.job.is_joined  # that may yet be aborted
         return has_effect
+
+    def _delete_state(self, date_ms: int) -> bool:
+        if self.content.state is None:
+            return False
+        state = self.code.fit(None)
+        self.state = None if isinstance(state, str) else state
+        self.content.state, self._removal_ms = None, date_ms + ANSWER_KEEP_MS
+        return True
+
+    def change_of_defaults(self, alarms: Mapping[str, int]) -> Change:
+        """What stores the state as it was loaded, with its defaults, and nothing else."""
+        assert not self.is_dirty, "no unsaved change is written with them"
+        data = records.encode(replace(self.content, state=self.state))
+        dates = alarms.get(self.actor.key, 0), self.alarm_ms if self.reminders else 0
+        return Change(self.actor, self.version, data, dates, [])
+
+    def on_defaults_saved(self, change: Change) -> None:
+        """Note that commit. Reminders and answers may have changed meanwhile, but no field."""
+        self._advance(change)
+        self.is_stored, self.is_unseen = True, self.content.state is None
+        self.content.state, self._saved = self.state, (self.state, self._saved[1])
+
+    def tidy(self, date_ms: int, alarm_ms: int) -> None:
+        """Drop what an actor that leaves memory need not keep; ask for a save if that pays."""
+        record, state = self.content, self.content.state
+        if self.defect or self.version == ABSENT:
+            return
+        is_bare = state is not None and state.base == _NO_FIELDS and not state.kept
+        if (state is None or self.is_unseen or is_bare) and not record.reminders:
+            record.state = None
+            self.is_dirty = self.answers_expire_ms > date_ms and self.alarm_ms != alarm_ms
+        else:
+            self._drop_old_answers(date_ms)
+            self.is_dirty = len(self.data) > len(records.encode(record)) + STALE_BYTES_MAX
 
     def set_reminder(self, name: str, reminder: Reminder | None) -> bool:
         """Set the reminder for a method, or remove it with None; return whether it has changed."""
@@ -86,7 +142,7 @@ class CachedRecord:
 
     def check_alarm(self, stored_ms: int) -> None:
         """Require a save if the date of the alarm's znode is not that of the earliest reminder."""
-        self.is_dirty |= stored_ms != self.alarm_ms
+        self.is_dirty |= stored_ms != self.alarm_ms and bool(stored_ms or self.reminders)
 
     def may_have_forgotten(self, date_ms: int) -> bool:
         """Whether a call first sent at ``date_ms`` may have run although no answer is stored."""
@@ -94,37 +150,58 @@ class CachedRecord:
 
     @property
     def alarm_ms(self) -> int:
-        """The date at which the actor's earliest reminder is due; 0 if it has none."""
-        reminders = self.content.reminders
-        return min(each.due_ms for each in reminders.values()) if reminders else 0
+        """When the earliest reminder is due, or else an empty record can be removed; 0: never."""
+        if reminders := self.content.reminders:
+            return min(each.due_ms for each in reminders.values())
+        return max(self._removal_ms, self.answers_expire_ms) if self.content.state is None else 0
 
     @property
-    def is_superfluous(self) -> bool:
-        """Whether the znode exists but holds only a new actor's state, and so can be deleted."""
-        record = self.content
-        is_blank = not self.defect and record.state in (None, self.code.blank)
-        has_more = record.answers or record.forgot_ms or record.reminders
-        return self.version != ABSENT and is_blank and not has_more
+    def is_empty(self) -> bool:
+        """Whether the record has at most answers, as after ``quorate.delete``."""
+        return self.content.state is None and not (self.content.reminders or self.is_foreign)
 
-    def change(self, alarms: Mapping[str, int], date_ms: int) -> Change:
-        """What a save must write, given the stored ``alarms``. Drops old or excess answers."""
+    @property
+    def unconfirmed_ms(self) -> int:
+        """The latest date of a call whose caller may lack its answer; 0 if there is none."""
+        return max([self.content.forgot_ms, *(it for it, _ in self.content.answers.values())])
+
+    @property
+    def answers_expire_ms(self) -> int:
+        """From when on no such call is owed its answer."""
+        return self.unconfirmed_ms and self.unconfirmed_ms + ANSWER_KEEP_MS
+
+    def _drop_old_answers(self, date_ms: int) -> None:
         record, size_bytes = self.content, 0
         for call, (asked_ms, answer) in reversed(list(record.answers.items())):
             size_bytes += len(answer) + 40
             if asked_ms < date_ms - ANSWER_KEEP_MS or size_bytes > ANSWERS_BYTES_MAX:
                 record.forgot_ms = max(record.forgot_ms, asked_ms)
                 del record.answers[call]
+
+    def check(self, hold: str = "") -> Change:
+        """What a save must check if it has only read this actor, under the lock ``hold``."""
+        return Change(self.actor, self.version, b"", (0, 0), [], hold)
+
+    def change(self, alarms: Mapping[str, int], date_ms: int) -> Change:
+        """What a save must write, given the stored ``alarms``. Drops old or excess answers."""
+        record = self.content
+        self._drop_old_answers(date_ms)
         assert not self.is_foreign, "data that is no record is never overwritten"
         dates = (alarms.get(self.actor.key, 0), self.alarm_ms)
         return Change(self.actor, self.version, records.encode(record), dates, list(self.outbox))
 
-    def on_saved(self, change: Change) -> None:
-        """Make the copy clean and advance its version, after ``change`` has been committed."""
+    def _advance(self, change: Change) -> None:
         assert change.version == self.version, "each change is committed once, in order"
         self.version = 0 if self.version == requests.VERSION_MAX else self.version + 1
-        self.data, self.saved_state = change.record, self.state
+        self.data = change.record
+
+    def on_saved(self, change: Change) -> None:
+        """Make the copy clean and advance its version, after ``change`` has been committed."""
+        self._advance(change)
+        self.saved_state = self.state
         self._saved = self.content.state, self.content.reminders
         self.outbox, self.is_dirty = [], False
+        self.is_stored, self.is_unseen = self._has_all_values(), False
 
     def roll_back(self) -> None:
         """Discard the unsaved state, reminders and messages of an aborted transaction."""
@@ -140,6 +217,9 @@ def parts_of(store: Store, change: Change) -> list[Request[Any]]:
     if change.hold:
         hold = f"{folder_of(actor.kind, actor.partition, 'lock')}/{change.hold}"
         parts.append(requests.check(*store.at(hold), None))
+    if not change.record:
+        is_absent = change.version == ABSENT  # only an actor without fields joins like that
+        return parts if is_absent else [*parts, requests.check(*store.at(path), change.version)]
     if change.version == requests.VERSION_MAX:  # the next version would be negative
         parts.append(store.deletion(path, change.version))
     if change.version in (ABSENT, requests.VERSION_MAX):

@@ -72,8 +72,11 @@ class WakeupSchedule:
         """List the partition's messages, alarms and crash marks; create any missing folder."""
         store, hold = self._store, self._hold
         yield from self._watch.open()
-        if None in (yield from store.read(requests.exists, *map(hold.folder, layout.FOLDERS))):
+        znodes = yield from store.read(requests.get, *map(hold.folder, layout.FOLDERS))
+        if None in znodes:
             yield from store.repair(*hold.place)
+        if (state := znodes[layout.FOLDERS.index("state")]) and state.data[:20].isdigit():
+            hold.forgot_ms = int(state.data[:20])
         folders = map(hold.folder, ("inbox", "alarms", "trials"))
         letters, alarms, trials = yield from store.read(requests.children, *folders)
         self._merge_listing(letters or [])

@@ -23,7 +23,7 @@ from quorate.actors.core.partition import Partition
 from quorate.actors.core.peer import Peer
 from quorate.actors.core.record import CachedRecord
 from quorate.actors.core.worker import WorkerCore
-from quorate.actors.instance import Instance
+from quorate.actors.live_object import LiveObject
 from quorate.client.actor_handles import Stub
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.store import Store
@@ -72,10 +72,10 @@ def saves_over_any_version(original: Any, store: Store, change: Change) -> Any:
     return original(store, change if change.version < 0 else replace(change, version=None))
 
 
-@GROUP.mutant(Instance, "_restore", _SOURCE)
-def keeps_the_fields_of_a_failed_command(original: Any, self: Instance, state: State) -> None:
+@GROUP.mutant(LiveObject, "restore", _SOURCE)
+def keeps_the_fields_of_a_failed_command(original: Any, self: LiveObject, state: State) -> None:
     """The changes of a command that raises are undone."""
-    if state != self._state:
+    if state != getattr(self, "state", None):
         original(self, state)
 
 

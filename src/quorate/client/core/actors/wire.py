@@ -90,6 +90,7 @@ class Change(Struct, array_like=True):
 
     Attributes:
         version: the znode version of the record that it replaces; -1 if there is none.
+        record: the new data; empty if the actor was only read, and its version is only checked.
         alarms: the dates of the old and the new alarm; 0: none.
         posts: the receiver and the ``Letter`` of each message.
         hold: for a joined actor, the name of the znode of its partition lock.

@@ -1,0 +1,90 @@
+"""What a method's bytecode says about it, from which a worker chooses how to run it."""
+
+from __future__ import annotations
+
+import dis
+import inspect
+from collections.abc import Callable, Container, Iterator
+from itertools import pairwise
+from types import CodeType, FunctionType
+from typing import Any, Final
+
+_SUSPENDS: Final = frozenset({"GET_AWAITABLE", "GET_ANEXT"})
+_ATTRIBUTES: Final = ("LOAD_ATTR", "LOAD_METHOD")
+_READS: Final = (
+    *("LOAD_FAST", "LOAD_ATTR", "BUILD_TUPLE", "RETURN_"),
+    *("RESUME", "POP_TOP", "CALL_INTRINSIC_1", "RERAISE"),  # every coroutine has these
+)
+
+
+def suspends(function: Callable[..., Any]) -> bool:
+    """Whether an ``async`` function may suspend: it awaits, or its bytecode cannot be inspected."""
+    code = getattr(function, "__code__", None)
+    if code is None or hasattr(function, "__wrapped__"):
+        return True
+    return any(each.opname in _SUSPENDS for each in dis.get_instructions(code))
+
+
+def is_getter(function: Callable[..., Any], fields: set[str]) -> bool:
+    """Whether a method does nothing but return fields."""
+    if suspends(function) or not fields.issuperset(function.__code__.co_names):
+        return False
+    return all(each.opname.startswith(_READS) for each in dis.get_instructions(function))
+
+
+def code_reached(
+    function: Callable[..., Any], cls: type, modules: Container[str]
+) -> list[CodeType]:
+    """The code of a method, and of the methods and functions in ``modules`` that it names."""
+    found, pending = dict[CodeType, None](), list[Any]([function])
+    for each in pending:  # grows meanwhile
+        if isinstance(each, property):
+            pending.append(each.fget)
+        elif hasattr(type(each), "__get__") and type(each) is not FunctionType:
+            pending += [getattr(each, name, None) for name in ("func", "__wrapped__")]
+        elif type(each) is FunctionType and type(inner := inspect.unwrap(each)) is FunctionType:
+            if inner.__code__ in found or not (each is function or inner.__module__ in modules):
+                continue
+            codes = list(_nested(inner.__code__))
+            found.update(dict.fromkeys(codes))
+            names = [name for code in codes for name in code.co_names]
+            pending += map(inner.__globals__.get, names)
+            own = names if "super" in names else _attributes_of_arguments(codes)
+            pending += [vars(base).get(name) for base in cls.__mro__ for name in own]
+    return list(found)
+
+
+def _attributes_of_arguments(codes: list[CodeType]) -> list[str]:
+    """The attributes that a function reads of its arguments, one of which may be the actor."""
+    arguments = codes[0].co_varnames[: codes[0].co_argcount]
+    return [
+        second.argval
+        for code in codes
+        for first, second in pairwise(dis.get_instructions(code))
+        if second.opname in _ATTRIBUTES and first.argrepr.rpartition(" ")[2] in arguments
+    ]
+
+
+def _nested(code: CodeType) -> Iterator[CodeType]:
+    yield code
+    for each in filter(inspect.iscode, code.co_consts):
+        yield from _nested(each)
+
+
+def private_names(codes: list[CodeType]) -> frozenset[str]:
+    """The names in some code that begin with ``_``, also those that it gives to ``getattr``."""
+    names = [it for code in codes for it in (*code.co_names, *code.co_consts) if type(it) is str]
+    return frozenset(name for name in names if name.startswith("_"))
+
+
+def awaited_names(codes: list[CodeType]) -> frozenset[str]:
+    """The attributes that some code names on the lines of its ``await`` expressions."""
+    lines, names = set[tuple[str, int]](), []
+    for code in codes:
+        for each in dis.get_instructions(code):
+            first, last = each.positions[:2] if each.positions else (None, None)
+            if first and each.opname == "GET_AWAITABLE":
+                lines.update((code.co_filename, it) for it in range(first, (last or first) + 1))
+            elif each.opname in _ATTRIBUTES:
+                names.append((each.argval, (code.co_filename, first)))
+    return frozenset(name for name, line in names if line in lines)

@@ -1,0 +1,96 @@
+"""The queries of one actor, which run beside its commands.
+
+Invariants:
+    * a query sees the last save; if others may know of a later commit, it reads the record's znode
+    * it begins only under the lease of the partition's lock
+    * it returns only when the state that it has seen is stored
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from quorate.actors.core.executor import Executor
+from quorate.actors.core.hold import Hold
+from quorate.actors.core.job import Job
+from quorate.actors.core.joining import JoinedCalls, reply_of
+from quorate.actors.core.method_run import Outcome
+from quorate.actors.core.record import CachedRecord
+from quorate.client.core.actors.fibers import Steps
+from quorate.client.core.actors.wire import Status
+from quorate.protocol.actor_records import State
+
+
+class Queries:
+    """Runs an actor's queries. ``jobs`` says for each whether it has begun.
+
+    ``store_defaults`` returns whether the record's state is stored; if not, it answers the job.
+    """
+
+    def __init__(
+        self,
+        hold: Hold,
+        executor: Executor,
+        joins: JoinedCalls,
+        store_defaults: Callable[[CachedRecord, Job], Steps[bool]],
+    ) -> None:
+        self.jobs: dict[Job, bool] = {}
+        self._hold, self._executor, self._joins = hold, executor, joins
+        self._store_defaults = store_defaults
+
+    def waiting(self) -> list[Job]:
+        """The queries that wait for the actor's object."""
+        return [job for job, has_begun in self.jobs.items() if not has_begun]
+
+    def begin(self, job: Job, record: CachedRecord, *, may_be_stale: bool) -> None:
+        """Start a query on the state that it must see."""
+        self.jobs[job] = True
+        if self._joins.has_joined(job.joint):
+            self._run(job, record, record.state)
+        elif may_be_stale and not job.is_joined:
+            self._hold.fibers.advance(self._run_on_znode(job, record))
+        else:
+            self._run(job, record, record.saved_state)
+
+    def end(self, job: Job, status: Status, answer: bytes = b"") -> None:
+        """Forget a query, and answer it unless that is done."""
+        del self.jobs[job]
+        job.reply(status, answer)
+
+    def _run_on_znode(self, job: Job, record: CachedRecord) -> Steps[None]:
+        znode = yield from self._hold.store.latest(record.actor.path("state"))
+        latest = CachedRecord(record.actor, record.code, znode)
+        record.is_unseen = False
+        self._run(job, latest, latest.state if latest.is_stored else None)
+
+    def _run(self, job: Job, record: CachedRecord, state: State | None) -> None:
+        instance = self._executor.instance
+        share = self._joins.shares.held.get(job.joint.id) if job.joint and job.is_joined else None
+        if job.is_joined and share is None:
+            return self.end(job, Status.CONFLICT)
+        if instance is None or state is None or not self._hold.is_sure:
+            return self.end(job, Status.MOVED)
+        self._hold.counts["queries"] += 1
+        run, is_stored, check = self._executor.new_run(job), record.is_stored, None
+        if share is not None:
+            share.runs.append(run)
+            if share.joint.chain[0] != record.actor:  # whose own save checks its record
+                check = record.check(self._hold.name)
+
+        def answer(outcome: Outcome) -> None:
+            if outcome.state is not None:
+                record.is_unseen = False
+            if share is not None:
+                job.send(reply_of(run, outcome, check))
+            if is_stored or share is not None or outcome.state is None:
+                self.end(job, Status.DONE, outcome.answer)
+            else:
+                self._hold.fibers.advance(self._answer_once_stored(job, record, outcome))
+
+        return run.start(partial(instance.query, state), answer)
+
+    def _answer_once_stored(self, job: Job, record: CachedRecord, outcome: Outcome) -> Steps[None]:
+        if (yield from self._store_defaults(record, job)):
+            record.is_unseen = False
+        self.end(job, Status.DONE, outcome.answer)

@@ -1,0 +1,190 @@
+"""A user's object in memory: keeps its fields equal to a stored state, and shared with nothing."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import fields, is_dataclass
+from enum import Enum
+from functools import partial
+from typing import Any
+
+from msgspec import msgpack
+
+from quorate.actors.aliases import Aliases, has_other_references
+from quorate.actors.classes import ActorClass
+from quorate.objects.values import Unfit
+from quorate.objects.values.format import SCALARS
+from quorate.protocol.actor_records import STATE_BYTES_MAX, State
+
+_encode = msgpack.Encoder(enc_hook=lambda it: list(it) if type(it) is deque else vars(it)).encode
+
+
+class LiveObject:
+    """The object ``it``, whose fields hold ``state`` between commands.
+
+    Attributes:
+        is_detached: a ``_`` attribute may lead to values that the fields no longer hold, so no
+            further method may run on the object.
+
+    Raises:
+        Unfit: the state cannot be loaded. The class's constructor may raise anything.
+    """
+
+    is_detached = False
+    it: Any
+    state: State
+
+    def __init__(self, kind: ActorClass, aliases: Aliases, state: State) -> None:
+        self._kind, self._aliases = kind, aliases
+        self._parts: list[Any] = []  # the mutable values that the fields had with ``state``
+        self._is_new = False  # a command has added to these, and may have added a global
+        self.it = kind.cls()
+        self.restore(state)
+        is_derived = hasattr(self.it, "__post_init__") and self._has_references()
+        if self.is_detached or (is_derived and self._parts):
+            self._construct_from(state)
+        if self.is_detached:
+            raise Unfit(
+                "has a _ attribute that refers to a field which its constructor sets; "
+                "set that attribute in __aenter__",
+                kind.name,
+            )
+
+    def _has_references(self) -> bool:
+        return not SCALARS.issuperset(map(type, self.private_of(self.it).values()))
+
+    def _construct_from(self, state: State) -> None:
+        """Let the constructor see the stored values, from which it may build an index."""
+        layout = self._kind.layout
+        given = dict(layout.record.state(layout.load(state.base)[0]))
+        try:
+            made = self._kind.cls(
+                **{
+                    it.name: given[it.name]
+                    for it in fields(self.it)
+                    if it.init and it.name in given
+                }
+            )
+        except Exception:  # it may accept less than commands store
+            return
+        self.it, self.is_detached = made, False
+        layout.record.fill(made, [each for each in given.items() if type(each[1]) in SCALARS])
+        self._note(state)
+        if self.describe_change(made, state, "the constructor"):
+            self.restore(state)
+
+    def save(self, old: State) -> State:
+        """Encode the fields after a command on ``old``. Raises Unfit."""
+        size_max = max(STATE_BYTES_MAX, len(old.base))  # an oversized state may still shrink
+        before = self._parts
+        self._note(self._kind.state_of(self.it, old.kept, size_max))
+        if self._parts:
+            self._is_new = not set(map(id, before)).issuperset(map(id, self._parts))
+        return self.state
+
+    def restore(self, state: State) -> None:
+        """Replace the fields by those of ``state``."""
+        layout, it = self._kind.layout, self.it
+        saved = layout.record.state(layout.load(state.base)[0])
+        self.is_detached |= self.is_reached_from(self.private_of(it).values())
+        for name in layout.record.state(it).keys() - saved.keys():
+            object.__delattr__(it, name)
+        layout.record.fill(it, saved.items())
+        self._note(state)
+
+    def _note(self, state: State) -> None:
+        self.state, self._fingerprint, self._is_new = state, self.fingerprint_of(self.it), False
+        if not self._kind.is_flat:
+            self._parts = self._parts_of(self.it)
+
+    def _parts_of(self, it: Any) -> list[Any]:
+        return self._aliases.references_in(self._kind.layout.record.state(it).values())
+
+    @property
+    def has_changed(self) -> bool:
+        """Whether the fields differ from ``state``."""
+        return self.fingerprint_of(self.it) != self._fingerprint
+
+    def unshare(self) -> None:
+        """Copy the fields if the last command has put a value there that others have too."""
+        if self._is_new:
+            self._is_new = False
+            if self._aliases.has_global(self._parts) or (
+                has_other_references(self._parts)
+                and not self.is_reached_from(self.private_of(self.it).values())
+            ):
+                self.restore(self.state)
+
+    def is_reached_from(
+        self, values: Iterable[Any], copy: Any = None, *, is_sampled: bool = False
+    ) -> bool:
+        """Whether these values lead into the fields; or else into a ``copy`` of the object."""
+        if not (values := [each for each in values if type(each) not in SCALARS]):
+            return False
+        parts = (
+            self._parts + self._parts_of(self.it) if copy is None else [copy, *self._parts_of(copy)]
+        )
+        targets = set(map(id, parts))
+        return bool(parts) and self._aliases.reaches(
+            values, targets, self.it, is_sampled=is_sampled
+        )
+
+    def private_of(self, it: Any) -> dict[str, Any]:
+        """The attributes of the object, or of a copy, that begin with ``_``."""
+        whole = self._kind.whole
+        state = whole.state(it) if whole.slots else it.__dict__
+        if tuple(state) == self._kind.layout.record.fields:
+            return {}
+        return {name: each for name, each in state.items() if name[:1] == "_"}
+
+    def fingerprint_of(self, it: Any) -> object:
+        """A value that changes when the object's fields do; much cheaper than their stored form."""
+        if not self._kind.has_only_fields:
+            return self._exact_fingerprint_of(it)
+        try:
+            return _encode(self._kind.layout.record.state(it))
+        except Exception:  # such as for a cycle
+            return self._exact_fingerprint_of(it)
+
+    def _exact_fingerprint_of(self, it: Any) -> object:
+        try:
+            return self._kind.layout.save(it, 2 * STATE_BYTES_MAX)[0]
+        except Unfit:
+            return object()
+
+    def describe_change(self, it: Any, state: State, who: str) -> str:
+        """An error message if ``who`` has made the object's fields differ from ``state``, or ""."""
+        layout = self._kind.layout
+        with suppress(Unfit):
+            if layout.save(it, len(state.base))[0] == state.base:
+                return ""
+        old, new = layout.record.state(layout.load(state.base)[0]), layout.record.state(it)
+        for name, value in new.items():
+            if name not in old:
+                return f"{who} has set {name}, which is no field; declare it, or call it _{name}"
+            if not _is_alike(old[name], value, {}):
+                return f"{who} has changed the field {name}, and only a command can"
+        return ""
+
+
+def _is_alike(old: Any, new: Any, seen: dict[tuple[int, int], Any]) -> bool:
+    """Whether two values are equal but for the keys that reading a defaultdict has added."""
+    if type(old) is not type(new) or (id(old), id(new)) in seen:
+        return type(old) is type(new)
+    seen[id(old), id(new)] = old, new  # kept alive, so that no other value gets these ids
+    if isinstance(old, dict):
+        added = [key for key in new if key not in old]
+        factory = new.default_factory if isinstance(new, defaultdict) else None
+        return all(
+            key in new and _is_alike(each, new[key], seen) for key, each in old.items()
+        ) and all(factory and _is_alike(factory(), new[key], seen) for key in added)
+    if isinstance(old, (list, tuple, deque)):
+        return len(old) == len(new) and all(map(partial(_is_alike, seen=seen), old, new))
+    if is_dataclass(old) and not hasattr(old, "__dict__"):
+        names = [each.name for each in fields(old)]
+        return all(_is_alike(getattr(old, it, None), getattr(new, it, None), seen) for it in names)
+    if hasattr(old, "__dict__") and not isinstance(old, Enum):
+        return _is_alike(vars(old), vars(new), seen)
+    return bool(old == new) or repr(old) == repr(new)
