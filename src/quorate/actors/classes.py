@@ -107,7 +107,7 @@ class ActorClass:
                 return stored
             if stored.version > self.version:
                 return f"it has version {stored.version}, and this worker has {self.version}"
-            it, kept = fit(self.layout, stored.base, stored.version, stored.kept)
+            it, kept = fit(self.layout, stored.base, stored.version, stored.kept, stored.shape)
             return self.state_of(it, kept, 2 * STATE_BYTES_MAX)
         except Unfit as error:
             return str(error)

@@ -222,7 +222,7 @@ class Instance:
                 return
             size_max = RESULT_BYTES_MAX if job.is_query else ANSWER_BYTES_MAX
             try:
-                outcome = finish(method.answer(value if job.ask else None, size_max, body))
+                outcome = finish(method.answer(value, size_max, body) if job.ask else RESULT)
             except Exception as error:
                 outcome = failure(f"{error}; nothing changed")
             done(outcome)
