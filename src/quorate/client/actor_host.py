@@ -13,6 +13,7 @@ from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Receiver, Stop
 from quorate.client.core.actors.identity import Description
+from quorate.client.core.cluster_date import ClusterDate
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Callback, Request
 from quorate.client.core.watching import WatchInbox
@@ -23,6 +24,7 @@ from quorate.client.values import State
 from quorate.errors import UsageError
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import PARTITIONS, TLS, Actor, partition_of
+from quorate.protocol.job_record import SKEW_MAX_MS
 
 T = TypeVar("T")
 
@@ -45,6 +47,7 @@ class DriverHost:
         self.on_closed: list[Callable[[Exception], None]] = []
         self.now_ms, self.unique = driver.now_ms, driver.random.randbytes
         self._driver, self._loop = driver, driver.loop
+        self.cluster_date = ClusterDate(SKEW_MAX_MS)
         self.caller = Caller(self)
         self._states = driver.listen()
         self._states.waiter = Callback(self._on_state)
@@ -57,9 +60,16 @@ class DriverHost:
             for call in list(self.on_closed):
                 call(cast("Exception", self.caller.failure))
 
+    def wall_ms(self) -> int:
+        """The machine's wall clock, in milliseconds since 1970."""
+        return self._driver.wall_ms()
+
     def date_ms(self) -> int:
-        """The wall clock, which a test may advance or freeze, in milliseconds since 1970."""
-        return self.held_ms or self._driver.wall_ms() + self.ahead_ms
+        """That, or the cluster's date if they differ much. A test may advance or freeze it."""
+        date_ms = self._driver.wall_ms()
+        if self.cluster_date.read_ms is not None:
+            date_ms = self.cluster_date.date_ms(date_ms, self.now_ms())
+        return self.held_ms or date_ms + self.ahead_ms
 
     def later(self, delay_ms: int, call: Callable[[], object]) -> Stop:
         """Schedule ``call``; return a function that cancels it, unless the delay was 0."""

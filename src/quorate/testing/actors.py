@@ -22,6 +22,7 @@ from quorate.client import Client, connect
 from quorate.client.actor_host import DriverHost, host_of
 from quorate.client.address import positive
 from quorate.client.core.actors.host import Stop
+from quorate.client.core.cluster_date import ClusterDate
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.actor_layout import Actor, folder_of, owners_of
 from quorate.protocol.actor_records import State
@@ -130,6 +131,7 @@ class Actors:
         client = await stack.enter_async_context(connect(self.hosts, session_timeout_ms=600_000))
         host: Any = host_of(client._engine, client._root)  # noqa: SLF001
         host.report = partial(self._report, host.report)
+        host.cluster_date = ClusterDate(1 << 62)  # a test may mock its clock, but not the node's
         self._calendar.add(host)
         stack.callback(self._calendar.hosts.remove, host)
         return client

@@ -13,6 +13,7 @@ from itertools import takewhile
 from typing import Final
 
 from quorate.actors.core.access import Access
+from quorate.actors.core.clock_check import follow_date, note_creation
 from quorate.actors.core.code import Code
 from quorate.actors.core.crash_marks import SuspectQueue
 from quorate.actors.core.hold import Hold
@@ -109,6 +110,8 @@ class WorkerCore:
             path, note = f"{ROOT}/{code.name}/workers", f"{self.address} {code.version}".encode()
             member = MemberCore(path, MEMBER, root=self.host.root, note=note, acl=self.store.acl)
             member.observers.append(partial(self._on_membership, member))
+            if not self._members:
+                self._fibers.advance(follow_date(self.store, member, note))
             self._members.append(member)
             self._fibers.advance(self._follow_members(code, path))
         for member in self._members:
@@ -217,6 +220,7 @@ class WorkerCore:
             released = partial(self._on_released, place)
             partition = Partition(code, make_hold, self.active, self._suspects, released, self.fail)
             self.partitions[place] = partition
+            partition.lock.observers.append(partial(note_creation, self.store, partition.lock))
             self.host.enter(partition.lock)
 
     def _drain_unassigned(self, kind: str | None = None) -> None:

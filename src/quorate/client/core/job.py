@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from quorate.client.core import requests
 from quorate.client.core.agenda import Agenda, Missed
+from quorate.client.core.cluster_date import ClusterDate
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.participant import (
     REFUSED_RETRY_MS,
@@ -148,7 +149,8 @@ class JobCore(Participant):
         self._claim: Claim | None = None  # until the record shows how it ended
         self._date_offset_ms = 0  # the date minus the client's clock
         self._warned_ms = 0
-        self._has_seen_record = self._is_skewed = False
+        self._has_seen_record = False
+        self._date = ClusterDate(SKEW_MAX_MS)
 
     def finish(self, error: str, now_ms: int) -> None:
         """Record that the run has ended, with ``error`` or "". The caller must wake the job."""
@@ -278,15 +280,11 @@ class JobCore(Participant):
 
     def _set_date(self, service_ms: int) -> None:
         """Take the date from the local clock, or from the service if the two differ too much."""
-        wall_ms = self._wall_ms()
-        is_skewed = abs(wall_ms - service_ms) > SKEW_MAX_MS
-        if is_skewed and not self._is_skewed:
-            self._remark(
-                f"this machine's clock differs from the cluster's by "
-                f"{(wall_ms - service_ms) // 1000:+} s; going by the cluster's"
-            )
-        self._is_skewed = is_skewed
-        self._date_offset_ms = (service_ms if is_skewed else wall_ms) - self.core.now_ms
+        wall_ms, now_ms = self._wall_ms(), self.core.now_ms
+        self._date.note(service_ms, now_ms, now_ms)
+        if warning := self._date.judge(wall_ms, now_ms):
+            self._remark(warning)
+        self._date_offset_ms = self._date.date_ms(wall_ms, now_ms) - now_ms
 
     def _may_still_run(self, term: Term, record: JobRecord, date_ms: int) -> bool:
         """Whether to wait for the previous leader's run, which may be cut off rather than dead."""

@@ -90,6 +90,7 @@ class Participant(ABC):
         wire_parent: the recipe's path, encoded and with the chroot.
         path: the path of its latest znode.
         fence: the czxid of that znode.
+        creation_times: that znode's ctime, and when its create was sent and was answered.
         was_granted: it has reached HOLDING.
         wants_out: its caller has released it or stopped waiting.
         error: why it gave up, or why it cannot delete its znode.
@@ -124,6 +125,7 @@ class Participant(ABC):
         self.stage = Stage.WAITING
         self.path = ""
         self.fence = 0
+        self.creation_times: tuple[int, int, int] | None = None
         self.was_granted = self.wants_out = False
         self.error: QuorateError | None = None
         self.observers: list[Callable[[], object]] = []
@@ -304,6 +306,8 @@ class Participant(ABC):
                 self._name = created.rpartition("/")[2]
                 self.path, self.fence = self._child_prefix + self._name, stat.czxid
                 self._owner, self._created_date_ms = stat.ephemeral_owner, stat.ctime
+                now_ms = self.core.now_ms
+                self.creation_times = stat.ctime, creation.sent_ms or now_ms, now_ms
                 if core.sibling is not None:
                     self._note_creation(core, creation.sent_ms)
 

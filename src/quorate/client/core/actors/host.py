@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 if TYPE_CHECKING:
+    from quorate.client.core.cluster_date import ClusterDate
     from quorate.client.core.participant import Participant
     from quorate.client.core.requests import Request
     from quorate.client.core.watching import WatchInbox
@@ -43,12 +44,17 @@ class Host(Protocol):
     """The clocks, timers, sockets and client that actors' pure code uses; ``root``: the chroot."""
 
     root: str
+    cluster_date: ClusterDate
 
     def now_ms(self) -> int:
         """The client's monotonic clock."""
         ...
 
     def date_ms(self) -> int:
+        """The date to go by: ``wall_ms``, unless a worker has found that far from the cluster's."""
+        ...
+
+    def wall_ms(self) -> int:
         """The wall clock, which may be wrong and may jump."""
         ...
 
