@@ -20,7 +20,6 @@ from quorate.client.core.participant import Stage as HoldStage
 from quorate.errors import DidNotHappen, QuorateError
 from quorate.lab.simulation.checks.actors import STALL_US, ActorChecker, Order
 from quorate.lab.simulation.faults.draft import MS
-from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.lab.simulation.model.sockets import Route, Sockets
 from quorate.lab.simulation.scenario import Step
 from quorate.lab.simulation.workloads.actors.account import Account
@@ -146,7 +145,7 @@ class Bank:
         self._counts["drains" if step.verb == "term" else "client_faults"] += 1
         self.report(process.name, f"fault: {step.verb}")
         if step.verb == "clock":
-            process.ahead_ms = (options.get("ahead", 0) - options.get("behind", 0)) // MS
+            process.set_clock((options.get("ahead", 0) - options.get("behind", 0)) // MS)
         else:
             until_us = min(self.world.now_us + span_us, self._end_us)
             process.strike(step.verb, until_us, options.get("by", 0))
@@ -190,7 +189,7 @@ class Bank:
         """Yields what it waits for."""
         processes = self._processes.values()
         for process in processes:
-            process.ahead_ms = 0
+            process.set_clock(0)
         yield from self._wait_for_work()
         *_, reader = processes
         for key in self.checker.used():
@@ -204,10 +203,10 @@ class Bank:
 
     def _wait_for_work(self) -> Iterator[str]:
         while True:
-            ahead_ms = self.checker.last_due_ms() - WALL_ORIGIN_MS - self.world.now_ms
+            due_ms = self.checker.last_due_ms()
             for process in self._processes.values():
-                if ahead_ms > process.ahead_ms + SOON_MS:
-                    process.ahead_ms = ahead_ms
+                if (left_ms := due_ms - process.host.date_ms()) > SOON_MS:
+                    process.host.ahead_ms += left_ms
             waiting = self._unanswered.items()
             left = [f"{order} has no answer" for order, it in waiting if it.died_us is None]
             processes = self._processes.values()

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 DRAIN_MS: Final = 4_000
 CALL_TIMEOUT_MS: Final = 5_000
 RESTART_US: Final = 20 * MS
+UNNOTICED_MS_MAX: Final = 3_600_000
 
 
 class ActorProcess(ClientProcess):
@@ -48,10 +49,10 @@ class ActorProcess(ClientProcess):
         super().__init__(f"client {number}", session_settings(nodes, options), bank.sockets, route)
         self._bank, self.options, self._latest_date_ms = bank, options, 0
         self._tcp = TcpStack(self.loop, self.world, route.rng, bank.listeners)
-        host = host_of(self.engine, "")
+        host = self.host = host_of(self.engine, "")
         host.partitions = bank.checker.partitions
         vars(host).update(report=self._on_warning)  # for the checks, as is the next line
-        vars(self.engine).update(wall_ms=partial(self._note_date, self.engine.wall_ms))
+        vars(host).update(date_ms=partial(self._note_date, host.date_ms))
         self._serving = self.spawn(self._serve) if number == 1 or "caller" not in options else None
 
     @property
@@ -126,6 +127,11 @@ class ActorProcess(ClientProcess):
             self.spawn(self._terminate, self.stopping_us, until_us)
         return True
 
+    def set_clock(self, ahead_ms: int) -> None:
+        """Make the date wrong. An error up to an hour passes the check, as the cluster's would."""
+        self.host.ahead_ms = ahead_ms if abs(ahead_ms) <= UNNOTICED_MS_MAX else 0
+        self.ahead_ms = ahead_ms - self.host.ahead_ms
+
     def die(self, *, hangs_up: bool) -> None:
         super().die(hangs_up=hangs_up)
         for side in list(self._tcp.sides) if hangs_up else ():
@@ -144,8 +150,8 @@ class ActorProcess(ClientProcess):
         if error is not None and not isinstance(error, Hiccup):
             self._bank.on_failure(f"{self.name}: {text}", error)
 
-    def _note_date(self, wall_ms: Callable[[], int]) -> int:
-        self._latest_date_ms = max(self._latest_date_ms, date_ms := wall_ms())
+    def _note_date(self, read_ms: Callable[[], int]) -> int:
+        self._latest_date_ms = max(self._latest_date_ms, date_ms := read_ms())
         return date_ms
 
     def on_reminded(self, due_ms: int) -> None:
