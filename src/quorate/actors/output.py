@@ -93,7 +93,7 @@ def unblock_streams() -> None:
 def print_if_unhandled(record: logging.LogRecord) -> bool:
     """A logger's filter: prints what Python's handler of last resort would, without blocking."""
     last, stream = logging.lastResort, sys.__stderr__
-    if last is None or stream is None or getattr(last, "stream", None) is not stream:
+    if last is None or getattr(last, "stream", None) is not stream or stream is None:
         return True
     if logging.getLogger(record.name).hasHandlers() or record.levelno < last.level or stream.closed:
         return True
