@@ -225,7 +225,11 @@ class Activation:
             znode = yield from self._store.latest(actor.path("state"))
         else:
             (znode,) = yield from self._store.read(requests.get, actor.path("state"))
-        record = CachedRecord(actor, self._code, znode, self._wakeups.alarms.get(actor.key, 0))
+        record = CachedRecord(actor, self._code, znode)
+        if znode is not None and record.is_empty:
+            if self._refusals:  # a commit in doubt may have deleted the actor
+                yield from self._wakeups.read_alarm(actor.key)
+            record.removal_ms = self._wakeups.alarms.get(actor.key, 0)
         known_ms, due_ms = self._wakeups.alarms.get(actor.key, 0), record.alarm_ms
         if not record.is_foreign and (known_ms != due_ms or (due_ms and self._refusals)):
             # A commit in doubt, or an operator, may have changed the record or the alarm.

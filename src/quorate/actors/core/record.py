@@ -41,13 +41,14 @@ class CachedRecord:
         is_stored: the znode has every value of ``saved_state``; none is only a default.
         is_unseen: the znode has only defaults, which no method has returned from.
         is_writing: a write is under way, and no other may begin. Its writer sets this.
+        removal_ms: the date of the alarm for a deleted actor, in case its worker cannot remove it.
     """
 
     is_unseen = is_writing = False
+    removal_ms = 0
 
-    def __init__(self, actor: Actor, code: Code, znode: Znode | None, alarm_ms: int = 0) -> None:
+    def __init__(self, actor: Actor, code: Code, znode: Znode | None) -> None:
         self.actor, self.code = actor, code
-        self._removal_ms = 0 if znode is None else alarm_ms  # when to look at an empty record
         self.version = ABSENT if znode is None else znode.version
         self.data = records.encode(Record()) if znode is None else znode.data
         record = records.decode(self.data, Record)
@@ -59,8 +60,6 @@ class CachedRecord:
         self.defect = state if isinstance(state, str) else ""
         self.state = self.saved_state = None if isinstance(state, str) else state
         self.is_stored = self._has_all_values()
-        if not self.is_empty:
-            self._removal_ms = 0
 
     def _has_all_values(self) -> bool:
         stored = _NO_FIELDS if self.content.state is None else self.content.state.base
@@ -93,7 +92,7 @@ class CachedRecord:
             return False
         state = self.code.fit(None)
         self.state = None if isinstance(state, str) else state
-        self.content.state, self._removal_ms = None, date_ms + ANSWER_KEEP_MS
+        self.content.state, self.removal_ms = None, date_ms + ANSWER_KEEP_MS
         return True
 
     def change_of_defaults(self, alarms: Mapping[str, int]) -> Change:
@@ -153,7 +152,7 @@ class CachedRecord:
         """When the earliest reminder is due, or else an empty record can be removed; 0: never."""
         if reminders := self.content.reminders:
             return min(each.due_ms for each in reminders.values())
-        return max(self._removal_ms, self.answers_expire_ms) if self.content.state is None else 0
+        return max(self.removal_ms, self.answers_expire_ms) if self.content.state is None else 0
 
     @property
     def is_empty(self) -> bool:

@@ -164,6 +164,12 @@ class WakeupSchedule:
             self.alarms[key] = due_ms
             self.wake_at(key, due_ms)
 
+    def read_alarm(self, key: str) -> Steps[None]:
+        """Look an actor's alarm up, if its record does not tell the date."""
+        (names,) = yield from self._store.read(requests.children, self._hold.folder("alarms"))
+        found = filter(None, map(layout.parse_alarm, names or ()))
+        self.set_alarm(key, min((due_ms for due_ms, owner in found if owner == key), default=0))
+
     def wake_at(self, key: str, due_ms: int) -> None:
         """Schedule a wake-up of the actor ``key``, for its alarm or the end of a retry pause."""
         heappush(self._dates, (due_ms, key))
