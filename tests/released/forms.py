@@ -33,12 +33,18 @@ from quorate.replication.report import Report, decode_report, encode_report
 
 
 class Form(NamedTuple):
-    """A value with its codec. ``may_grow``: it is JSON whose readers ignore unknown keys."""
+    """A value with its codec.
+
+    Attributes:
+        may_grow: it is JSON whose readers ignore unknown keys.
+        as_released: drops from today's bytes the trailing fields that releases' readers ignore.
+    """
 
     value: Any
     encode: Callable[[Any], bytes]
     decode: Callable[[bytes], Any]
     may_grow: bool = False
+    as_released: Callable[[bytes], bytes] = bytes
 
 
 def _jute(value: Any, encode: Callable[[Any], bytes], read: Callable[[Reader], Any]) -> Form:
@@ -51,6 +57,13 @@ def _of_actor(value: Any) -> Form:
 
 def _frame(value: Any) -> Form:
     return Form(value, msgpack.encode, partial(msgpack.decode, type=wire.Frame))
+
+
+def _without_lock(data: bytes) -> bytes:
+    """``test_mixed_workers.py`` shows that real workers of d4f4c14a ignore ``Joint.lock``."""
+    ask = msgpack.decode(data)
+    ask[1 + wire.Ask.__struct_fields__.index("joint")].pop()
+    return msgpack.encode(ask)
 
 
 def _of_machine(value: Any) -> Form:
@@ -132,7 +145,9 @@ FORMS = {
     "actor trial": _of_actor(actor_records.Trial(_LETTER, "mail", True, 2)),
     "actor hello": _frame(wire.Hello(1, "caller", b"nonce")),
     "actor proof": _frame(wire.Proof(b"nonce", wire.digest(b"secret", b"role", "a:1", b"1", b"2"))),
-    "actor ask": _frame(wire.Ask("id", 8_000, _ANN, b"pay \x90", False, _JOINT, 2, 3, 4, 5, True)),
+    "actor ask": _frame(
+        wire.Ask("id", 8_000, _ANN, b"pay \x90", False, _JOINT, 2, 3, 4, 5, True)
+    )._replace(as_released=_without_lock),
     "actor over": _frame(wire.Over(_ANN, b"joint", wire.Ending.ABORTED)),
     "actor heard": _frame(wire.Heard(3, True)),
     "actor reply": _frame(wire.Reply(2, wire.Status.AGAIN, b"answer", [_CHANGE], b"doom", [6])),

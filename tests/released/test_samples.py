@@ -25,7 +25,7 @@ def recorded(release: Path) -> dict[str, bytes]:
 def fits(name: str, then: bytes, now: bytes) -> bool:
     if name in FORMS and FORMS[name].may_grow:
         return is_within(json.loads(then), json.loads(now))
-    return now == then
+    return (FORMS[name].as_released(now) if name in FORMS else now) == then
 
 
 def is_within(then: Any, now: Any) -> bool:

@@ -9,8 +9,7 @@ import pytest
 
 import quorate
 from process.actors.stage import stage, until
-from quorate.actors.core import deadlocks, record
-from quorate.actors.core.method_run import MethodRun
+from quorate.actors.core import deadlocks
 from simulation.actors.stage import staged, staged_in_two_groups
 from support.mutants import catches
 
@@ -108,12 +107,8 @@ async def test_readers_share_an_actor_and_a_writer_waits_for_them(on):
     assert len(on.notes["io"]) == 20
 
 
-def leaves_queries_out(patches):
-    patches.put(MethodRun, "joins_queries", False)
-
-
 @pytest.mark.parametrize("via", ["", "c"])
-@catches(leaves_queries_out)
+@catches("leaves-awaited-queries-out")
 @staged
 async def test_two_commands_that_read_each_other_do_not_skew(on, via):
     """Also if a third actor's query does the reading."""
@@ -124,14 +119,7 @@ async def test_two_commands_that_read_each_other_do_not_skew(on, via):
     assert sorted(await counts(on, "ab")) == [98, 99]
 
 
-def checks_no_version(patches):
-    def check(self, hold=""):
-        return record.Change(self.actor, record.ABSENT, b"", (0, 0), [], hold)
-
-    patches.put(record.CachedRecord, "check", check)
-
-
-@catches(checks_no_version)
+@catches("commits-without-checking-reads")
 @staged
 async def test_a_command_runs_again_if_an_actor_that_it_has_read_loses_sight_of_it(on):
     """That actor has changed by then."""

@@ -37,6 +37,12 @@ def register(store: Store, new: Description, is_gone: IsGone, partitions: int) -
             if isinstance(answer, BadVersion):
                 continue
             value_of(answer)
+        old = identity.releases_in(znode.data)[-1:]
+        if old and not (new.is_named or identity.is_same_module(new.module, old[0].module)):
+            store.host.report(
+                f"{new} serves the actors of {old[0].module}.{new.name}; if it is another class, "
+                "stop this worker, and give the class a name of its own with @quorate.named"
+            )
         yield from store.prepare(new.name, partitions, new)
         return
 

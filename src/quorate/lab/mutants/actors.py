@@ -21,7 +21,7 @@ from quorate.actors.core.joining import JoinedCalls
 from quorate.actors.core.method_run import MethodRun
 from quorate.actors.core.partition import Partition
 from quorate.actors.core.peer import Peer
-from quorate.actors.core.record import CachedRecord
+from quorate.actors.core.record import ABSENT, CachedRecord
 from quorate.actors.core.worker import WorkerCore
 from quorate.actors.live_object import LiveObject
 from quorate.client.actor_handles import Stub
@@ -153,6 +153,19 @@ def saves_awaited_commands_alone(
 ) -> Any:
     """A command that a command awaits joins its transaction."""
     return stub.begin(self.caller, asked, then)
+
+
+@GROUP.mutant(MethodRun, "joins_queries", _SOURCE)
+def leaves_awaited_queries_out(_self: MethodRun) -> bool:
+    """A query that a command awaits joins its transaction."""
+    return False
+
+
+@GROUP.mutant(CachedRecord, "check", _SOURCE)
+def commits_without_checking_reads(original: Any, *given: Any) -> Change:
+    """A save checks the version of each record that its command has read."""
+    change: Change = original(*given)
+    return replace(change, version=ABSENT)
 
 
 @GROUP.mutant(JoinedCalls, "prevent_commit", _SOURCE)

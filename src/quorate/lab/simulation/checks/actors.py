@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from itertools import combinations
+from graphlib import CycleError, TopologicalSorter
+from itertools import combinations, pairwise
 from typing import Any, Final, NamedTuple
 
 from quorate.actors.classes import ActorClass
@@ -48,6 +49,7 @@ class Order:
 
     Attributes:
         entry: of its first leg.
+        reads: the accounts whose query it awaits.
         owed: of a query, the entries that somebody knew of when it began.
         has_happened: what its caller was told; None: nothing, or that the outcome is unknown.
     """
@@ -58,6 +60,7 @@ class Order:
     key: str
     began_us: int
     legs: list[Leg] = field(default_factory=list)
+    reads: list[str] = field(default_factory=list)
     owed: frozenset[int] = frozenset()
     is_mail: bool = False
     must_fail: bool = False
@@ -286,6 +289,30 @@ class ActorChecker:
         for key in ACCOUNTS:
             self.balances_match_their_entries(key)
             self.messages_keep_their_order(key)
+        self.commands_are_serializable()
+
+    def _command_of(self, entry: int) -> int:
+        """The first entry of the transaction that has made this one."""
+        order = self._order_of(entry)
+        return entry if order.legs[entry - order.entry].is_later else order.entry
+
+    @safety(_SOURCE)
+    def commands_are_serializable(self) -> str | None:
+        """One order of all commands explains every record, and what each awaited query has seen."""
+        writers = {k: [*map(self._command_of, it.entries)] for k, it in self._accounts.items()}
+        chains = list(writers.values())
+        for account in self._accounts.values():
+            for entry, counts in account.seen.items():
+                for key, count in zip(self._order_of(entry).reads, counts, strict=True):
+                    chains.append([*writers[key][:count], entry, *writers[key][count:]])
+        sorter: TopologicalSorter[int] = TopologicalSorter()
+        for first, second in (pair for chain in chains for pair in pairwise(chain)):
+            sorter.add(second, *[first] * (first != second))
+        try:
+            sorter.prepare()
+        except CycleError as error:
+            return f"each of the entries {error.args[1]} must precede the next"
+        return None
 
     @liveness(_SOURCE)
     def all_actors_come_to_rest(self, left: list[str], describe: Callable[[], str]) -> str | None:

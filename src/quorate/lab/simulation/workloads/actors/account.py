@@ -51,6 +51,7 @@ class AccountV1:
     promised: int = 0
     due_ms: int = 0
     times: int = 0
+    seen: dict[int, list[int]] = field(default_factory=dict)
 
     def _book(self, entry: int, amount: int) -> None:
         self.balance += amount
@@ -93,6 +94,16 @@ class AccountV1:
             await asyncio.sleep(think_ms / 1_000)
         if fails:
             raise Declined("after its calls")
+
+    @command
+    async def audit(self, entry: int, of: list[str], think_ms: int) -> None:
+        """Note how many entries each of these accounts has."""
+        self._book(entry, 0)
+        self.seen[entry] = []
+        for key in of:
+            entries, _ = await actor(key, AccountV1).get()
+            self.seen[entry].append(len(entries))
+            await asyncio.sleep(think_ms / 1_000)
 
     @command
     async def post(self, entry: int, to: list[str], fails: bool, down_until_ms: int) -> None:

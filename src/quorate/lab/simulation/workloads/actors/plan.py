@@ -25,6 +25,7 @@ _MIXES: Final = (
     ("transfer", "opposite", "deposit", "get"),
     ("post", "post", "deposit", "get"),
     ("promise", "get"),
+    ("audit", "audit", "transfer", "deposit"),
 )
 _FAULTS: Final = (*PROCESS_FAULTS, *CONNECTION_FAULTS[:-1], "kill", "pause", "term", "term")
 
@@ -50,6 +51,7 @@ class BankPlan(StepPlan):
             *(self._drain, self._late_sending, self._late_connection, self._lost_answer),
             *(self._old_route, self._late_outcome, self._late_commit, self._early_message),
             *(self._rejoining, self._unheard_save, self._deposal, self._tampering, self._clock),
+            self._late_reader,
         )
         chosen = [self._drain] if self._is_calm else rng.some(plots, rng.between(1, 3))
         # Few calls come before the first election is over.
@@ -106,6 +108,7 @@ class BankPlan(StepPlan):
             "deposit": f"deposit {key}{down}{ending}",
             "transfer": f"transfer {key} {to} {think}{ending}",
             "opposite": f"transfer {key} {others[0]} {think};transfer {others[0]} {key} {think}",
+            "audit": f"audit {key} {to} {think}{mail}",
             "post": f"post {key} {to}{down}{ending}",
             "promise": f"promise {key} after={self._span(20, 400)} times={rng.pick((1, 3))}{mail}",
         }[verb].split(";")
@@ -175,6 +178,11 @@ class BankPlan(StepPlan):
             *((0, f"transfer {one} {other} think=30ms"), (35, f"stall {one} for=110ms")),
             *((50, f"{ending} {one} for=100ms"), (160, f"get {other}")),
         )
+
+    def _late_reader(self, at_us: int, one: str, other: str) -> None:
+        """An account loses sight of a command that has read it, and changes before its next."""
+        audit = f"audit {one} {other} {other} think=130ms"
+        self._play(at_us, (0, audit), (20, f"drop {one}"), (30, f"*deposit {other}"))
 
     def _early_message(self, at_us: int, one: str, other: str) -> None:
         """A message runs before its sender hears of the save."""

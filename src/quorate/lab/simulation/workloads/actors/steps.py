@@ -10,7 +10,7 @@ from quorate.lab.simulation.workloads.syntax import Syntax, at_least
 
 PROCESS_FAULTS: Final = ("kill", "crash", "pause", "cut", "stall", "deafen", "lag", "reset")
 CONNECTION_FAULTS: Final = ("delay", "mute", "drop", "strand", "sever")
-ORDERS: Final = ("get", "deposit", "transfer", "post", "promise", "poison", "set")
+ORDERS: Final = ("get", "deposit", "transfer", "audit", "post", "promise", "poison", "set")
 
 _SEVERAL: Final = "KEY KEY" + " KEY?" * (LEGS_MAX - 2)
 
@@ -27,6 +27,7 @@ STEPS: Final = Syntax(
         **dict.fromkeys(("get", "set", "depose"), "KEY"),
         "deposit": "KEY down= fail mail",
         "transfer": f"{_SEVERAL} think= nested fail mail",
+        "audit": f"{_SEVERAL} think= mail",
         "post": f"{_SEVERAL} down= fail mail",
         "promise": "KEY after= times= mail",
         "poison": "KEY mail",

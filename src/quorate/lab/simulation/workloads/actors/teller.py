@@ -41,6 +41,9 @@ def _prepare(order: Order, step: ParsedStep) -> tuple[Any, ...]:
     if step.verb == "poison":
         order.legs, order.must_fail = [Leg(key, 1)], True
         return (entry,)
+    if step.verb == "audit":
+        order.legs, order.reads = [Leg(key, 0)], to
+        return entry, to, options.get("think", 0) // MS
     if step.verb == "promise":
         times = options.get("times", 1)
         order.legs = [Leg(key, 0)] + [Leg(key, 0, is_later=True)] * times
