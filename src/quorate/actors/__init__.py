@@ -11,5 +11,7 @@ This is the worker, a library above the client (docs/actors.md). Callers need on
     instance      runs the methods of one actor's object, and undoes failed commands
     leaked_tasks  detects tasks that a failed command has left running
     context       what methods call: ``actor``, ``send``, ``remind``, ``this_call``
+    readable      whether a class can read what is stored, for ``quorate worker --check``
+    output        keeps a stalled log from stopping the event loop
     serving       ``quorate.worker``: a worker's listening socket, its start and its stop
 """

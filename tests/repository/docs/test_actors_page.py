@@ -45,6 +45,8 @@ async with quorate.connect("127.0.0.1:2181") as client:
     await dora.start_saving()
     await dora.stop_saving()
     print(await dora.worth("CHF"))  # 14.0
+    await client.actor("eve", Account).deposit(3)
+    print([await client.actor("eve", Account).close() for _ in "12"])  # [3, 0]
     while await carl.get() != 10:
         pass
 """

@@ -7,11 +7,13 @@ awaits is a *joined call*: it holds its actor until that command is saved.
 
 Read the files in this order. Each imports only earlier ones, and reaches later ones only through
 callbacks that it is given. Others may read a file's state, but change it only through its methods;
-``Job`` and ``MethodRun`` name the one writer of each field that is an exception.
+``Job``, ``MethodRun`` and ``CachedRecord`` name the writer of each field that is an exception.
 
     file         the state that it owns
     settings     none
     access       the secret that callers must prove
+    registration none: admits a class under its name
+    clock_check  none: reads the cluster's date
     peer         a caller's connection: the handshake, and the replies not yet confirmed
     deadlocks    none: searches the wait-for graph across workers
     job          whether a call has been answered
