@@ -3,32 +3,68 @@
 from __future__ import annotations
 
 import json
+import re
 from datetime import UTC, date, datetime
 from typing import Any, Final
 
 import msgspec
 
 from quorate.errors import RemoteProtocolError, UsageError
+from quorate.objects.values.models import is_model
 from quorate.protocol.merging_rows import split
 
 ITEM_BYTES_MAX: Final = 16_384
+DEPTH_MAX: Final = 200
+"""Of an item with names, so that its translation fits on the client's stack."""
 
-_ENCODE: Final = msgspec.json.Encoder(order="deterministic").encode
 _PATH: Final = msgspec.json.Decoder(list[msgspec.Raw]).decode
+_FOREIGN: Final = re.compile(rb'\{"\$(?:member|code|bit|tuple|fields)":').search  # spelling.py
 _UNFIT: Final = (msgspec.MsgspecError, TypeError, ValueError, OverflowError, RecursionError)
+
+
+def _fields_of_model(item: Any) -> dict[str, Any]:
+    if not is_model(type(item)):
+        raise TypeError(f"Encoding objects of type {type(item).__name__} is unsupported")
+    return {name: getattr(item, name) for name in type(item).model_fields}
+
+
+def _model_of(cls: Any, found: Any) -> Any:
+    """Build a model without its validators, which have run once and may change a value."""
+    if not is_model(cls) or type(found) is not dict:
+        return found  # msgspec checks its type
+    fields = {}
+    for name, each in cls.model_fields.items():
+        if name in found:
+            text = _ENCODE(found[name])
+            fields[name] = msgspec.json.decode(text, type=each.annotation, dec_hook=_model_of)
+        elif each.is_required():
+            raise ValueError(f"{cls.__name__}.{name} is missing")
+    return cls.model_construct(**fields)
+
+
+_ENCODE: Final = msgspec.json.Encoder(order="deterministic", enc_hook=_fields_of_model).encode
+
+
+def plain_json(item: object) -> Any:
+    """An item as dicts, lists and scalars; raises ``TypeError`` if it cannot be written."""
+    return msgspec.json.decode(_ENCODE(item))
 
 
 class Items:
     """The codec for one annotation; with ``are_keys``, an array of no known type is a tuple."""
 
     def __init__(self, annotation: Any, field: str, *, are_keys: bool) -> None:
-        self._decode = msgspec.json.Decoder(annotation).decode
+        self.annotation, self.has_names = annotation, False
+        self._decode = msgspec.json.Decoder(annotation, dec_hook=_model_of).decode
         self._field, self._are_keys = field, are_keys
 
     def decode(self, text: bytes) -> Any:
         """Read an item; as plain JSON if it was written with another annotation."""
         try:
             item = self._decode(text)
+            # A class whose fields all have defaults would take a foreign record for its own.
+            if text[-1] in b"]}" and _FOREIGN(text) and not _FOREIGN(_ENCODE(item)):
+                item = msgspec.json.decode(text)
         except Exception:  # also those of its class
             item = msgspec.json.decode(text)
         return _hashable(item) if self._are_keys else item
@@ -56,6 +92,8 @@ class Items:
     def _checked(self, item: object, text: bytes) -> bytes:
         if len(text) > ITEM_BYTES_MAX:
             raise self._refusal(item, f"it has more than {ITEM_BYTES_MAX:,} bytes as JSON")
+        if self.has_names and _is_too_deep(text):
+            raise self._refusal(item, f"it is nested more than {DEPTH_MAX} levels deep")
         if (read := self.decode(text)) != item:
             raise self._refusal(item, f"other replicas would read {read!r:.80}; annotate its type")
         return text
@@ -67,6 +105,18 @@ class Items:
 def path_of(key: bytes) -> list[bytes]:
     """The field and the keys of maps that a row's key names, each as JSON."""
     return [bytes(each) for each in _PATH(key.partition(b" ")[2])]
+
+
+def _is_too_deep(text: bytes) -> bool:
+    if text.count(b"[") + text.count(b"{") <= DEPTH_MAX:
+        return False
+    level = [msgspec.json.decode(text)]
+    for _ in range(DEPTH_MAX):
+        parts = [
+            it.values() if type(it) is dict else it for it in level if type(it) in (dict, list)
+        ]
+        level = [each for part in parts for each in part]
+    return bool(level)
 
 
 def _scalar(item: object) -> object:

@@ -207,6 +207,8 @@ class Leaf(Lattice):
             self._rows[key] = row
             if len(self._rows) > 1:
                 row = reduce(partial(rows.join, key), self._rows.values())
+            if not self._rows[key]:
+                del self._rows[key]
             if row := rows.join(self._key, row, self._fresh_row()):
                 self._value = self._read(row) if may_shrink else self._join(self._read(row))
                 self._resize(store, len(self._key) + len(row) + 2)

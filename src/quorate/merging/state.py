@@ -11,7 +11,9 @@ from quorate.errors import InvalidClass, QuorateError, UsageError
 from quorate.merging.classes import instance_of, merge, shapes_of
 from quorate.merging.items import path_of
 from quorate.merging.lattices import Flag
+from quorate.merging.names import Conflict
 from quorate.merging.store import Sealed, Store
+from quorate.merging.translation import Translation
 from quorate.protocol import merging_rows as rows
 from quorate.protocol.merging_rows import Rows
 
@@ -35,6 +37,7 @@ class State(Generic[T]):
 
     Attributes:
         fields: the rows that say which lattice each field is.
+        names: translates rows. Lattices spell items as their classes do; callers as the value does.
     """
 
     def __init__(self, cls: type[T], path: str) -> None:
@@ -43,9 +46,23 @@ class State(Generic[T]):
         self._lattices = {lattice._path: lattice for lattice in made.values()}
         self.fields = {rows.FIELD + name.encode(): str(shapes[name]).encode() for name in shapes}
         self.value: T = instance_of(_with_fixed_fields(cls), made)  # type: ignore[arg-type]
+        self.names, self._conflict = Translation(cls, {}), ""
+        self._named: dict[bytes, Any] = {}  # the leaf that shows each stored row with names
+
+    def adopt_names(self, stored: Rows) -> None:
+        """Go by the table among these rows from now on; ``require_fields`` raises if it cannot."""
+        try:
+            self.names, self._conflict = Translation(self.cls, stored), ""
+        except Conflict as error:
+            self._conflict = str(error)
+
+    def shown_keys(self) -> list[bytes]:
+        """The stored keys of all that the value shows."""
+        own = [self.names.written(key, b"")[0] for key in self.store.leaves.copy()]
+        return [*own, *self._named]
 
     def require_fields(self, stored: Rows) -> None:
-        """Raise ``InvalidClass`` if a field is stored as another lattice."""
+        """Raise ``InvalidClass`` if a field is stored as another lattice, or with unfit names."""
         for key, kind in self.fields.items():
             if stored.get(key, kind) != kind:
                 name, found = key[len(rows.FIELD) :].decode(), stored[key].decode(errors="replace")
@@ -53,6 +70,11 @@ class State(Generic[T]):
                     f"{self.cls.__name__}.{name} is a {kind.decode()}, but {self.store.path} has "
                     f"it as a {found!r:.80}; give the field another name, or use another path"
                 )
+        if self._conflict:
+            raise InvalidClass(
+                f"{self.cls.__name__} does not fit {self.store.path}: {self._conflict}; "
+                "undo that edit, give the field another name, or use another path"
+            )
 
     def take(self) -> Rows:
         """The updates since the last call."""
@@ -61,8 +83,22 @@ class State(Generic[T]):
         taken: Rows = {}
         for leaf in updated:
             if row := leaf._take():
-                taken[leaf._key] = rows.join(leaf._key, taken.get(leaf._key, b""), row)
+                key = leaf._key
+                if self.names.rows and self.names.has_names(key):
+                    key, row = self.names.written(key, row)
+                    # A full value takes no second row for a key.
+                    key = next((it for it in leaf._rows if self.names.are_same(it, key)), key)
+                    if key.startswith(rows.VERSIONS):
+                        self._replace_in_all_rows(leaf, row, taken)
+                taken[key] = rows.join(key, taken.get(key, b""), row)
         return taken
+
+    def _replace_in_all_rows(self, leaf: Any, row: bytes, taken: Rows) -> None:
+        """A node soon forgets that a write is replaced, so one in another row would come back."""
+        if replaced := rows.write_versions([it for it in rows.read_versions(row) if it[2]]):
+            for key in leaf._rows:
+                if self._leaf_of(self.names.read(key, b"")[0]) is leaf:
+                    taken[key] = rows.join(key, taken.get(key, b""), replaced)
 
     def refuse(self, error: QuorateError) -> None:
         """Let updates raise this, unless they raise already. The next ``take`` is the last."""
@@ -79,11 +115,24 @@ class State(Generic[T]):
         store = self.store
         for key, row in known.items():
             with suppress(Exception):  # the classes of keys may raise anything
-                leaf = store.leaves[key] if key in store.leaves else self._leaf_of(key)
+                if self.names.rows and self.names.has_names(key):
+                    leaf, own = self._translated(key, row)
+                else:
+                    leaf, own = self._leaf_of(key), row
                 if key.startswith(leaf._WORD):
                     leaf._show(
-                        store, key, row, may_shrink=may_shrink or key.startswith(rows.VERSIONS)
+                        store, key, own, may_shrink=may_shrink or key.startswith(rows.VERSIONS)
                     )
+
+    def _translated(self, key: bytes, row: bytes) -> tuple[Any, bytes]:
+        """The leaf of a stored row and its own row. Under another table, it had another leaf."""
+        own_key, row = self.names.read(key, b"" if self._conflict else row)
+        leaf = self._leaf_of(own_key)
+        if (before := self._named.pop(key, leaf)) is not leaf:
+            before._show(self.store, key, b"", may_shrink=True)
+        if row and key.startswith(leaf._WORD):
+            self._named[key] = leaf
+        return leaf, row
 
     def detached(self, *, is_sealed: bool) -> T:
         """The value, as a copy that belongs to no replica. A sealed one takes no updates."""
@@ -93,6 +142,8 @@ class State(Generic[T]):
         return instance_of(self.cls, {json.loads(name): v for name, v in self._lattices.items()})
 
     def _leaf_of(self, key: bytes) -> Any:
+        if key in self.store.leaves:
+            return self.store.leaves[key]
         field, *texts = path_of(key)
         lattice = self._lattices[field]
         for text in texts:
@@ -103,6 +154,7 @@ class State(Generic[T]):
 def copy_of(cls: type[T], path: str, stored: Rows) -> T:
     """An instance with these rows."""
     state = State(cls, path)
+    state.adopt_names(stored)
     state.show(stored)
     return state.detached(is_sealed=rows.SEALED in stored)
 

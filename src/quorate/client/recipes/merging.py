@@ -272,6 +272,7 @@ class Replica(Generic[T]):
 
     async def _copy_of(self, stored: rows.Rows) -> T:
         state, rest = State(self._cls, self.path), iter(stored.items())
+        state.adopt_names(stored)
         state.require_fields(stored)
         while part := dict(islice(rest, BATCH_ROWS)):
             state.show(part)

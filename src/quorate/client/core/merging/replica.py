@@ -28,7 +28,7 @@ from quorate.client.core.participant import (
     value_of,
 )
 from quorate.client.core.requests import Request
-from quorate.client.errors import ClientClosed, NoNode, Unsupported, error_of
+from quorate.client.errors import ClientClosed, NoNode, QuotaExceeded, Unsupported, error_of
 from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.client.values import State as Connection
 from quorate.errors import OutcomeUnknown, QuorateError, Refused, RemoteProtocolError, UsageError
@@ -286,14 +286,35 @@ class ReplicaCore(Participant):
             yield from self._create()
         if self.core.is_foreign:  # ZooKeeper would close the connection
             raise Unsupported(_UNSUPPORTED)
-        step, fields = (wire.ADD, {}) if data.joined else (wire.JOIN, data.state.fields)
-        yield from self._ask(self.exchange(step, Delta(data.replica, lines=rows.encode(fields))))
+        if data.joined:
+            yield from self._ask(self.exchange(wire.ADD, Delta(data.replica)))
+        elif data.state.names.rows:
+            yield from self._declare_with_names()
+        else:
+            yield from self._declare(data.state.fields)
         data.state.require_fields(data.committed)
         data.delta_bytes = min(DELTA_BYTES, self.scheduler.request_bytes_max // 4)
         yield from self._catch_up()
         if self._has_znode and data.joined:
             self._is_synced = True
             self._set_stage(Stage.HOLDING)
+
+    def _declare(self, fields: rows.Rows) -> Steps[None]:
+        delta = Delta(self.data.replica, lines=rows.encode(fields))
+        yield from self._ask(self.exchange(wire.JOIN, delta))
+
+    def _declare_with_names(self) -> Steps[None]:
+        """Extend the stored table. If another replica takes a code first, this one stays out."""
+        data, state = self.data, self.data.state
+        yield from self._ask()
+        state.require_fields(data.committed)
+        if self._has_znode:
+            try:
+                yield from self._declare(state.fields | state.names.rows)
+            except QuotaExceeded:
+                if rows.FULL not in data.committed or state.names.rows.keys() & data.committed:
+                    raise
+                yield from self._declare(state.fields)  # an earlier release has left no room
 
     def _ask(self, *writes: Request[bool]) -> Steps[None]:
         """Send ``writes``, if any; then read and merge the value's changes, and watch again."""

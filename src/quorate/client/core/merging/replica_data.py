@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any, Final
 
+from quorate.merging.names import NAME
 from quorate.merging.state import State
 from quorate.protocol import merging_rows as rows
 from quorate.protocol.merging import Answer, Delta
@@ -44,7 +45,7 @@ class ReplicaData:
     Attributes:
         joined: a version of the value that lists this replica; 0 until it has joined.
         number: the sequence number of this replica's latest delta.
-        unsaved: local updates that will never be committed.
+        unsaved: local updates that will never be committed, as the class spells them.
         is_in_doubt: some updates were dropped without knowing whether they were committed.
         stale_keys: the keys at which ``state`` is out of date, and whether each may shrink.
         delta_bytes: as ``DELTA_BYTES``; small until the node's limit for requests is known.
@@ -117,7 +118,11 @@ class ReplicaData:
         changes, is_replaced = Rows(), False
         if is_current or answer.version > self.version:
             changes, is_replaced = self._commit(answer)
+        if self.state.names.rows and any(key.startswith(NAME) for key in changes):
+            changes |= dict.fromkeys(self._adopt_names(), b"")
         for delta in answer.deltas:
+            if self.state.names.rows and delta.joined > self.version:
+                continue  # it may use names that this version lacks
             old, _ = self.relayed.get((delta.replica, delta.number), (Delta(), None))
             if delta.replica != self.replica and delta.revision > old.revision:
                 more = rows.parse(delta.lines)
@@ -128,12 +133,32 @@ class ReplicaData:
                 del self.relayed[name]
                 changes |= more
         if is_replaced:
-            changes |= dict.fromkeys(self.state.store.leaves.copy(), b"")
+            changes |= dict.fromkeys(self.state.shown_keys(), b"")
         for key in changes:
             if not key.startswith(rows.BOOKKEEPING):
                 self.stale_keys[key] = is_replaced or self.stale_keys.get(key, False)
         self.refresh()
         return is_replaced
+
+    def _adopt_names(self) -> list[bytes]:
+        """Go by the committed table of names; return the keys to show again.
+
+        A table that does more than grow was a guess before the join, or is of a replaced value.
+        Either way, no delta that is still pending has left this process.
+        """
+        old = self.state.names
+        self.state.adopt_names(self.committed)
+        new = self.state.names
+        if not old.rows.items() <= new.rows.items():
+            for delta in [each for each in self.pending if not each.is_sent]:
+                before, delta.rows = delta.rows, {}
+                for each in before.items():
+                    key, row = new.written(*old.read(*each))
+                    delta.rows[key] = rows.join(key, delta.rows.get(key, b""), row)
+            self._latest = {key: delta for delta in self.pending for key in delta.rows}
+        if old.rows == new.rows:
+            return []
+        return [*filter(new.has_names, [*self._latest, *self.committed, *self.state.shown_keys()])]
 
     def refresh(self) -> None:
         """Update the state that the program reads, for at most ``BATCH_ROWS`` stale keys."""
@@ -228,7 +253,7 @@ class ReplicaData:
         ):
             if excess_bytes > 0:
                 excess_bytes -= size_bytes
-                del self._latest[key]
+                self._latest.pop(key, None)
                 self.give_up({key: delta.rows.pop(key)})
 
     def give_up(self, lost: Rows) -> None:
@@ -236,5 +261,6 @@ class ReplicaData:
         for key, value in lost.items():
             final = self.committed.get(key, b"") if rows.SEALED in self.committed else b""
             if rows.join(key, final, value) != final:
+                own, row = self.state.names.read(key, value)
                 with self.state.store.lock:
-                    self.unsaved[key] = rows.join(key, self.unsaved.get(key, b""), value)
+                    self.unsaved[own] = rows.join(own, self.unsaved.get(own, b""), row)
