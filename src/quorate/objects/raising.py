@@ -10,7 +10,6 @@ classes that the caller has loaded.
 from __future__ import annotations
 
 import builtins
-import sys
 from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
@@ -23,8 +22,8 @@ from quorate.objects.declare import NAME, declared_name
 from quorate.objects.plain_form import UNKNOWN, TooLarge, Writer
 from quorate.objects.value_codec import ValueCodec, modules_of
 from quorate.objects.values import Unfit
-from quorate.objects.values.names import Identity, StoredName
-from quorate.objects.values.records import classes_in, is_standard
+from quorate.objects.values.names import Identity, StoredName, is_same_module
+from quorate.objects.values.records import classes_in
 from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED
 
 _RAISE: Final = opmap["RAISE_VARARGS"]
@@ -67,7 +66,8 @@ def answer_for(error: BaseException, with_arguments: bool, value_codec: ValueCod
         return bytes(vars(error)[_STAND_IN][1])
     name, about = _name_of(type(error)), {}
     if value_codec is not None and not value_codec.is_level_2:
-        stamp, is_own = _stamp_of(type(error), value_codec.owner)
+        kind: Any = type(error)
+        stamp, is_own = _stamp_of(kind, value_codec.owner)
         about = {_CLASS: [stamp, is_own, is_refusal(error)]} if stamp else {}
     if with_arguments or type(error) is KeyError:
         mark = {_OF_MERGING: True} if type(error).__module__.startswith(_MERGING) else {}
@@ -184,13 +184,9 @@ def _stamped(
     yield from (it.cls for it in loaded if it.origin == name.origin)
     package = name.module.partition(".")[0]
     for it in name.choose(loaded):
-        if it.module.partition(".")[0] == package or (is_own and not _is_installed(it.cls)):
+        is_of_library = not is_own and it.module.partition(".")[0] == package
+        if is_of_library or is_same_module(it.module, name.module):
             yield it.cls
-
-
-def _is_installed(kind: type) -> bool:
-    file = getattr(sys.modules.get(kind.__module__), "__file__", None) or ""
-    return is_standard(kind) or kind.__module__.startswith("quorate.") or "-packages" in file
 
 
 def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import sys
 from collections import abc
 from contextlib import suppress
-from enum import EnumType
+from enum import Enum
 from functools import cached_property
 from itertools import islice
 from types import ModuleType
@@ -81,11 +81,7 @@ class ValueCodec:
 
     def _note_member(self, value: Any, data: bytes) -> None:
         """Cache the encoding of a value that is just an enum member."""
-        if (
-            isinstance(type(value), EnumType)
-            and len(self._members) < _MEMBERS_MAX
-            and len(data) < 500
-        ):
+        if isinstance(value, Enum) and len(self._members) < _MEMBERS_MAX and len(data) < 500:
             self._members[data] = value
 
     # ---- sending -------------------------------------------------------------------------------
@@ -224,6 +220,8 @@ class ValueCodec:
             value = self._packer.unpack(data[1:])
             if self.needs_names:
                 self._note_member(value, data)
+            elif isinstance(value, Enum) and self.shape.is_closed and not self.is_level_2:
+                value = self._packer.convert(data[1:], may_drop=False)  # this code takes its value
         return value
 
     def check_keys(self, data: bytes) -> None:

@@ -286,14 +286,18 @@ class Converter:
         self, name: str, state: dict[str, Any], record: Record | None, spec: Spec
     ) -> Record | None:
         """The class for an instance whose own class the annotation does not allow."""
-        found = class_for_keys(spec, state, self._catalog)
+        fields = state if self._is_level_2 else models.flattened(state)
+        found = class_for_keys(spec, fields, self._catalog)
         if found is None or self._is_level_2:
             return found or record
-        if record and isinstance(name, StoredName) and name.stamp != UNKNOWN:
+        is_stamped = isinstance(name, StoredName) and name.stamp != UNKNOWN
+        if record and is_stamped and not self._catalog.is_earlier:
             old, new = record.identity, found.identity
             if old.name == new.name and (old.is_versioned or new.is_versioned):
                 return found
-            if record.attributes >= found.attributes:  # it may have stood in for that class before
+            if fields.keys() >= set(
+                _fields_of(found)
+            ):  # it may have stood in for that class before
                 return record
             raise Unfit(
                 f"has a {old.name}, not a {new.name}; allow it in the annotation, or {_ADVICE}"

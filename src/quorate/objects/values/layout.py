@@ -82,7 +82,8 @@ class Layout:
         self.cls, self.name, self.previous, self.version = cls, name, previous, version_of(cls)
         self.catalog = Catalog(modules, is_level_2=is_level_2)
         self.record = self.catalog.add(cls, PublicRecord if hides_private else Record)
-        self.catalog.is_versioned = self.record.identity.is_versioned
+        if previous is not None:
+            previous.catalog.is_earlier = True
         builder = Builder(self.catalog)
         self.spec = builder.root(cls, name, cls.__name__)
         collect(self.catalog)
@@ -100,6 +101,14 @@ class Layout:
                 self.shape = _hash([self.first_shape, details, *map(self._described, later)])
             self.catalog.templates.clear()
             self.catalog.writes_stamps = hides_private
+            if hides_private and details:
+                self.catalog.last_form = (
+                    f.RECORD,
+                    self.record.name,
+                    self.record.fields,
+                    self.record.stamp,
+                    self.shape,
+                )
         every = self.catalog.by_class
         self.records: Sequence[type] = [it for it in every if not issubclass(it, Enum)]
         self._is_flat = not self.record.slots and self.record.has_dict
@@ -283,6 +292,19 @@ class Layout:
         chain = self._last_upgrade_version() if self.previous else None
         return known.follow(NewCode(self.shape, self.version, self._upgrade, chain), field_info)
 
+    def is_current(self, base: bytes, shape: int) -> bool:
+        """Whether an actor's state needs no conversion.
+
+        It is stored with ``first_shape``, as a worker of release 0.2 cannot convert a pydantic
+        model. If ``shape`` is another, the base ends with that.
+        """
+        if shape != self.first_shape:
+            return False
+        if shape == self.shape or base.endswith(encode(self.shape)):
+            return True
+        tree = f.parsed(base, self.name)
+        return type(tree) is dict and self._has_only_scalars(tree)
+
     def _has_saved(self, shape: int, known: Lineage) -> bool:
         """Whether objects with this shape need no conversion."""
         names = known.names.get(shape)
@@ -403,6 +425,7 @@ class Packer:
         self._where, self._catalog = where, Catalog(modules, is_level_2=is_level_2)
         builder = Builder(self._catalog)
         self._spec = builder.root(hint, where)
+        self._enums = {it for it in builder.annotated if issubclass(it, Enum)}
         if not is_level_2:
             builder.add_models()
             self._catalog.stamp(with_bases=True)
@@ -422,6 +445,9 @@ class Packer:
         for record, names, *_ in () if self._catalog.is_level_2 else reader.forms:
             if record.kind == f.RECORD and self._is_edited(record, names, reader.numbered):
                 raise Unfit(f"has a {record.name} with other fields than in this code", self._where)
+            # The check would take it for the annotated enum's member of the same value.
+            if record.kind == f.MEMBER and self._enums and record.cls not in self._enums:
+                raise Unfit(f"has a {record.name}, which its annotation lacks", self._where)
         if is_checked:
             self._check(value)
         return value
@@ -448,10 +474,11 @@ class Packer:
         converter = Converter(
             self._catalog, (None, {}), reader.orders, drops_fields=may_drop, is_call=True
         )
-        value = self._built(converter.value, view)
-        if converter.omitted and converter.defaulted:
-            raise f.renamed(min(converter.omitted), min(converter.defaulted), self._where)
-        return value
+        try:
+            return self._built(converter.value, view)
+        finally:  # this also explains a field that has no default
+            if converter.omitted and converter.defaulted:
+                raise f.renamed(min(converter.omitted), min(converter.defaulted), self._where)
 
     def from_plain(self, data: bytes) -> Any:
         """Decode untrusted plain msgpack into a value of the annotated type. Raises Unfit."""

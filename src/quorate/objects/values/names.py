@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Container, Iterable
+from collections.abc import Collection, Iterable
 from typing import Any, Final
 
 from quorate.objects.declare import declared_name, unversioned
@@ -84,7 +84,7 @@ class StoredName(str):
         self.rivals = {it for it in rest if it[:1] != "^"}
         self.bases = [it[1:] for it in rest if it[:1] == "^"]
 
-    def choose(self, known: Iterable[Identity], annotated: Container[type] = ()) -> list[Identity]:
+    def choose(self, known: Iterable[Identity], annotated: Collection[type] = ()) -> list[Identity]:
         """The class that is meant, or its versions; ``annotated`` are those of its annotation."""
         named = [it for it in known if self.bare in it.names]
         if self.stamp == UNKNOWN:
@@ -93,12 +93,13 @@ class StoredName(str):
                 found = named if self == self.bare or len(named) > 1 else []
         else:
             found = self._in_module([it for it in named if it.origin not in self.rivals])
-        found = found or self._moved(named, annotated)
+        if not found or (annotated and not any(issubclass(it.cls, (*annotated,)) for it in found)):
+            found = self._moved(named, annotated) or found
         spelling = self.origin.removeprefix(self.module)
         exact = [it for it in found if spelling and it.origin.endswith(spelling)]
         return exact or [it for it in found if it.cls in annotated] or found
 
-    def _moved(self, named: list[Identity], annotated: Container[type]) -> list[Identity]:
+    def _moved(self, named: list[Identity], annotated: Collection[type]) -> list[Identity]:
         taken = {it.partition(":")[0] for it in self.rivals} - {self.module}
         if taken or self.stamp == UNKNOWN or len({it.module for it in named}) > 1:
             named = [it for it in named if it.cls in annotated]
@@ -109,8 +110,8 @@ class StoredName(str):
     def _in_module(self, named: list[Identity]) -> list[Identity]:
         found = [it for it in named if it.module == self.module]
         found = found or [it for it in named if self.module in it.modules]
-        if not found:  # one program may import as ``shop.payments`` what another calls ``payments``
-            found = [it for it in named if _is_tail(it.module, self.module)]
+        if not found:
+            found = [it for it in named if is_same_module(it.module, self.module)]
             return found if len({it.module for it in found}) == 1 else []
         return [it for it in found if it.name == self.bare] or found
 
@@ -122,5 +123,6 @@ class StoredName(str):
         return f"{self.module}:{self.bare}" if is_shared else self.bare
 
 
-def _is_tail(one: str, other: str) -> bool:
-    return one.endswith(f".{other}") or other.endswith(f".{one}")
+def is_same_module(one: str, other: str) -> bool:
+    """One program may import as ``shop.payments`` what another calls ``payments``."""
+    return one == other or one.endswith(f".{other}") or other.endswith(f".{one}")

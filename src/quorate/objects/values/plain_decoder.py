@@ -19,6 +19,7 @@ from uuid import UUID
 import msgspec
 from msgspec.msgpack import Ext
 
+from quorate.objects.declare import DROPS
 from quorate.objects.values import format as f
 from quorate.objects.values import models
 from quorate.objects.values.defaults import complete
@@ -207,7 +208,9 @@ class PlainDecoder:
             record.name
             for record in map(self._catalog.by_class.__getitem__, spec.records)
             if record.kind == f.RECORD
-            and record.attributes >= data.keys() >= set(record.fields) - record.defaults.keys()
+            and record.attributes.union(record.model or ())
+            >= data.keys()
+            >= set(record.fields) - record.defaults.keys()
         )
         if len(names) > 1:
             raise Unfit(f'could be {" or ".join(names)}; add "{CLASS}": "{names[0]}"')
@@ -251,6 +254,12 @@ class PlainDecoder:
             raise error.under(f".{name}") from None
 
     def _instance(self, data: dict[Any, Any], record: Record, spec: Spec) -> Any:
+        if self._refuses_ties and not self._catalog.is_level_2:
+            dropped = set(getattr(record.cls, DROPS, ())) - {
+                *record.attributes,
+                *(record.model or ()),
+            }
+            data = {name: it for name, it in data.items() if name not in dropped}
         if record.model is not None and models.GIVEN not in data:  # not what ``get`` has returned
             return self._validated(data, record)
         for name in data:

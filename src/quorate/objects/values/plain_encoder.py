@@ -30,6 +30,7 @@ from quorate.objects.values import format as f
 from quorate.objects.values.factories import constant_defaults, default_item
 from quorate.objects.values.format import SCALARS, encode
 from quorate.objects.values.leaves import LEAVES
+from quorate.objects.values.models import GIVEN
 from quorate.objects.values.reader import StoredMember, View
 from quorate.objects.values.records import ABSENT, Catalog, Record, columns_of, plain_value
 from quorate.objects.values.specs import ANY, Spec
@@ -78,6 +79,9 @@ def class_for_keys(spec: Spec, names: Iterable[Any], catalog: Catalog) -> Record
         return None
 
     def distance(record: Record) -> tuple[int, int, int, bool]:
+        if record.model is not None and GIVEN not in given:
+            fields = record.model.keys()
+            return len(given - fields), 0, len(fields - given), record.cls not in spec.records
         missing = (set(record.fields) or record.attributes) - given
         unknown, needed = given - record.attributes, missing - record.defaults.keys()
         return len(unknown), len(needed), len(missing), record.cls not in spec.records

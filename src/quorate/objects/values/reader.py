@@ -198,7 +198,9 @@ class Reader:
     def _read_forms(self, table: Sequence[Any]) -> None:
         for kind, name, names, *value in table:
             if not self._catalog.is_level_2:
-                for stamp in names.values() if type(names) is dict else value * (kind != f.MEMBER):
+                for stamp in (
+                    names.values() if type(names) is dict else value[:1] * (kind != f.MEMBER)
+                ):
                     self._stamps[name] = stamp
             names = tuple(names)
             if self._as_views:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import sys
 from collections import deque
-from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from enum import Enum, Flag
 from functools import cached_property, partial
 from itertools import repeat
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, is_typeddict
 from quorate.objects.declare import Shared
 from quorate.objects.values import syntax
 from quorate.objects.values.format import INTS, MEMBER, NAMED_TUPLE, RECORD, SCALARS, Unfit
-from quorate.objects.values.names import Identity, StoredName
+from quorate.objects.values.names import UNKNOWN, Identity, StoredName
 
 if TYPE_CHECKING:
     from quorate.objects.values.specs import Spec
@@ -309,7 +309,8 @@ class Catalog:
     Attributes:
         is_level_2: accept, refuse and convert exactly as release 0.2, since nodes compare results.
         writes_stamps: encodings have the stamp of each class.
-        is_versioned: it is of a class like ``StockV1``, for which ``Item`` may mean ``ItemV1``.
+        last_form: an unused form that ends each base, for ``Layout.is_current``.
+        is_earlier: ``@upgrades`` names its class, for which ``Item`` may mean ``ItemV1``.
         constants: the immutable instances in the user's modules, by label (``constants.py``).
         labels: the label of each of these constants, by ``id``.
         mutable_globals: the other containers and instances in the user's modules, by ``id``.
@@ -319,7 +320,8 @@ class Catalog:
 
     def __init__(self, modules: Sequence[ModuleType], *, is_level_2: bool = False) -> None:
         self.is_level_2 = is_level_2
-        self.writes_stamps = self.is_versioned = False
+        self.last_form: tuple[Any, ...] = ()
+        self.writes_stamps = self.is_earlier = False
         self.modules = sorted(modules, key=_stem)
         self.by_class: dict[type, Record] = {}
         self.by_name: dict[str, Record] = {}
@@ -361,15 +363,15 @@ class Catalog:
         """The names of all classes."""
         return [it.identity for it in self.by_class.values()]
 
-    def find(self, name: str, annotated: Container[type] = ()) -> Record | None:
+    def find(self, name: str, annotated: Collection[type] = ()) -> Record | None:
         """The class that other code has written as ``name``; None unless that is certain."""
         same = self.by_name.get(name)
         if not isinstance(name, StoredName) or (same and same.stamp == name.stamp):
             return same
         found = name.choose(self.identities(), annotated)
-        found = [it for it in found if it.declared] or found
-        if not self.is_versioned:
+        if name.stamp != UNKNOWN and not self.is_earlier:
             found = [it for it in found if not it.is_versioned] or found
+            found = [it for it in found if it.declared] or found
         if same and same.identity in found:
             return same
         return self.by_class[found[0].cls] if found else None

@@ -258,6 +258,7 @@ class Builder:
         self._made: list[tuple[Any, Spec]] = []
         self._level = 0
         self._allows_any = False  # whether some place may hold anything
+        self.annotated: set[type] = set()  # the classes that the root names, unless it has Any
 
     def root(self, hint: Any, where: str, suffix_of: str = "") -> Spec:
         """Compile the annotation of a state or argument; add all classes it allows to the catalog.
@@ -276,6 +277,7 @@ class Builder:
         except NameError as error:
             advice = "import or define it in the module"
             raise InvalidClass(f"{where}: in an annotation, {error}; {advice}") from None
+        self.annotated = set() if self._allows_any else set(self._catalog.by_class)
         own = self._catalog.own_classes()
         least = _version_in(suffix_of)
         own.sort(key=lambda it: (_version_in(it.__name__) < least, _version_in(it.__name__)))

@@ -9,6 +9,7 @@ import ast
 import inspect
 import sys
 from collections.abc import Iterator
+from functools import lru_cache
 from types import ModuleType
 from typing import Any, Final
 from weakref import WeakKeyDictionary
@@ -38,22 +39,25 @@ def methods_of(cls: type) -> list[ast.FunctionDef]:
     for base in reversed(cls.__mro__):
         if base.__module__.partition(".")[0] in sys.stdlib_module_names:
             continue
-        tree = tree_of(sys.modules.get(base.__module__))
-        scopes: list[Any] = [tree]
-        for name in base.__qualname__.replace("<locals>.", "").split("."):
-            scopes = [each for scope in scopes for each in _defined(scope) if each.name == name]
-        for scope in scopes[-1:]:
-            found += [each for each in _defined(scope) if isinstance(each, ast.FunctionDef)]
-            calls = [each for each in ast.walk(scope) if isinstance(each, ast.Call) and each.args]
-            helpers = [
-                getattr(it.func, "id", "")
-                for it in calls
-                if getattr(it.args[0], "id", "") == "self"
-            ]
-            found += [
-                it for it in tree.body if isinstance(it, ast.FunctionDef) and it.name in helpers
-            ]
+        found += _methods_in(tree_of(sys.modules.get(base.__module__)), base.__qualname__)
     return found
+
+
+@lru_cache(maxsize=256)  # a large base, such as pydantic's, has many subclasses
+def _methods_in(tree: ast.Module, qualname: str) -> list[ast.FunctionDef]:
+    scopes: list[Any] = [tree]
+    for name in qualname.replace("<locals>.", "").split("."):
+        scopes = [each for scope in scopes for each in _defined(scope) if each.name == name]
+    if not scopes:
+        return []
+    calls = [each for each in ast.walk(scopes[-1]) if isinstance(each, ast.Call) and each.args]
+    helpers = [
+        getattr(it.func, "id", "") for it in calls if getattr(it.args[0], "id", "") == "self"
+    ]
+    found = [each for each in _defined(scopes[-1]) if isinstance(each, ast.FunctionDef)]
+    return found + [
+        it for it in tree.body if isinstance(it, ast.FunctionDef) and it.name in helpers
+    ]
 
 
 def _defined(scope: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef]:
@@ -67,14 +71,20 @@ def _defined(scope: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef 
 def functions_at(function: Any) -> list[Function]:
     """Return the syntax nodes that may define ``function``; a line can have several lambdas."""
     code = function.__code__
-    body = tree_of(sys.modules.get(function.__module__)).body
-    around = [it for it in body if _first_line(it) <= code.co_firstlineno <= (it.end_lineno or 0)]
+    return _functions_in(
+        tree_of(sys.modules.get(function.__module__)), code.co_name, code.co_firstlineno
+    )
+
+
+@lru_cache(maxsize=256)
+def _functions_in(tree: ast.Module, name: str, line: int) -> list[Function]:
+    around = [it for it in tree.body if _first_line(it) <= line <= (it.end_lineno or 0)]
     return [
         node
         for node in ast.walk(ast.Module(around, []))
         if isinstance(node, (ast.FunctionDef, ast.Lambda))
-        and getattr(node, "name", "<lambda>") == code.co_name
-        and code.co_firstlineno in [n.lineno for n in (node, *getattr(node, "decorator_list", ()))]
+        and getattr(node, "name", "<lambda>") == name
+        and line in [n.lineno for n in (node, *getattr(node, "decorator_list", ()))]
     ]
 
 
@@ -101,11 +111,13 @@ def assigned(tree: ast.AST, owner: str | None = None) -> Iterator[str]:
             yield name
 
 
-def assigned_to_self(method: ast.FunctionDef) -> Iterator[str]:
+@lru_cache(maxsize=1024)
+def assigned_to_self(method: ast.FunctionDef) -> tuple[str, ...]:
     """The attributes that a method sets on its instance."""
     parameters = [*method.args.posonlyargs, *method.args.args]
     if parameters and method.name != "upgrade":
-        yield from assigned(method, parameters[0].arg)
+        return tuple(assigned(method, parameters[0].arg))
+    return ()
 
 
 def assignments(method: Any) -> Iterator[tuple[str, ast.expr]]:

@@ -96,6 +96,8 @@ class Writer:
         record.check(tuple(state))
         self._spend(sum(map(len, state)))
         tree: dict[Any, Any] = dict(zip(state, self._attributes(state, 2), strict=True))
+        if self._catalog.last_form:
+            self._table.append(self._catalog.last_form)
         if self._table:
             tree[f.FORMS] = self._table
         if record.is_plain and self._has_tuples:
@@ -187,10 +189,12 @@ class Writer:
         self.tagged += 1
         key = member_form(record, member)
         if key not in self.forms:
-            self.forms[key] = f.FIRST_FORM + len(self.forms)
             names: Collection[str] = member_names(member)
             if self._catalog.writes_stamps:
+                for other in () if names else list(record.cls)[:1]:
+                    self._member(record, other)  # an empty flag has no room for the stamp
                 names = dict.fromkeys(names, record.stamp)
+            self.forms[key] = f.FIRST_FORM + len(self.forms)
             self._table.append((f.MEMBER, record.name, names, plain_value(member)))
         return self.forms[key]
 
