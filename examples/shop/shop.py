@@ -113,6 +113,5 @@ class Cart:
         for item in sorted(self.items):  # in one order, so that checkouts do not undo each other
             cents += await quorate.actor(item, Shelf).take(self.items[item])
         await quorate.actor(call.id, Order).place(call.key, self.items, cents)
-        self.items = {}
-        quorate.forget(self.nudge)
+        quorate.delete()  # with its reminder
         return call.id

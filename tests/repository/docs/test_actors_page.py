@@ -13,7 +13,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
-from quorate.actors.core import batch, joining, partition, record, wakeups, worker
+from quorate.actors.core import batch, deadlocks, executor, partition, record, wakeups, worker
 from quorate.cli.dev_authority import DevAuthority
 from quorate.client.core.actors import caller, wire
 from quorate.protocol import actor_layout, actor_records
@@ -220,6 +220,7 @@ def test_the_reference_has_the_limits_of_the_code() -> None:
         f"{record.ANSWER_KEEP_MS // 60_000} minutes or {record.ANSWERS_BYTES_MAX >> 10} KiB",
         f"up to {batch.BATCH_MAX} of them",
         f"after {wakeups.PAUSE_MS_MIN / 1000} s, doubling up to {wakeups.PAUSE_MS_MAX // 1000} s",
-        f"after {joining.PATIENCE_MS} ms",
+        f"stood still for {deadlocks.PERIOD_MS_MIN} ms",
+        f"After {executor.THREADS_MS // 1000} s its partition",
     ]
     assert [words for words in expected if words not in text] == []
