@@ -9,8 +9,10 @@ from __future__ import annotations
 import asyncio
 import gc
 import sys
+import weakref
 from collections import Counter, deque
 from collections.abc import Container, Iterable
+from contextvars import Context
 from enum import Enum
 from itertools import islice
 from logging import Logger
@@ -23,12 +25,12 @@ from quorate.objects.values.records import Catalog
 _LIBRARY_DEPTH_MAX: Final = 3
 """Enough for a library's cache or sorted list; a connection would lead on to the whole process."""
 _OPAQUE: Final = (
-    *(type, ModuleType, CodeType, FrameType, Logger, Enum),
-    *(asyncio.AbstractEventLoop, asyncio.Future, asyncio.Handle),
+    *(type, ModuleType, CodeType, FrameType, Context, Logger, Enum),
+    *(asyncio.AbstractEventLoop, asyncio.Handle),
 )
 _ORDERED: Final = frozenset({list, tuple, deque, *f.MAPPINGS})
 _SAMPLE: Final = 8
-_CONTAINERS: Final = frozenset({"builtins", "collections", "functools", "types"})
+_CONTAINERS: Final = frozenset({"builtins", "collections", "functools", "types", "weakref"})
 
 
 class Aliases:
@@ -60,6 +62,11 @@ class Aliases:
         """Whether one of these values was in the user's modules when the worker started."""
         return not self._catalog.mutable_globals.keys().isdisjoint(map(id, references))
 
+    def globals(self) -> list[Any]:
+        """What the user's modules hold now, such as a cached function."""
+        found = [it for module in self._catalog.modules for it in list(vars(module).items())]
+        return [value for name, value in found if not name.startswith("__")]
+
     def reaches(
         self, values: Iterable[Any], targets: Container[int], actor: Any, *, is_sampled: bool
     ) -> bool:
@@ -72,7 +79,7 @@ class Aliases:
             kind = type(value)
             if id(value) in targets:
                 return True
-            if id(value) in seen or not gc.is_tracked(value) or issubclass(kind, _OPAQUE):
+            if id(value) in seen or issubclass(kind, _OPAQUE):
                 continue
             seen.add(id(value))
             package = str(kind.__module__).partition(".")[0]
@@ -81,6 +88,10 @@ class Aliases:
                 continue
             if kind is FunctionType:  # not its globals
                 inner = [value.__closure__, value.__defaults__, value.__kwdefaults__]
+            elif issubclass(kind, weakref.ref):
+                inner = [value()]
+            elif issubclass(kind, asyncio.Future):  # a task that still runs can save nothing
+                inner = gc.get_referents(value) if value.done() else []
             elif is_sampled and kind in _ORDERED and len(value) > 2 * _SAMPLE:
                 items = value.items() if kind in f.MAPPINGS else value
                 inner = [*islice(items, _SAMPLE), *islice(reversed(items), _SAMPLE)]

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 _SUSPENDS: Final = frozenset({"GET_AWAITABLE", "GET_ANEXT"})
 _ATTRIBUTES: Final = ("LOAD_ATTR", "LOAD_METHOD")
+_OPERATORS: Final = ("getitem", "iter", "len", "contains", "bool", "str", "call", "getattr")
 _READS: Final = (
     *("LOAD_FAST", "LOAD_ATTR", "BUILD_TUPLE", "RETURN_"),
     *("RESUME", "POP_TOP", "CALL_INTRINSIC_1", "RERAISE"),  # every coroutine has these
@@ -37,6 +38,7 @@ def code_reached(
 ) -> list[CodeType]:
     """The code of a method, and of the methods and functions in ``modules`` that it names."""
     found, pending = dict[CodeType, None](), list[Any]([function])
+    pending += [vars(base).get(f"__{name}__") for base in cls.__mro__ for name in _OPERATORS]
     for each in pending:  # grows meanwhile
         if isinstance(each, property):
             pending.append(each.fget)
@@ -77,14 +79,14 @@ def private_names(codes: list[CodeType]) -> frozenset[str]:
     return frozenset(name for name in names if name.startswith("_"))
 
 
-def awaited_names(codes: list[CodeType]) -> frozenset[str]:
-    """The attributes that some code names on the lines of its ``await`` expressions."""
-    lines, names = set[tuple[str, int]](), []
-    for code in codes:
-        for each in dis.get_instructions(code):
-            first, last = each.positions[:2] if each.positions else (None, None)
-            if first and each.opname == "GET_AWAITABLE":
-                lines.update((code.co_filename, it) for it in range(first, (last or first) + 1))
-            elif each.opname in _ATTRIBUTES:
-                names.append((each.argval, (code.co_filename, first)))
-    return frozenset(name for name, line in names if line in lines)
+def called_names(codes: list[CodeType]) -> frozenset[str]:
+    """The attributes that some code reads, except those of ``self`` and of its fields."""
+    names, is_own = set(), False
+    for each in (it for code in codes for it in dis.get_instructions(code)):
+        if each.opname not in _ATTRIBUTES:
+            is_own = each.argrepr.rpartition(" ")[2] == "self"
+        elif is_own:
+            is_own = not each.argval.startswith("_")  # which may be a handle
+        else:
+            names.add(each.argval)
+    return frozenset(names)

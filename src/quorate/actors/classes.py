@@ -8,7 +8,7 @@ from collections import deque
 from functools import lru_cache
 from typing import Any
 
-from quorate.actors.bytecode import awaited_names, code_reached, is_getter, private_names, suspends
+from quorate.actors.bytecode import called_names, code_reached, is_getter, private_names, suspends
 from quorate.client.schedule import Schedule, schedule_of
 from quorate.errors import InvalidClass
 from quorate.objects.declare import PREVIOUS, version_of
@@ -29,8 +29,7 @@ class ActorClass:
         has_only_fields: no dataclass in its state saves an attribute that msgspec would skip.
         is_flat: its fields can hold only scalars.
         getters: the encoded calls of methods that only return fields, so answers can be cached.
-        awaited: by method, the names that it may await; they may be commands of other actors.
-        private: by the encoded name of a query, the ``_`` attributes that it may use, if any.
+        called: by method, the names that it uses which may be commands of other actors.
         whole: reads and sets all attributes of an object, including the unsaved ones.
 
     Raises:
@@ -60,12 +59,8 @@ class ActorClass:
             name: code_reached(each.function, self.cls, self.layout.catalog.stems)
             for name, each in interface.methods.items()
         }
-        self.awaited = {name: awaited_names(each) for name, each in codes.items()}
-        self.private = {
-            name.encode(): found
-            for name, each in codes.items()
-            if interface.methods[name].is_query and (found := private_names(each))
-        }
+        self.called = {name: called_names(each) for name, each in codes.items()}
+        self._private = {name.encode(): private_names(each) for name, each in codes.items()}
         if hasattr(self.cls, "upgrade") and self.version == 1:
             raise InvalidClass(
                 f"{self.name}.upgrade runs when the version of an actor rises; declare one with "
@@ -87,6 +82,10 @@ class ActorClass:
     def awaits(self, asked: bytes) -> bool:
         """Whether the method that the encoded call ``asked`` names can suspend."""
         return asked[: asked.find(b" ")] in self._awaiting
+
+    def private_names(self, asked: bytes) -> frozenset[str]:
+        """The ``_`` attributes that the method of the encoded call ``asked`` may use."""
+        return self._private.get(asked[: asked.find(b" ")], frozenset())
 
     def state_of(self, it: Any, kept: dict[str, bytes], size_max: int = STATE_BYTES_MAX) -> State:
         """Encode an object's fields, and check them against their annotations. Raises Unfit."""

@@ -77,8 +77,8 @@ class Running:
 
     def _may_update(self, query: Stub) -> bool:
         """Whether the method may go on to a command there; two such readers would deadlock."""
-        methods, awaited = query.interface.methods, self.kind.awaited[self.run.job.method]
-        return any(name in methods and not methods[name].is_query for name in awaited)
+        methods, called = query.interface.methods, self.kind.called[self.run.job.method]
+        return any(name in methods and not methods[name].is_query for name in called)
 
     def send(self, cls: Description, key: str, asked: bytes) -> bool:
         """Send a message with the command's save; False if no command is running."""

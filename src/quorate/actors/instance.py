@@ -6,10 +6,11 @@ A method that can suspend runs in an asyncio task. Any other runs at once, which
 from __future__ import annotations
 
 from asyncio import CancelledError, Task, create_task, current_task
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, MutableMapping, MutableSequence, Sequence
 from contextvars import Context
+from copy import copy as shallow_copy
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from quorate.actors.aliases import Aliases
 from quorate.actors.classes import ActorClass
@@ -25,11 +26,15 @@ from quorate.errors import OutcomeUnknown, Refused
 from quorate.objects.interface import Method, raised
 from quorate.objects.raising import is_refusal
 from quorate.objects.values import Unfit
+from quorate.objects.values.format import SCALARS, TAGS
+from quorate.objects.values.leaves import LEAVES
 from quorate.objects.wire import ANSWER_BYTES_MAX, RESULT
 from quorate.protocol.actor_records import State
 
 Ended = Callable[[Any, BaseException | None], None]
 """A callback for the end of a coroutine; it is given the result and the exception, if any."""
+
+_DATA: Final = frozenset({*SCALARS, *TAGS, *LEAVES})
 
 
 class Kind(ActorClass):
@@ -38,14 +43,16 @@ class Kind(ActorClass):
     Attributes:
         context: the context variables of the task that opened the worker; each method gets a copy.
         tasks: keeps the running tasks alive, because the event loop refers to them only weakly.
-        indexed: the queries that were seen to reach the fields through a ``_`` attribute.
+        indexes: the ``_`` attributes that were seen to lead into the fields.
+        caches: those of them that a query fills. A query on a copy gets copies of these.
     """
 
     def __init__(self, cls: type, now_ms: Callable[[], int]) -> None:
         super().__init__(cls)
         self.context, self.task_counter = Context(), TaskCounter(now_ms)
         self.tasks: set[Task[Any]] = set()
-        self.aliases, self.indexed = Aliases(self.layout.catalog), set[bytes]()
+        self.aliases = Aliases(self.layout.catalog)
+        self.indexes, self.caches = set[str](), set[str]()
 
     def instance(self) -> Instance:
         """Make the ``Instance`` for a new activation; no user's code runs yet."""
@@ -59,6 +66,7 @@ class Instance:
 
     def __init__(self, kind: Kind) -> None:
         self._kind, self._is_running = kind, False
+        self._spoilt: set[str] = set()  # attributes in which a query has left a part of its copy
         self._answers: tuple[State | None, dict[bytes, Outcome]] = None, {}  # cached for getters
         self._copy: tuple[State, Any, object] | None = None  # state, copy for queries, fingerprint
 
@@ -67,8 +75,7 @@ class Instance:
 
         def ended(_: Any, error: BaseException | None) -> None:
             reason = "" if error is None else f"__aenter__ {self._report_error(run, error)}"
-            if not reason and live.has_changed:
-                reason = live.describe_change(live.it, state, "__aenter__")
+            reason = reason or live.check_start()
             done(failure(reason) if reason else Outcome(RESULT, state))
 
         try:
@@ -78,7 +85,7 @@ class Instance:
             return None
         if hasattr(live.it, "__aenter__"):
             return self._start(run, live.it.__aenter__, ended, suspends=True)
-        done(Outcome(RESULT, state))
+        ended(None, None)
         return None
 
     def exit(self, run: MethodRun, done: Done) -> Stop | None:
@@ -102,7 +109,7 @@ class Instance:
         live.unshare()
         if self._is_changed_by_task(run) or (state is not live.state and state != live.state):
             live.restore(state)
-        return not live.is_detached
+        return not (live.is_detached or self._spoilt)
 
     def _is_changed_by_task(self, run: MethodRun) -> bool:
         """Whether a background task has changed a field since the last command; warns if so."""
@@ -118,8 +125,9 @@ class Instance:
         live, is_query = self._live, run.job.is_query
 
         def finish(answer: bytes) -> Outcome:
-            if live.is_detached:  # by a query meanwhile, so changes may have missed the fields
-                run.restart()
+            if self._spoilt and self._spoilt & self._kind.private_names(run.job.asked):
+                live.restore(state)
+                run.restart()  # its changes may have gone to that copy
             elif not is_query:
                 return Outcome(answer, live.save(state))
             elif live.has_changed and (reason := live.describe_change(live.it, state, "a query")):
@@ -139,27 +147,31 @@ class Instance:
 
     def needs_turn(self, state: State | None, asked: bytes) -> bool:
         """Whether a query may see unsaved changes, through a ``_`` attribute such as an index."""
-        kind, live = self._kind, self._live
-        if not kind.private or (name := asked[: asked.find(b" ")]) not in kind.private:
+        names = self._kind.private_names(asked)
+        if not names or self._can_use_object(state, asked):
             return False
-        if self._can_use_object(state, asked):
-            return False
-        return live.is_detached or name in kind.indexed or self._is_indexed(name)
+        return bool(self._live.is_detached or names & self._kind.indexes or self._indexes_of(asked))
+
+    def is_undone(self, state: State | None) -> bool:
+        """Whether the ``_`` attributes may lead to changes that ``state``, the latest, lacks."""
+        return self._live.is_detached or self._live.state != state
 
     def _can_use_object(self, state: State | None, asked: bytes) -> bool:
         """Whether a query can run on the object itself, because it ends before any command."""
         live = self._live
-        is_busy = self._is_running or live.is_detached or self._kind.awaits(asked)
+        is_busy = self._is_running or live.is_detached or self._spoilt or self._kind.awaits(asked)
         return not is_busy and state == live.state and not live.has_changed
 
-    def _is_indexed(self, name: bytes, copy: Any = None) -> bool:
-        """Whether the ``_`` attributes that a query uses lead into the fields, or into ``copy``."""
-        live, kind = self._live, self._kind
-        used = [it for key, it in live.private_of(live.it).items() if key in kind.private[name]]
-        if not live.is_reached_from(used, copy, is_sampled=True):
-            return False
-        kind.indexed.add(name)
-        return True
+    def _indexes_of(self, asked: bytes, copy: Any = None) -> dict[str, Any]:
+        """The ``_`` attributes that a query uses, if they lead into the fields or into ``copy``."""
+        live, names = self._live, self._kind.private_names(asked)
+        found = {
+            name: each
+            for name, each in live.private_of(live.it).items()
+            if name in names and live.is_reached_from([each], copy, is_sampled=True)
+        }
+        self._kind.indexes.update(found)
+        return found
 
     def query(self, state: State, run: MethodRun, done: Done) -> Stop | None:
         """Run the query of ``run.job`` on a copy of ``state``; it fails if it changes a field."""
@@ -167,7 +179,7 @@ class Instance:
         if self._answers[0] is state and (cached := self._answers[1].get(asked)) is not None:
             done(cached)
             return None
-        uses_private = (method := asked[: asked.find(b" ")]) in kind.private
+        uses_private = kind.private_names(asked)
         if uses_private and self._can_use_object(state, asked):
             return Instance.command(self, state, run, done)
         kept, self._copy = self._copy, None
@@ -176,6 +188,7 @@ class Instance:
             kept = state, copy, live.fingerprint_of(copy)
         copy, before, shared = kept[1], kept[2], live.private_of(live.it)
         if shared:
+            shared |= {name: shallow_copy(shared[name]) for name in kind.caches & shared.keys()}
             kind.whole.fill(copy, shared.items())
 
         def finish(answer: bytes) -> Outcome:
@@ -184,6 +197,8 @@ class Instance:
             elif reason := live.describe_change(copy, state, "a query"):
                 return failure(reason)
             for name, each in live.private_of(copy).items():
+                if type(each) in _DATA and (self._is_running or state != live.state):
+                    continue  # it may be derived from the older state
                 if shared.get(name, shared) is not each and not live.is_reached_from([each], copy):
                     kind.whole.fill(live.it, [(name, each)])
             if asked in kind.getters:
@@ -192,7 +207,10 @@ class Instance:
             return Outcome(answer, state)
 
         def end(outcome: Outcome) -> None:
-            live.is_detached |= self._is_indexed(method, copy)  # it has cached a part of the copy
+            for name, each in self._indexes_of(asked, copy).items():
+                self._spoilt.add(name)
+                if isinstance(each, (MutableMapping, MutableSequence)):
+                    kind.caches.add(name)
             done(outcome)
 
         return self._call(run, copy, finish, end if uses_private else done)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
-from collections.abc import Iterable
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from msgspec import msgpack
 
@@ -18,6 +18,10 @@ from quorate.objects.values import Unfit
 from quorate.objects.values.format import SCALARS
 from quorate.protocol.actor_records import STATE_BYTES_MAX, State
 
+_REFILLED: Final[dict[type, Any]] = {
+    **{kind: kind.extend for kind in (list, deque, bytearray)},
+    **{kind: kind.update for kind in (set, dict, defaultdict, Counter, OrderedDict)},
+}
 _encode = msgpack.Encoder(enc_hook=lambda it: list(it) if type(it) is deque else vars(it)).encode
 
 
@@ -41,16 +45,19 @@ class LiveObject:
         self._parts: list[Any] = []  # the mutable values that the fields had with ``state``
         self._is_new = False  # a command has added to these, and may have added a global
         self.it = kind.cls()
+        self._orphans = self._parts_of(self.it)  # made by the constructor, and then replaced
         self.restore(state)
         is_derived = hasattr(self.it, "__post_init__") and self._has_references()
         if self.is_detached or (is_derived and self._parts):
             self._construct_from(state)
-        if self.is_detached:
-            raise Unfit(
-                "has a _ attribute that refers to a field which its constructor sets; "
-                "set that attribute in __aenter__",
-                kind.name,
-            )
+
+    def check_start(self) -> str:
+        """Why the object cannot be used, now that its ``__aenter__`` has run; or ""."""
+        orphans, self._orphans = self._orphans, []
+        if self.is_detached and self._leads_to(self.private_of(self.it).values(), orphans):
+            return "a _ attribute refers to a field that the constructor sets; set it in __aenter__"
+        self.is_detached = False
+        return self.describe_change(self.it, self.state, "__aenter__") if self.has_changed else ""
 
     def _has_references(self) -> bool:
         return not SCALARS.issuperset(map(type, self.private_of(self.it).values()))
@@ -59,21 +66,25 @@ class LiveObject:
         """Let the constructor see the stored values, from which it may build an index."""
         layout = self._kind.layout
         given = dict(layout.record.state(layout.load(state.base)[0]))
+        contents = {name: each.copy() for name, each in given.items() if type(each) in _REFILLED}
+        names = [each.name for each in fields(self.it) if each.init and each.name in given]
         try:
-            made = self._kind.cls(
-                **{
-                    it.name: given[it.name]
-                    for it in fields(self.it)
-                    if it.init and it.name in given
-                }
-            )
+            made = self._kind.cls(**{name: given[name] for name in names})
         except Exception:  # it may accept less than commands store
             return
-        self.it, self.is_detached = made, False
-        layout.record.fill(made, [each for each in given.items() if type(each[1]) in SCALARS])
+        self.it, self._orphans = made, self._parts_of(made)
+        for name, own in layout.record.state(made).items():  # take back what it has done to them
+            if type(own) in _REFILLED and type(own) is type(contents.get(name)):
+                own.clear()
+                _REFILLED[type(own)](own, contents[name])
+                given[name] = own
+        layout.record.fill(made, given.items())
         self._note(state)
         if self.describe_change(made, state, "the constructor"):
             self.restore(state)
+        kept = set(map(id, self._parts))
+        self._orphans = [each for each in self._orphans if id(each) not in kept]
+        self.is_detached = bool(self._orphans)
 
     def save(self, old: State) -> State:
         """Encode the fields after a command on ``old``. Raises Unfit."""
@@ -96,10 +107,11 @@ class LiveObject:
 
     def _note(self, state: State) -> None:
         self.state, self._fingerprint, self._is_new = state, self.fingerprint_of(self.it), False
-        if not self._kind.is_flat:
-            self._parts = self._parts_of(self.it)
+        self._parts = self._parts_of(self.it)
 
     def _parts_of(self, it: Any) -> list[Any]:
+        if self._kind.is_flat:
+            return []
         return self._aliases.references_in(self._kind.layout.record.state(it).values())
 
     @property
@@ -109,27 +121,31 @@ class LiveObject:
 
     def unshare(self) -> None:
         """Copy the fields if the last command has put a value there that others have too."""
-        if self._is_new:
-            self._is_new = False
-            if self._aliases.has_global(self._parts) or (
-                has_other_references(self._parts)
-                and not self.is_reached_from(self.private_of(self.it).values())
-            ):
-                self.restore(self.state)
+        is_new, self._is_new = self._is_new, False
+        if is_new and (self._aliases.has_global(self._parts) or self._is_shared()):
+            self.restore(self.state)
+
+    def _is_shared(self) -> bool:
+        # If the other reference may be a private attribute's, a copy would detach that.
+        return has_other_references(self._parts) and (
+            not self._has_references()
+            or self._leads_to(self._aliases.globals(), self._parts, is_sampled=True)
+        )
 
     def is_reached_from(
-        self, values: Iterable[Any], copy: Any = None, *, is_sampled: bool = False
+        self, values: Collection[Any], copy: Any = None, *, is_sampled: bool = False
     ) -> bool:
         """Whether these values lead into the fields; or else into a ``copy`` of the object."""
-        if not (values := [each for each in values if type(each) not in SCALARS]):
+        if SCALARS.issuperset(map(type, values)):
             return False
-        parts = (
-            self._parts + self._parts_of(self.it) if copy is None else [copy, *self._parts_of(copy)]
-        )
-        targets = set(map(id, parts))
-        return bool(parts) and self._aliases.reaches(
-            values, targets, self.it, is_sampled=is_sampled
-        )
+        it, more = (self.it, self._parts) if copy is None else (copy, [copy])
+        return self._leads_to(values, self._parts_of(it) + more, is_sampled=is_sampled)
+
+    def _leads_to(
+        self, values: Collection[Any], parts: list[Any], *, is_sampled: bool = False
+    ) -> bool:
+        ids = set(map(id, parts))
+        return bool(ids) and self._aliases.reaches(values, ids, self.it, is_sampled=is_sampled)
 
     def private_of(self, it: Any) -> dict[str, Any]:
         """The attributes of the object, or of a copy, that begin with ``_``."""

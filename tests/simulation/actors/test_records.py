@@ -115,15 +115,16 @@ async def test_a_random_default_is_shown_once_even_during_a_first_transaction(on
     assert ([await each.identify() for each in wallets], len(on.notes["gate"])) == (shown, 1)
 
 
+@pytest.mark.parametrize("stops", [False, True])
 @staged
-async def test_calls_that_raise_leave_no_record(on):
+async def test_calls_that_raise_leave_no_record(on, stops):
     """So a program can refuse unknown keys without storing them."""
     worker = await on.worker(Wallet, idle_ms=100)
     with pytest.raises(AttributeError):
         await on.client.actor("a", Wallet).last()
     with pytest.raises(quorate.Refused):
         await on.client.actor("b", Wallet).give("c", -1)
-    await until(lambda: not worker.core.active)
+    await (worker.close() if stops else until(lambda: not worker.core.active))
     assert [await is_gone(on, key) for key in "abc"] == [True] * 3
 
 

@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import dataclass, field
 from functools import cache, cached_property
+from weakref import WeakValueDictionary
 
 import pytest
 
@@ -76,6 +77,24 @@ class Constructed(Shelf):
     _first = Entered._first
 
 
+@dataclass
+class Sorted(Constructed):
+    notes: list[str] = field(init=False, default_factory=list)
+
+    def __post_init__(self):
+        self.items = sorted(self.items, key=lambda each: each.left)
+        self.notes.append("constructed")
+        super().__post_init__()
+
+
+class Weak(Entered):
+    async def __aenter__(self):
+        self._index = WeakValueDictionary(enumerate(self.items))
+
+    def _first(self):
+        return self._index.get(0, Item(0))
+
+
 class Lazy(Shelf):
     @cached_property
     def _index(self):
@@ -96,7 +115,7 @@ def sees_no_alias(patches):
     patches.put(LiveObject, "is_reached_from", lambda *_, **__: False)
 
 
-@pytest.mark.parametrize("cls", [Entered, Closure, Constructed, Lazy, Cached])
+@pytest.mark.parametrize("cls", [Entered, Closure, Constructed, Sorted, Weak, Lazy, Cached])
 @catches(sees_no_alias)
 @staged
 async def test_an_index_leads_to_what_is_saved(on, cls):
@@ -125,6 +144,42 @@ async def test_a_query_sees_no_unsaved_change_through_an_index(on):
     await asyncio.sleep(0.1)
     on.open("gate")
     assert (await asyncio.gather(*calls, return_exceptions=True))[::2] == [100, 100]
+
+
+@dataclass
+class Board:
+    rows: list[bytearray] = field(default_factory=list)
+    _index: dict = field(default_factory=dict)
+    _changed: asyncio.Event = field(default_factory=asyncio.Event)
+
+    @quorate.command
+    async def mark(self) -> None:
+        if not self.rows:
+            self.rows.append(self._index.setdefault(0, bytearray(1)))
+        self._index[0][0] += 1
+        self._changed.set()
+
+    @quorate.query
+    async def await_mark(self) -> int:
+        self._changed.clear()
+        await self._changed.wait()
+        return self._index[0][0]
+
+    @quorate.query
+    async def stored(self) -> int:
+        return self.rows[0][0]
+
+
+@staged
+async def test_a_query_with_an_index_may_wait_for_a_command(on):
+    """That index is a dict which the garbage collector does not track, and stays attached."""
+    await on.worker(Board)
+    board = on.client.actor("a", Board)
+    await board.mark()
+    waiting = asyncio.create_task(board.await_mark())
+    await asyncio.sleep(0.1)
+    await board.mark()
+    assert (await waiting, await board.stored()) == (2, 2)
 
 
 TRIAL = {"seats": 1}

@@ -45,7 +45,8 @@ class Order:
         stage().note("io")
         stock = quorate.actor("tea", Stock)
         if not looks or await stock.left():
-            await stock.take()
+            taking = stock.take()
+            await taking
         await asyncio.sleep(0.05)
 
     @quorate.command
@@ -105,6 +106,24 @@ async def test_readers_share_an_actor_and_a_writer_waits_for_them(on):
         assert (await counts(on, "a"), taking.done()) == ([100], False)
         await asyncio.gather(reading, taking)
     assert len(on.notes["io"]) == 20
+
+
+@staged
+async def test_readers_pass_waiting_writers_rather_than_run_again(on):
+    """They read two actors in opposite orders, and a write waits at each."""
+    await two_workers(on, Order, Stock)
+    reading = play(on, [["left a"], ["left b"] * 2], [["left b"], ["left a"] * 2], pause=0.2)
+    await asyncio.sleep(0.1)
+    await asyncio.gather(reading, *(on.client.actor(key, Stock).take() for key in "ab"))
+    assert len(on.notes["io"]) == 2
+
+
+@staged
+async def test_a_command_reads_more_actors_than_fit_in_memory(on):
+    """Its commit checks those that have left."""
+    await on.worker(Order, Stock, active_max=5)
+    await play(on, [[f"left {key}"] for key in range(12)], pause=0)
+    assert len(on.notes["io"]) == 1
 
 
 @pytest.mark.parametrize("via", ["", "c"])

@@ -22,12 +22,12 @@ from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
 from quorate.actors.core.joining import JoinedCalls
 from quorate.actors.core.method_run import MethodRun, Outcome
-from quorate.actors.core.queries import Queries
+from quorate.actors.core.queries import Queries, Seen
 from quorate.actors.core.record import CachedRecord
 from quorate.actors.core.wakeups import MAIL, WakeupSchedule
 from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps
-from quorate.client.core.actors.wire import Ending, Status
+from quorate.client.core.actors.wire import Ending, Over, Status
 from quorate.protocol.actor_layout import Actor
 
 
@@ -58,7 +58,7 @@ class Activation:
         self.mark = CrashMark(actor, hold, wakeups, suspects)
         self._record: CachedRecord | None = None  # None whenever the znode must be read again
         self._batch: Batch | None = None
-        self._queries = Queries(hold, self._executor, self.joins, self._store_defaults)
+        self._queries = Queries(hold, self._executor, self.joins, self._settle)
         hold.counts["activations"] += 1
 
     # ---- arrivals ------------------------------------------------------------------------------
@@ -97,6 +97,20 @@ class Activation:
             self._executor.request_exit()
             self._start_fiber()
 
+    def evict(self) -> None:
+        """Like ``deactivate_if_idle``, also if transactions have read the actor and still run."""
+        if self.joins.shares.held and not (
+            self._has_work() or self._executor.command or self.joins.joint
+        ):
+            for joint in list(self.joins.shares.held):
+                self.joins.on_over(Over(self.actor, joint, Ending.UNKNOWN))
+        self.deactivate_if_idle()
+
+    @property
+    def is_unseen(self) -> bool:
+        """Whether the actor has a record only because of a transaction that was aborted."""
+        return self._record is not None and self._record.is_unseen
+
     @property
     def is_idle(self) -> bool:
         """Whether the actor runs nothing, and no job waits for the end of a backoff."""
@@ -134,7 +148,7 @@ class Activation:
             elif joins.queue and (job := joins.next_call(self.backlog, record)):
                 yield from self._join(job, record)
             elif joins.shares.held:
-                yield from joins.wait_for_readers()
+                yield from joins.wait_for_readers(is_urgent=self._has_work())
             elif self._hold.is_closing or self.backlog.is_deferred():
                 break
             elif self.backlog.has_unread:
@@ -256,7 +270,9 @@ class Activation:
         self._record = None
         while record.is_writing:  # a query stores the defaults
             yield self._store.sleep(1)
-        if not self._queries.jobs:
+        # A write would fail the commit of a transaction whose shared lock was dropped.
+        may_be_read = self.actor.key in self._hold.doubted and not record.is_empty
+        if not (self._queries.jobs or may_be_read):
             record.tidy(self._host.date_ms(), self._wakeups.alarms.get(self.actor.key, 0))
         if record.is_dirty:
             yield from self._save(self._begin_batch(record))
@@ -314,12 +330,34 @@ class Activation:
     def _begin_query(self, job: Job, record: CachedRecord) -> None:
         instance, may_be_stale = self._executor.instance, self._may_be_stale
         state = None if may_be_stale else record.saved_state
-        if job.joint is None and instance is not None and instance.needs_turn(state, job.asked):
+        needs_turn = job.joint is None and instance and instance.needs_turn(state, job.asked)
+        # One that awaits might wait for a command, so it runs at once, and is checked afterwards.
+        if needs_turn and not self._code.awaits(job.asked):
             self._queries.jobs.pop(job, None)
             self.backlog.add_call(job)
             self._start_fiber()
         else:
             self._queries.begin(job, record, may_be_stale=may_be_stale)
+
+    def _settle(self, job: Job, seen: Seen) -> Steps[None]:
+        """Wait until all that a query has seen is stored; if it was undone, have it sent again."""
+        (record, state, instance), executor = seen, self._executor
+        if instance is not None:
+            run, version, pause_ms = executor.command, record.version, 0
+            while record is self._record and (
+                (run and run is executor.command) or (record.is_dirty and version == record.version)
+            ):
+                yield self._store.sleep(pause_ms := min(pause_ms + 1, 50))
+            if record is not self._record or instance is not executor.instance:
+                return job.reply(Status.MOVED)
+            if instance.is_undone(record.state):
+                executor.is_outdated = True
+                self._start_fiber()
+                return job.reply(Status.MOVED)
+        # Otherwise a command has saved that state, or its deletion.
+        if state is record.saved_state and (yield from self._store_defaults(record, job)):
+            record.is_unseen = False
+        return None
 
     def _store_defaults(self, record: CachedRecord, job: Job) -> Steps[bool]:
         """See that the state which a call reads is stored; if that fails, answer the call."""

@@ -19,7 +19,7 @@ from quorate.actors.core.job import Job
 from quorate.actors.core.joining import JoinedCalls
 from quorate.actors.core.method_run import MethodRun, Outcome
 from quorate.actors.core.peer import Confirm
-from quorate.actors.core.record import ABSENT, CachedRecord, parts_of
+from quorate.actors.core.record import ABSENT, CachedRecord, guards_of, parts_of
 from quorate.actors.core.wakeups import MAIL, WakeupSchedule
 from quorate.client.core import requests
 from quorate.client.core.actors.caller import LOSSES_MAX
@@ -273,6 +273,8 @@ class Batch:
 
     def _operations(self) -> list[requests.Request[Any]]:
         parts = [part for each in self._changes for part in parts_of(self._store, each)]
+        if self._last_run is not None and self._last_run.changes:
+            parts[:0] = guards_of(self._store, self._changes)
         return parts + self._parts + self._mark.deletion()
 
     def _compare_version(self) -> Steps[QuorateError | None]:

@@ -20,7 +20,11 @@ class Instance(Protocol):
         ...
 
     def needs_turn(self, state: State | None, asked: bytes) -> bool:
-        """Whether a query on ``state`` cannot run beside commands, and must run like one."""
+        """Whether a query on ``state`` may see the unsaved changes of commands beside it."""
+        ...
+
+    def is_undone(self, state: State | None) -> bool:
+        """Whether such a query may have seen changes that ``state``, the latest, lacks."""
         ...
 
     def command(self, state: State, run: MethodRun, done: Done) -> Stop | None:

@@ -37,7 +37,7 @@ class Executor:
         self.command: MethodRun | None = None  # while it runs, and during its save
         self.hook: MethodRun | None = None  # the latest __aenter__ or __aexit__
         self.must_exit = False  # the activation must end before the next command
-        self.is_outdated = False  # the object is that of a deleted actor
+        self.is_outdated = False  # the next method needs a new object, as after a deletion
         self.has_threads = False  # threads of a command outlast it, so no other may begin
         self._on_threads_ended = on_threads_ended
         self._actor, self._code, self._hold = actor, code, hold
@@ -108,7 +108,8 @@ class Executor:
             return run, Outcome(run.doom), False
         assert record.state is not None
         outcome: Outcome = yield partial(run.start, partial(instance.command, record.state))
-        self.must_exit |= run.has_leaked_tasks
+        if run.has_leaked_tasks:
+            self.must_exit = self.is_outdated = True
         self._hold.counts["queries" if job.is_query else "commands"] += not run.has_yielded
         if run.threads is not None:
             self._hold.fibers.advance(self._wait_for_threads(job, run.threads))
@@ -120,7 +121,7 @@ class Executor:
             return run, failure(f"its message cannot be sent: {error}"), False
         while record.is_writing:  # a query stores the defaults
             yield self._hold.store.sleep(1)
-        self.is_outdated = run.deletes
+        self.is_outdated |= run.deletes
         if job.is_query and job.is_joined:
             record.is_unseen = False
             return run, outcome, False

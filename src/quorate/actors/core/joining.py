@@ -12,6 +12,7 @@ tells it which actors wait in turn. An actor whose queue stands still searches f
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final, NamedTuple
 
 from quorate.actors.core import deadlocks
@@ -56,6 +57,7 @@ class JoinedCalls:
         self.queue: dict[Job, _Waiting] = {}  # the calls that have not begun, oldest first
         self.joint: Joint | None = None  # the transaction that the actor has joined
         self.shares = Shares(actor.key, hold)
+        self._urgent: dict[Job, None] = {}  # readers that may pass writers, to avoid a deadlock
         self._actor, self._is_searching = actor, False
         self._hold, self._host, self._wakeups = hold, hold.host, wakeups
         self._executor, self._announce_call = executor, announce_call
@@ -160,6 +162,7 @@ class JoinedCalls:
         period_ms = deadlocks.PERIOD_MS_MIN
         while self.queue:
             holders = self.holders()
+            self._urgent = {job: None for job in self._urgent if job in self.queue}
             yield self._hold.store.sleep(period_ms)
             for job in [job for job in self.queue if self._has_expired(job)]:
                 self._drop(job)
@@ -191,6 +194,9 @@ class JoinedCalls:
             if cycle and not any(each.age for each in cycle):  # branches of one command
                 del self.queue[job]
                 job.fail(describe_cycle([*dict.fromkeys(it.actor for it in cycle), self._actor]))
+            elif cycle and job.is_query and self.shares.held and job not in self._urgent:
+                self._urgent[job] = None
+                self._resume()
             elif cycle or (is_partial and is_late and oldest and oldest < joint.age):
                 self._refuse(job)
             if job not in self.queue:
@@ -236,8 +242,11 @@ class JoinedCalls:
         first, readers = next(iter(self.queue), None), self.shares.held
         if first is None or not readers:
             return first if first and self.claim_actor(backlog, record) else None
-        for job in self.queue if len(readers) == 1 else ():
-            if self.is_held_by(job.joint):  # the only reader goes on to write
+        for job in self.queue:
+            is_reader = self.is_held_by(job.joint)
+            if is_reader and len(readers) == 1:  # it may go on to write
+                return job
+            if (is_reader or job in self._urgent) and self.is_shared(job, record):
                 return job
         # Readers that keep arriving must not starve a job of the backlog.
         is_early = self.queue[first].since_ms <= next(iter(readers.values())).since_ms
@@ -251,9 +260,9 @@ class JoinedCalls:
         instance = self._executor.instance
         return instance is None or not instance.needs_turn(record.state, job.asked)
 
-    def wait_for_readers(self) -> Steps[None]:
-        """Wait for a call or the end of a transaction, but not for long."""
-        yield self._sleep
+    def wait_for_readers(self, *, is_urgent: bool) -> Steps[None]:
+        """Wait for a call or the end of a transaction, but not for long if other work waits."""
+        yield partial(self._sleep, span_ms=POLL_MS if is_urgent else 10 * POLL_MS)
         yield from self.shares.expire()
 
     def serve(self, job: Job, record: CachedRecord) -> Steps[Ending]:
@@ -304,8 +313,8 @@ class JoinedCalls:
                 polled_ms = self._host.now_ms()
         return Ending.UNKNOWN if self._ending is None else self._ending
 
-    def _sleep(self, resume: Callable[[], None]) -> None:
-        stop = self._host.later(POLL_MS, resume)
+    def _sleep(self, resume: Callable[[], None], span_ms: int = POLL_MS) -> None:
+        stop = self._host.later(span_ms, resume)
 
         def wake() -> None:
             stop()

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from hashlib import blake2b
+from itertools import islice
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from msgspec.structs import replace
@@ -29,6 +30,7 @@ from quorate.protocol.actor_records import Reminder, State, encode, method_of
 SENT_BYTES_MAX: Final = 1 << 20
 _UNSERVED_MS: Final = 50
 _CANCEL_AGAIN_MS: Final = 5_000
+_HELD_MAX: Final = 16  # a search finds the cycles through any others
 _PROBES_MAX: Final = 1_000
 
 
@@ -284,7 +286,7 @@ class MethodRun:
         if self.is_conflict or self._hold.fibers.is_stopped:
             then(None)
             return lambda: None
-        held = list(dict.fromkeys([*self.joint.held, self.actor, *self.changes]))
+        held = list(dict.fromkeys([*self.joint.held, self.actor, *islice(self.changes, _HELD_MAX)]))
         lock = Lock.EXCLUSIVE if for_update else self.joint.lock
         call = self.caller.call(
             cls.name,

@@ -190,6 +190,8 @@ class Partition:
             yield from self._poll()
         self._hold.advance_to(Phase.CLOSING)
         self.host.later(JOINS_MS, lambda: setattr(self, "_takes_joins", False))
+        for each in [each for each in active if each.is_unseen]:  # the next holder could not tell
+            each.deactivate_if_idle()
         busy = [each for each in active if each.is_working]
         while busy and now_ms() < self._due_ms:
             yield from self._poll()

@@ -38,14 +38,13 @@ class ActivationPool:
         """Return whether another activation fits now. If not, begin to evict the oldest ones."""
         if len(self) < self._size_max:
             return True
-        self._evict(list(islice(self._used.values(), 1 + min(len(self) // 16, 255))))
+        for activation, _ in list(islice(self._used.values(), 1 + min(len(self) // 16, 255))):
+            self.touch(activation)  # if it is busy, the next eviction must try others
+            activation.evict()
         return False
 
     def evict_unused_since(self, date_ms: int) -> None:
         """Begin to end the idle activations that have received no job after ``date_ms``."""
-        self._evict(list(takewhile(lambda entry: entry[1] <= date_ms, self._used.values())))
-
-    def _evict(self, entries: list[tuple[Activation, int]]) -> None:
-        for activation, _ in entries:
-            self.touch(activation)  # if it is busy, the next eviction must try others
+        for activation, _ in list(takewhile(lambda it: it[1] <= date_ms, self._used.values())):
+            self.touch(activation)
             activation.deactivate_if_idle()

@@ -10,7 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from typing import NamedTuple
 
+from quorate.actors.core.code import Instance
 from quorate.actors.core.executor import Executor
 from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
@@ -19,13 +21,22 @@ from quorate.actors.core.method_run import Outcome
 from quorate.actors.core.record import CachedRecord
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.wire import Status
+from quorate.objects.wire import failed
 from quorate.protocol.actor_records import State
+
+
+class Seen(NamedTuple):
+    """What a query has read: a state, and perhaps an object's fields through a ``_`` attribute."""
+
+    record: CachedRecord
+    state: State | None  # None if it is stored, or the query has raised
+    instance: Instance | None
 
 
 class Queries:
     """Runs an actor's queries. ``jobs`` says for each whether it has begun.
 
-    ``store_defaults`` returns whether the record's state is stored; if not, it answers the job.
+    ``settle`` waits until what a query has seen is stored. If it never is, it answers the job.
     """
 
     def __init__(
@@ -33,11 +44,11 @@ class Queries:
         hold: Hold,
         executor: Executor,
         joins: JoinedCalls,
-        store_defaults: Callable[[CachedRecord, Job], Steps[bool]],
+        settle: Callable[[Job, Seen], Steps[None]],
     ) -> None:
         self.jobs: dict[Job, bool] = {}
         self._hold, self._executor, self._joins = hold, executor, joins
-        self._store_defaults = store_defaults
+        self._settle = settle
 
     def waiting(self) -> list[Job]:
         """The queries that wait for the actor's object."""
@@ -46,7 +57,9 @@ class Queries:
     def begin(self, job: Job, record: CachedRecord, *, may_be_stale: bool) -> None:
         """Start a query on the state that it must see."""
         self.jobs[job] = True
-        if self._joins.has_joined(job.joint):
+        if self._joins.has_joined(job.joint) and record.is_being_deleted:
+            self.end(job, Status.DONE, failed("this transaction has deleted the actor"))
+        elif self._joins.has_joined(job.joint):
             self._run(job, record, record.state)
         elif may_be_stale and not job.is_joined:
             self._hold.fibers.advance(self._run_on_znode(job, record))
@@ -62,7 +75,7 @@ class Queries:
         znode = yield from self._hold.store.latest(record.actor.path("state"))
         latest = CachedRecord(record.actor, record.code, znode)
         record.is_unseen = False
-        self._run(job, latest, latest.state if latest.is_stored else None)
+        self._run(job, record, latest.state if latest.is_stored else None)
 
     def _run(self, job: Job, record: CachedRecord, state: State | None) -> None:
         instance = self._executor.instance
@@ -72,7 +85,8 @@ class Queries:
         if instance is None or state is None or not self._hold.is_sure:
             return self.end(job, Status.MOVED)
         self._hold.counts["queries"] += 1
-        run, is_stored, check = self._executor.new_run(job), record.is_stored, None
+        run, check = self._executor.new_run(job), None
+        is_stored = record.is_stored or state is not record.saved_state
         if share is not None:
             share.runs.append(run)
             if share.joint.chain[0] != record.actor:  # whose own save checks its record
@@ -83,14 +97,17 @@ class Queries:
                 record.is_unseen = False
             if share is not None:
                 job.send(reply_of(run, outcome, check))
-            if is_stored or share is not None or outcome.state is None:
-                self.end(job, Status.DONE, outcome.answer)
+            is_live = job.joint is None and record.code.awaits(job.asked)
+            is_live = is_live and instance.needs_turn(None, job.asked)
+            unstored = None if is_stored or share is not None else outcome.state
+            if is_live or unstored:
+                seen = Seen(record, unstored, instance if is_live else None)
+                self._hold.fibers.advance(self._answer_later(job, seen, outcome))
             else:
-                self._hold.fibers.advance(self._answer_once_stored(job, record, outcome))
+                self.end(job, Status.DONE, outcome.answer)
 
         return run.start(partial(instance.query, state), answer)
 
-    def _answer_once_stored(self, job: Job, record: CachedRecord, outcome: Outcome) -> Steps[None]:
-        if (yield from self._store_defaults(record, job)):
-            record.is_unseen = False
+    def _answer_later(self, job: Job, seen: Seen, outcome: Outcome) -> Steps[None]:
+        yield from self._settle(job, seen)
         self.end(job, Status.DONE, outcome.answer)

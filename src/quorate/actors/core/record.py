@@ -160,6 +160,11 @@ class CachedRecord:
         return self.content.state is None and not (self.content.reminders or self.is_foreign)
 
     @property
+    def is_being_deleted(self) -> bool:
+        """Whether the next save deletes the state."""
+        return self.content.state is None and self._saved[0] is not None
+
+    @property
     def unconfirmed_ms(self) -> int:
         """The latest date of a call whose caller may lack its answer; 0 if there is none."""
         return max([self.content.forgot_ms, *(it for it, _ in self.content.answers.values())])
@@ -209,16 +214,19 @@ class CachedRecord:
         self.outbox, self.is_dirty = [], False
 
 
+def guards_of(store: Store, changes: list[Change]) -> list[Request[Any]]:
+    """The operations that check the hold of each partition from which an actor has joined."""
+    holds = {f"{folder_of(*it.actor[:2], 'lock')}/{it.hold}": None for it in changes if it.hold}
+    return [requests.check(*store.at(hold), None) for hold in holds]
+
+
 def parts_of(store: Store, change: Change) -> list[Request[Any]]:
     """The operations of a transaction that write one actor's record, alarm and sent messages."""
     actor, (old_ms, new_ms), path = change.actor, change.alarms, change.actor.path("state")
     parts: list[Request[Any]] = []
-    if change.hold:
-        hold = f"{folder_of(actor.kind, actor.partition, 'lock')}/{change.hold}"
-        parts.append(requests.check(*store.at(hold), None))
     if not change.record:
         is_absent = change.version == ABSENT  # only an actor without fields joins like that
-        return parts if is_absent else [*parts, requests.check(*store.at(path), change.version)]
+        return [] if is_absent else [requests.check(*store.at(path), change.version)]
     if change.version == requests.VERSION_MAX:  # the next version would be negative
         parts.append(store.deletion(path, change.version))
     if change.version in (ABSENT, requests.VERSION_MAX):
