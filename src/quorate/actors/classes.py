@@ -95,14 +95,14 @@ class ActorClass:
             base := self.layout.save(it, size_max)[0]
         ):
             raise Unfit("has a field that refers to the actor itself; keep its key", self.name)
-        return State(base, self.layout.shape, self.version, kept)
+        return State(base, self.layout.first_shape, self.version, kept)
 
     def fit(self, stored: State | None) -> State | str:
         """Convert a stored state (None: a new actor) for this class; a string says why not."""
         try:
             if stored is None:
                 return self.state_of(self.cls(), {})
-            if stored.shape == self.layout.shape:
+            if self.layout.is_current(stored.base, stored.shape):
                 return stored
             if stored.version > self.version:
                 return f"it has version {stored.version}, and this worker has {self.version}"

@@ -74,7 +74,7 @@ class LiveObject:
             return
         self.it, self._orphans = made, self._parts_of(made)
         for name, own in layout.record.state(made).items():  # take back what it has done to them
-            if type(own) in _REFILLED and type(own) is type(contents.get(name)):
+            if name in contents and type(own) is type(contents[name]):
                 own.clear()
                 _REFILLED[type(own)](own, contents[name])
                 given[name] = own
