@@ -94,6 +94,14 @@ def test_a_renamed_or_moved_part_is_refused(
     assert_refused(site.carry(old, edited(old, *edit), text), word)
 
 
+def test_a_dropped_member_that_cannot_be_left_out_is_named(site: Deployments) -> None:
+    """It is the whole value, or all that tells two flags apart."""
+    for hint, text, name in [("Act", "Act(2)", "Act"), ("set[May]", "{May(1), May(3)}", "May")]:
+        old, head = project(hint, PARTS), f"class {name}"
+        new = edited(old, "; REFUND = auto()", "", head, f'@quorate.drops("REFUND")\n{head}')
+        assert_refused(site.carry(old, new, text, roles=CALLS), f"{name}.REFUND")
+
+
 def test_an_alias_renames_a_member(site: Deployments) -> None:
     """As the refusal advises."""
     old = project("Act", PARTS)
@@ -191,6 +199,13 @@ def test_a_class_with_a_shared_name_moves_by_declaration_or_annotation(site: Dep
     old = project("refunds.State", "import payments, refunds", **MODULES)
     new = edited(old, "refunds", "credit")
     assert site.carry(old, new, "refunds.State.OPEN", roles=ROLES[:4]) == {"out"}
+
+
+def test_a_class_with_a_declared_name_does_not_take_a_new_namesake(site: Deployments) -> None:
+    """Although it also understands the name that it has in its source."""
+    head = "class Created: # out"
+    old, new = (edited(it, head, f'@quorate.named("Refund")\n{head}') for it in (ONE, BOTH))
+    assert_refused(site.carry(new, old, "payments.Created()"), "payments:Created")
 
 
 def test_versions_of_a_class_may_be_reordered_in_a_union(site: Deployments) -> None:

@@ -25,7 +25,7 @@ class Act(Flag):
 class Move(NamedTuple):
     act: Act
 class Stop(BaseModel):
-    at: datetime | None = None
+    at: datetime | None
 @dataclass
 class Paid: ...
 @dataclass

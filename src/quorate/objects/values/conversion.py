@@ -87,6 +87,7 @@ class Converter:
         records = iter(catalog.by_class.values())
         self._root = next(records) if catalog.is_level_2 or not is_call else _NO_ROOT
         self._depth = 0
+        self._without = ""  # names the bit that was last dropped from a flag
 
     def root(self, old: Any, spec: Spec, place: str, *aliases: Any) -> Any:
         """Convert a whole object. References to any of ``aliases`` will point to the new object.
@@ -108,7 +109,12 @@ class Converter:
 
     def value(self, old: Any, spec: Spec) -> Any:
         """Convert an argument or a result from other code to the annotation ``spec``."""
-        return self._convert(old, spec, ABSENT, Change.PERHAPS)
+        try:
+            return self._convert(old, spec, ABSENT, Change.PERHAPS)
+        except _Dropped as error:
+            if self._is_level_2:
+                raise
+            raise Unfit(f"has {error}, which this code drops; run code that has it") from None
 
     def check_unread(self, old: View, read: Collection[str], new: Any) -> None:
         """Raise ``Unfit`` if ``upgrade`` has lost the value of a field that it has not read."""
@@ -244,6 +250,7 @@ class Converter:
         lost = [error for error in errors if isinstance(error, Lost)]
         if lost or not rest:
             raise (lost or errors)[0]
+        self._without = "" if self._is_level_2 else f" without {errors[0]}"
         return record.member(rest, None)  # the other bits of a flag
 
     def _retyped(self, member: Any, stored: StoredMember, spec: Spec) -> Any:
@@ -448,7 +455,7 @@ class Converter:
             found = self._all(items, spec.items or ANY, ABSENT, change)
             found = [each for each in found if each is not ABSENT]
         if kind in (set, frozenset):
-            _check_distinct(found)
+            _check_distinct(found, self._without)
         if it is None:
             return kind(found)
         it.update(found) if kind is set else it.extend(found)
@@ -483,7 +490,7 @@ class Converter:
             below = default_item(it) if change and type(default) is defaultdict else ABSENT
             values = self._all(value.values(), spec.values or ANY, below, change)
         if not SCALARS.issuperset(map(type, keys)) or change:
-            _check_distinct([key for key in keys if key is not ABSENT])
+            _check_distinct([key for key in keys if key is not ABSENT], self._without)
         for key, each in zip(keys, values, strict=True):
             if key is not ABSENT and each is not ABSENT:
                 it[key] = each
@@ -526,10 +533,10 @@ def _fields_of(record: Record) -> Collection[str]:
     return record.set_in("__init__") if record.is_plain else record.fields
 
 
-def _check_distinct(keys: list[Any]) -> None:
+def _check_distinct(keys: list[Any], without: str) -> None:
     try:
         is_distinct = len(set(keys)) == len(keys)
     except (TypeError, AttributeError):
         raise Unfit(f"would have keys or members without a hash; {_ADVICE}") from None
     if not is_distinct:
-        raise Unfit(f"would lose keys or members that are equal; {_ADVICE}")
+        raise Unfit(f"would lose keys or members that are equal{without}; {_ADVICE}")

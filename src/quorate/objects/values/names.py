@@ -46,7 +46,7 @@ class Identity:
 
     def stamp(self, others: Iterable[Identity]) -> str:
         """The stamp of this class, without bases, in code that has these classes."""
-        rivals = {it.origin for it in others if it.name == self.name} - {self.origin}
+        rivals = {it.origin for it in others if self.name in it.names} - {self.origin}
         return ";".join([self.origin, *sorted(rivals)])
 
 
