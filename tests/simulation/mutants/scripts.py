@@ -42,6 +42,13 @@ SCRIPTS = {
         f"{_ACTORS}4 0.8s get ann; 1 1s deafen for=100ms; 4 1s promise ann after=200ms; "
         "4 1.05s kill for=10ms; 1 1.05s kill for=50ms"
     ),
+    "saves-no-answers": (
+        f"{_ACTORS}4 0.8s get ann; 4 1s mute for=300ms; 4 1s deposit ann; 4 1.2s drop"
+    ),
+    "calls-an-actor-again-when-in-doubt": (
+        f"{_ACTORS}3 0s settings patience=100ms caller; 3 0.8s get ann; 3 1s mute for=150ms; "
+        "3 1s deposit ann"
+    ),
     "repeats-a-forgotten-call": (
         f"{_ACTORS}4 0.8s get ann; 4 1s mute for=300ms; 4 1s deposit ann; 1 1.05s clock ahead=1h; "
         "1 1.05s deposit ann; 4 1.2s drop"
@@ -58,12 +65,20 @@ SCRIPTS = {
         f"{_TWO_WORKERS}duration 3s; 3 0s settings caller; 4 0.9s get ann; 4 1s deafen for=1.3s; "
         "4 1s pause ann for=1.1s; 3 1.8s deposit ann; 4 2s get ann"
     ),
+    "leaves-awaited-queries-out": (
+        f"{_ACTORS}4 1s audit ann ben think=50ms; 4 1s audit ben ann think=50ms"
+    ),
+    "commits-without-checking-reads": (
+        f"{_TWO_WORKERS}duration 3s; 4 1s audit ann ben cat ben think=150ms; 4 1.1s drop ann; "
+        "4 1.12s deposit ben"
+    ),
     "answers-from-memory-while-joined": (
         f"{_TWO_WORKERS}4 1s transfer ann ben cat dee think=100ms; 4 1.32s delay ann for=400ms; "
         "4 1.5s get ben; 4 1.5s get cat; 4 1.5s get dee"
     ),
     "answers-from-memory-during-a-wide-save": (
-        f"{_TWO_WORKERS}4 0.9s get ann; 4 1s deafen ann for=200ms; 4 1s post ann ben cat dee; "
+        f"{_TWO_WORKERS}4 0.9s post ann ben cat dee; 4 1s deafen ann for=200ms; "
+        "4 1s post ann ben cat dee; "
         "4 1.08s get ben; 4 1.08s get cat; 4 1.08s get dee; 4 1.12s get ann"
     ),
     "leaves-a-doubtful-commit-open": (

@@ -124,6 +124,8 @@ class Activation:
             self.is_working = True
             # After the current event, so that calls that have arrived together share a save.
             self._host.later(0, partial(self._hold.fibers.advance, self._work()))
+        elif self.joins.shares.held:
+            self._host.later(0, self.joins.wake)
 
     # ---- the fiber -----------------------------------------------------------------------------
 

@@ -265,6 +265,10 @@ class JoinedCalls:
         yield partial(self._sleep, span_ms=POLL_MS if is_urgent else 10 * POLL_MS)
         yield from self.shares.expire()
 
+    def wake(self) -> None:
+        """End ``wait_for_readers``, because other work has arrived."""
+        self._resume()
+
     def serve(self, job: Job, record: CachedRecord) -> Steps[Ending]:
         """Join a queued call's transaction, run its calls, and return its outcome."""
         assert job.joint is not None
