@@ -140,7 +140,7 @@ class Caller:
     def __init__(self, client):
         self.client, self.rng, self.numbers = client, Random(RELEASE), count(1)
         self.accounts = {key: client.actor(key, Account, timeout_ms=PATIENCE_MS) for key in KEYS}
-        self.booked, self.counts, self.is_stopped = [], Counter(), False
+        self.booked, self.counts, self.goals, self.is_stopped = [], Counter(), Counter(), False
 
     def _entry(self, sign=0):
         number = next(self.numbers)
@@ -173,8 +173,10 @@ class Caller:
 
     async def repeat(self, name):
         while not self.is_stopped:
-            await getattr(self, name)(*self.rng.sample(KEYS, 2))
-            self.counts[name] += 1
+            # Unpaced, messages would swamp the workers of a busy machine.
+            if self.counts[name] < max(self.counts["transfer"] + 2, self.goals[name]):
+                await getattr(self, name)(*self.rng.sample(KEYS, 2))
+                self.counts[name] += 1
             await asyncio.sleep(0.1)
 
 
@@ -186,8 +188,8 @@ async def work(servers):
             for name in ACTIVITIES:
                 tasks.create_task(caller.repeat(name))
             while line := await lines.readline():
-                goals = Counter({it: caller.counts[it] + 2 for it in line.decode().split()})
-                while not caller.counts >= goals:
+                caller.goals = Counter({it: caller.counts[it] + 2 for it in line.decode().split()})
+                while not caller.counts >= caller.goals:
                     await asyncio.sleep(0.02)
                 print(RELEASE, flush=True)
             caller.is_stopped = True
