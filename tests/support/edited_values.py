@@ -31,7 +31,7 @@ class Wrong(quorate.Refused): ...
 @dataclass
 class Box:
     it: Optional[{hint}] = None
-    async def echo(self, it: {hint}) -> {hint}: ...
+    async def echo(self, it: {hint}) -> {hint}: return it
 """
 SIZE_MAX = 1 << 20
 ROLES = ("actor", "object", "argument", "result", "error")

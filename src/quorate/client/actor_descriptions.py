@@ -9,9 +9,10 @@ from importlib.util import find_spec
 from itertools import accumulate
 from pathlib import PurePath
 
-from quorate.client.core.actors.identity import Description, is_same_module
+from quorate.client.core.actors.identity import Description
 from quorate.objects.declare import DROPS, PREVIOUS, declared_name, unversioned, version_of
 from quorate.objects.interface import Interface
+from quorate.objects.values.names import is_same_module
 
 
 @lru_cache(maxsize=1024)

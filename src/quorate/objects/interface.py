@@ -10,7 +10,9 @@ It needs annotations but no source code. ``value_codec.py`` describes the two fo
 
 from __future__ import annotations
 
+import dis
 import inspect
+import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
@@ -30,12 +32,15 @@ from quorate.objects.declare import IS_QUERY, Shared, declared_name, unversioned
 from quorate.objects.raising import answer_for, error_in
 from quorate.objects.value_codec import EXACT, ValueCodec
 from quorate.objects.values import Unfit
-from quorate.objects.wire import FAILED, RESULT
+from quorate.objects.wire import ANSWER_BYTES_MAX, FAILED, RESULT
 
 ARGUMENTS_BYTES_MAX: Final = 1 << 26
 """Bounds a client's work to encode one argument; nodes enforce a lower limit."""
 
 _MISFIT: Final = FAILED + b"the arguments do not fit "
+_UNKNOWN_AT_LEVEL_2: Final = re.compile(
+    re.escape(_MISFIT) + rb".*the class \S+ would be lost; write"
+)
 _MAP_32: Final = b"\xdf"
 _MAP_HEADS: Final = frozenset({_MAP_32, *(bytes([head]) for head in range(0x80, 0x90))})
 _KNOWS_EXACT: Final = (_MAP_32, EXACT)  # first bytes that show a caller can read the exact form
@@ -65,7 +70,9 @@ class Method:
         is_async: bool = False,
         is_level_2: bool = False,
     ) -> None:
-        codec_for = partial(ValueCodec, owner=owner, is_level_2=is_level_2)
+        codec_for = partial(
+            ValueCodec, owner=owner, is_level_2=is_level_2, is_stub=_is_stub(function)
+        )
         self.name, self.title = name, f"{unversioned(owner.__name__)}.{name}"
         if is_async:
             if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function)))):
@@ -194,12 +201,13 @@ class Method:
     def plain_fallback(
         self, asked: bytes, answer: bytes, args: Sequence[Any], kwargs: Mapping[str, Any]
     ) -> bytes:
-        """Re-encode a call as plain msgpack if its class runs at level 1; else ``b""``."""
+        """Re-encode a call as plain msgpack if a node below level 3 needs that; else ``b""``."""
         is_exact = asked.startswith(self._prefix + EXACT)
         is_level_1 = answer.startswith(_MISFIT) and not answer.startswith(
             _MISFIT + b"the cluster's"
         )
-        if is_exact and self._is_plain and is_level_1:
+        is_of_stub = self._result.is_stub and _UNKNOWN_AT_LEVEL_2.match(answer)
+        if is_exact and self._is_plain and (is_level_1 or is_of_stub):
             given = self.signature.bind(*args, **kwargs).arguments
             parts = {k: self._codecs[k].plain(it, ARGUMENTS_BYTES_MAX) for k, it in given.items()}
             if all(parts.values()):
@@ -251,7 +259,11 @@ class Method:
         if answer[:1] == RESULT and self._result.needs_names and body[:1] in _KNOWS_EXACT:
             with suppress(Exception):  # from ``__post_init__``, or a wrong annotation
                 value = self._result.decode(answer[1:])
-                return RESULT + self._result.pack_exact(value, ARGUMENTS_BYTES_MAX)
+                size_max = ARGUMENTS_BYTES_MAX if self.is_query else ANSWER_BYTES_MAX
+                has_hook = self._result.shape.has_hook
+                return RESULT + self._result.pack(
+                    value, size_max, prefers_exact=has_hook, is_result=True
+                )
         return answer
 
     # ---- a node at level 2 ---------------------------------------------------------------------
@@ -333,6 +345,14 @@ class Method:
         return RESULT + result.pack(
             value, size_max - 1, prefers_exact=result.shape.has_hook, is_result=True
         )
+
+
+def _is_stub(function: Any) -> bool:
+    """Whether the body is like ``...`` or ``raise NotImplementedError``."""
+    code = getattr(inspect.unwrap(function), "__code__", None)
+    if code is None or set(code.co_names) - {"NotImplementedError"}:
+        return False
+    return not any(it.opcode in (*dis.haslocal, *dis.hasfree) for it in dis.get_instructions(code))
 
 
 def _is_mutable(default: Any) -> bool:

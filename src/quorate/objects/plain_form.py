@@ -34,6 +34,15 @@ _ARRAYS: Final[dict[type, type]] = {
     info.SetType: set,
     info.FrozenSetType: frozenset,
 }
+_SCALARS: Final[dict[type, type]] = {
+    info.NoneType: type(None),
+    info.BoolType: bool,
+    info.IntType: int,
+    info.FloatType: float,
+    info.StrType: str,
+    info.BytesType: bytes,
+}
+_LIMITS: Final = ("gt", "ge", "lt", "le", "multiple_of", "pattern", "min_length", "max_length")
 
 
 class TooLarge(Exception):
@@ -46,6 +55,7 @@ class Shape:
     Attributes:
         array, mapping: the class that an array or a map is decoded to; None if it is refused.
         fitting: the classes whose instances fit the annotation as they are.
+        scalars, enums: the annotated scalar types, and the enums.
         places: the shape of each item of a fixed-length tuple.
         fields: the shape of each field of a dataclass, an attrs class or a TypedDict.
         required: the fields without a default.
@@ -54,7 +64,9 @@ class Shape:
         is_flat: the type has fields, but their types have none.
         is_closed: the annotation bounds the nesting depth; set for a whole annotation only.
         has_hook: decoding runs a ``__post_init__`` at some depth; set for a whole annotation only.
+        has_limits: ``msgspec.Meta`` constrains some part; set for a whole annotation only.
         has_defaults: a dataclass at some depth has one; set for a whole annotation only.
+        has_field_infos: a dataclass is of pydantic, whose defaults msgspec misreads; likewise.
         needs_names: the plain form has numbers or positions for names; likewise.
     """
 
@@ -67,14 +79,16 @@ class Shape:
         self.fields: dict[str, Shape] | None = None
         self.has_hook = self.has_fields = self.is_flat = self.is_closed = self.is_repeated = False
         self.required: list[str] = []
-        self.has_defaults = self.needs_names = False
+        self.has_defaults = self.needs_names = self.has_limits = self.has_field_infos = False
+        self.scalars: frozenset[type] = frozenset()
+        self.enums: list[type] = []
 
 
 UNKNOWN: Final = Shape()
 """The shape of a value that no annotation describes; its parts have this shape too."""
 
 ANY: Final = Shape()
-ANY.array, ANY.mapping = list, dict
+ANY.array, ANY.mapping, ANY.scalars = list, dict, frozenset(SCALARS)
 
 
 def shape_of(hint: Any) -> Shape:
@@ -94,6 +108,8 @@ def shape_of(hint: Any) -> Shape:
         root.has_hook |= any(hasattr(shape.mapping, name) for name in _HOOKS)
         root.has_defaults |= shape.mapping is not dict and len(shape.required) < len(fields)
         root.needs_names |= shape.needs_names
+        root.has_limits |= shape.has_limits
+        root.has_field_infos |= hasattr(shape.mapping, "__pydantic_fields__")
     return root
 
 
@@ -108,7 +124,14 @@ def _shape(found: info.Type, known: dict[int, Shape]) -> Shape:
     shape.item = shape.key = shape.value = UNKNOWN
     for each in options:
         shape.needs_names |= _needs_names(each)
-        if isinstance(each, info.CollectionType):
+        shape.has_limits |= any(getattr(each, name, None) is not None for name in _LIMITS)
+        if type(each) in _SCALARS:
+            shape.scalars |= {_SCALARS[type(each)]}
+        elif isinstance(each, info.LiteralType) and None in each.values:
+            shape.scalars |= {type(None)}
+        elif isinstance(each, info.EnumType):
+            shape.enums.append(each.cls)
+        elif isinstance(each, info.CollectionType):
             shape.array, shape.item = _ARRAYS[type(each)], _shape(each.item_type, known)
         elif isinstance(each, info.TupleType):
             shape.array, shape.places = tuple, [_shape(item, known) for item in each.item_types]
@@ -179,6 +202,23 @@ def records_in(decoded: Any, shape: Shape) -> Iterator[tuple[dict[Any, Any], Sha
     for each, inner in parts:
         if inner.has_fields:
             yield from records_in(each, inner)
+
+
+def pin_defaults(value: Any, shape: Shape) -> None:
+    """Set the fields that msgspec has left to their class, where an edit would change them."""
+    parts: Iterable[tuple[Any, Shape]] = ()
+    if type(value) is shape.array:
+        parts = zip(value, shape.places or repeat(shape.item), strict=False)
+    elif type(value) is dict:
+        parts = ((it, (shape.fields or {}).get(key, shape.value)) for key, it in value.items())
+    elif type(value) is shape.mapping and shape.fields:
+        found = {name: getattr(value, name) for name in shape.fields}
+        if hasattr(value, "__dict__") and not getattr(value, "__slots__", ()):
+            vars(value).update(found | vars(value))
+        parts = zip(found.values(), shape.fields.values(), strict=True)
+    for each, inner in parts:
+        if inner.has_fields:
+            pin_defaults(each, inner)
 
 
 class Writer:

@@ -10,9 +10,11 @@ classes that the caller has loaded.
 from __future__ import annotations
 
 import builtins
+import sys
 from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
+from itertools import chain
 from opcode import opmap
 from typing import Any, Final
 
@@ -31,6 +33,7 @@ _EXACT_PARTS: Final = "__quorate_exact__"
 _OF_MERGING: Final = "__quorate_merging__"
 _CLASS: Final = "__quorate_class__"
 _STAND_IN: Final = "__quorate_stand_in__"
+_NO_COPIES: Final = sys.stdlib_module_names - {"__main__"} | {"quorate"}
 _MERGING: Final = "quorate.merging."
 _SEARCHED_LAST: Final = (_MERGING, "quorate.service.")
 """Packages searched last for an exception class: names such as ``Full`` usually mean another."""
@@ -153,6 +156,8 @@ def error_in(
         args = [f"in {title}; nothing changed, and the log of the {runner} has the traceback"]
     stored, own = StoredName(name, stamp), _own_errors(value_codec.owner) if stamp else []
     kinds = _stamped(stored, is_own, own, namespace) if stamp else _candidates(name, namespace)
+    if value_codec.is_stub and not stored.rivals:
+        kinds = chain(kinds, _candidates(name, namespace))
     if attributes.pop(_OF_MERGING, False):
         kinds = (kind for kind in kinds if getattr(kind, "__module__", "").startswith(_MERGING))
     for kind in kinds:
@@ -187,6 +192,9 @@ def _stamped(
         is_of_library = not is_own and it.module.partition(".")[0] == package
         if is_of_library or is_same_module(it.module, name.module):
             yield it.cls
+    copies = {it.cls for it in loaded if it.cls.__module__.partition(".")[0] not in _NO_COPIES}
+    if is_own and not name.rivals and len(copies) == 1:
+        yield from copies  # the caller's own, outside the files of its class
 
 
 def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:

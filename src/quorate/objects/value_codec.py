@@ -3,7 +3,10 @@
 A value goes in plain form (``plain_form.py``) if that gives the receiver what was sent, or what
 the annotation asks for, such as a list for a tuple. Otherwise it goes in *exact form*: ``EXACT``,
 a byte that msgpack never uses, and then the encoding of ``values.Packer``. Enums and NamedTuples
-always do: their plain forms are numbers and positions, to which an edit gives another meaning.
+always do (``named_form.py``): an edit would give another meaning to numbers and positions.
+
+A plain result with instances begins with a length of 32 bits if they have all the fields of the
+sender's classes. If the receiver misses one, the cause is then an edit, and no wrong annotation.
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ import msgspec
 from quorate.errors import InvalidClass
 from quorate.objects import codec
 from quorate.objects.declare import DROPS
+from quorate.objects.named_form import NAMED, NamedReader, NamedWriter
 from quorate.objects.own_files import code_of
 from quorate.objects.plain_form import (
     TEXTS,
@@ -29,15 +33,28 @@ from quorate.objects.plain_form import (
     Shape,
     TooLarge,
     Writer,
+    pin_defaults,
     records_in,
     shape_of,
     unknown_field,
 )
 from quorate.objects.values import EQUAL_HASHES_MAX, Packer, Unfit, check_collisions, plain_packed
+from quorate.objects.values.conversion import ClassLost
 from quorate.objects.values.format import MISFIT, renamed
+from quorate.objects.values.records import ABSENT
+from quorate.objects.wire import ANSWER_BYTES_MAX
 
 EXACT: Final = b"\xc1"
 
+_NAMES_BYTES_MAX: Final = 80 << 10
+"""How far names may take a command's result beyond its limit, which applies to the plain form."""
+
+_WIDE_HEADS: Final = {
+    **{0x80 + n: (b"\xdf" + n.to_bytes(4)) for n in range(16)},
+    **{0x90 + n: (b"\xdd" + n.to_bytes(4)) for n in range(16)},
+    0xDE: b"\xdf\0\0",
+    0xDC: b"\xdd\0\0",
+}
 _MEMBERS_MAX: Final = 256
 _VIEWS: Final = (abc.KeysView, abc.ValuesView, abc.ItemsView, range)
 _ITERABLES: Final = (abc.Iterable, abc.Collection, abc.Reversible)
@@ -51,6 +68,7 @@ class ValueCodec:
         where: how error messages name the parameter or result.
         owner: the replicated class; values may be instances of any class in its source files.
         is_level_2: it is for calls that run in every node, and so does what release 0.2 does.
+        is_stub: the method has no body, so the other side has classes that this one never had.
 
     Attributes:
         is_plain: msgspec can decode the annotation, so feature level 1 accepts it.
@@ -62,7 +80,10 @@ class ValueCodec:
         InvalidClass: no value of this annotation can be sent.
     """
 
-    def __init__(self, hint: Any, where: str, owner: type, *, is_level_2: bool = False) -> None:
+    def __init__(
+        self, hint: Any, where: str, owner: type, *, is_level_2: bool = False, is_stub: bool = False
+    ) -> None:
+        self.is_stub = is_stub
         self.hint, self._where, self.owner, self.is_level_2 = hint, where, owner, is_level_2
         self.is_plain = not codec.why_unfit(hint, where, may_be_any=True)
         self.shape = shape_of(hint) if self.is_plain else UNKNOWN
@@ -71,7 +92,9 @@ class ValueCodec:
         self.needs_names = self.shape.needs_names and not is_level_2
         is_flat = _is_flat_record(self.shape) and not self.needs_names
         self.flat_record = self.shape.mapping if is_flat else None
-        self._packed_members: dict[int, bytes] = {}
+        self._forms: dict[Any, bytes] = {}
+        self._is_direct = self.needs_names and not (self.shape.has_hook or self.shape.has_limits)
+        self._marks_results = self.shape.has_fields and not is_level_2
         self._members: dict[bytes, Any] = {}
         self._takes_iterable = (get_origin(hint) or hint) in _ITERABLES
 
@@ -79,10 +102,12 @@ class ValueCodec:
     def _packer(self) -> Packer:
         return Packer(self.hint, self._where, modules_of(self.owner), is_level_2=self.is_level_2)
 
-    def _note_member(self, value: Any, data: bytes) -> None:
-        """Cache the encoding of a value that is just an enum member."""
-        if isinstance(value, Enum) and len(self._members) < _MEMBERS_MAX and len(data) < 500:
-            self._members[data] = value
+    @cached_property
+    def _can_name(self) -> bool:
+        try:
+            return self.needs_names and bool(self._packer)
+        except InvalidClass:  # a part of the annotation that only msgspec knows
+            return False
 
     # ---- sending -------------------------------------------------------------------------------
 
@@ -90,22 +115,21 @@ class ValueCodec:
         self, value: Any, size_max: int, *, prefers_exact: bool = False, is_result: bool = False
     ) -> bytes:
         """Encode a value as plain msgpack if that suffices, else with its types. Raises Unfit."""
-        if (
-            self.needs_names
-            and 0 < len(data := self._packed_members.get(id(value), b"")) <= size_max
-        ):
-            return data
+        if self._is_direct and value is not None:
+            data = self._named(value, size_max, is_decoded=False)
+            if 0 < len(data) <= size_max:
+                return data
         data = b""
         if self.is_plain:
             data, writer = self._encode_plain(value, size_max, is_untyped=self.hint is Any)
             if data and (writer.is_coerced or (writer.is_exact and not prefers_exact)):
-                # A dict that stands for an instance must not look like one of an edited class.
-                is_loose = writer.is_coerced and is_result and self.shape.has_fields
-                if (self.needs_names and value is not None) or (is_loose and not self.is_level_2):
+                if self.needs_names and value is not None:
                     if self.shape.has_fields and not is_result:
                         self.decode(data)
                         self.check_fields(codec.decode(data))
                     return self._by_names(value, data, size_max, is_result, writer.is_coerced)
+                if is_result and self._marks_results:
+                    return self._plain_result(data, size_max, writer.is_coerced)
                 return data
         elif self._takes_iterable and isinstance(value, _VIEWS):
             value = list(islice(value, size_max))
@@ -131,15 +155,45 @@ class ValueCodec:
         except codec.UNFIT:
             if not is_result:
                 raise
-            with suppress(Unfit):  # a wrong annotation does not fail a command
-                return self.pack_exact(value, size_max, is_checked=False)
-            return self.pack_exact(codec.decode(plain), size_max, is_checked=False)
+            return plain  # a wrong annotation does not fail a command
+        size_max += _NAMES_BYTES_MAX if size_max <= ANSWER_BYTES_MAX else 0
+        data = b""
+        if not self.shape.has_hook or self._is_settled(taken, size_max):
+            data = self._named(taken, size_max, is_decoded=True)
         if self.shape.has_hook and not is_coerced and self.plain(taken, size_max) != plain:
-            taken = value  # ``__post_init__`` has changed it a second time
-        data = self.pack_exact(taken, size_max, is_checked=False)
-        self._note_member(taken, data)
-        if data in self._members:
-            self._packed_members[id(taken)] = data
+            taken, data = value, b""  # ``__post_init__`` has changed it a second time
+        if 0 < len(data) <= size_max:
+            return data
+        try:
+            return self.pack_exact(taken, size_max, is_checked=False)
+        except Unfit as error:
+            if error.size_bytes:
+                raise
+        return plain  # only msgspec can carry it
+
+    def _named(self, value: Any, size_max: int, *, is_decoded: bool) -> bytes:
+        if not self._can_name:
+            return b""
+        writer = NamedWriter(self._packer.catalog, self._forms, size_max, is_decoded=is_decoded)
+        return writer.pack(value, self.shape)
+
+    def _is_settled(self, value: Any, size_max: int) -> bool:
+        """Whether ``__post_init__`` may run again."""
+        plain = self.plain(value, size_max)
+        try:
+            return self.plain(self.decode(plain), size_max) == plain
+        except Exception:
+            return False
+
+    def _plain_result(self, data: bytes, size_max: int, is_coerced: bool) -> bytes:
+        if not is_coerced:
+            wide = _WIDE_HEADS.get(data[0], data[:1]) + data[1:]
+            return wide if len(wide) <= size_max else data
+        try:
+            self._check_result(codec.decode(data))
+        except Unfit:  # a dict that stands for an instance must not look like an edited one
+            with suppress(Unfit, *codec.UNFIT):
+                return self.pack_exact(self.decode(data), size_max, is_checked=False)
         return data
 
     def pack_flat(self, value: Any, size_max: int) -> bytes:
@@ -154,6 +208,8 @@ class ValueCodec:
             data = codec.encode(found)
         except (*codec.UNFIT, AttributeError):
             return b""
+        if self._marks_results:
+            data = _WIDE_HEADS[data[0]] + data[1:]
         return data if len(data) <= size_max else b""
 
     def pack_exact(self, value: Any, size_max: int, *, is_checked: bool = True) -> bytes:
@@ -203,10 +259,13 @@ class ValueCodec:
     def unpack_argument(self, data: bytes) -> Any:
         """Decode an untrusted argument; raise if it has the wrong type or unknown fields."""
         if data[:1] == EXACT:
+            if data[:2] == NAMED and (value := self._unpack_named(data, False)) is not ABSENT:
+                return value
             try:
-                return self._unpack_exact(data)
+                return self._packer.unpack(data[1:])
             except Unfit:  # the caller may run another version of the class
-                return self._packer.convert(data[1:], may_drop=False)
+                is_named = data[:2] == NAMED and not self.is_level_2
+                return self._packer.convert(data[1:], may_drop=False, by_annotation=is_named)
         codec.check_depth(data)
         self.check_keys(data)
         value = self.decode(data)
@@ -214,14 +273,30 @@ class ValueCodec:
             self.check_fields(codec.decode(data))
         return value
 
-    def _unpack_exact(self, data: bytes) -> Any:
-        value = self._members.get(data) if self._members else None
-        if value is None:
-            value = self._packer.unpack(data[1:])
-            if self.needs_names:
-                self._note_member(value, data)
-            elif isinstance(value, Enum) and self.shape.is_closed and not self.is_level_2:
-                value = self._packer.convert(data[1:], may_drop=False)  # this code takes its value
+    def _unpack_named(self, data: bytes, is_result: bool) -> Any:
+        """Decode an exact form as the annotation alone asks; ABSENT if it does not fit."""
+        if self._members and data in self._members:
+            return self._members[data]
+        if self.is_level_2 or not self.is_plain:
+            return ABSENT
+        reader = NamedReader()
+        if not (plain := reader.plain(data, self.shape)):
+            return ABSENT
+        if self.keys and not is_result:
+            self.check_keys(plain)
+        try:
+            value = self.decode(plain)
+            if reader.has_other_fields:
+                if self.shape.has_field_infos:
+                    return ABSENT
+                (self._check_result if is_result else self.check_fields)(codec.decode(plain))
+                pin_defaults(value, self.shape)
+        except (Unfit, msgspec.DecodeError) as error:
+            if error.__cause__ and self.shape.has_hook and not is_result:
+                raise  # ``__post_init__`` has refused it
+            return ABSENT
+        if isinstance(value, Enum) and len(self._members) < _MEMBERS_MAX and len(data) < 500:
+            self._members[data] = value
         return value
 
     def check_keys(self, data: bytes) -> None:
@@ -259,7 +334,9 @@ class ValueCodec:
         try:
             value = self.decode(data)
         except (msgspec.DecodeError, Unfit) as error:
-            self._check_result(value := codec.decode(data))
+            value = codec.decode(data)
+            if data[0] in b"\xdd\xdf" and not self.is_stub:
+                self._check_result(value)
             if type(error) is Unfit and error.reason != MISFIT:
                 raise
             return value
@@ -268,16 +345,26 @@ class ValueCodec:
         return value
 
     def _exact_result(self, data: bytes) -> Any:
+        if data[:2] == NAMED and (value := self._unpack_named(data, True)) is not ABSENT:
+            return value
         try:
             with suppress(Unfit):
-                return self._unpack_exact(data)
-            return self._packer.convert(data[1:], may_drop=True)
+                return self._packer.unpack(data[1:])
+            return self._packer.convert(data[1:], may_drop=True, by_annotation=data[:2] == NAMED)
         except InvalidClass:  # a part of the annotation that only msgspec knows
             return untyped(data)
-        except Unfit:
+        except Unfit as error:
             with suppress(Unfit):
                 return self._packer.unpack(data[1:], is_checked=False)
-            raise
+            if not (self.is_stub and isinstance(error, ClassLost)):
+                raise
+            if not self.is_plain:
+                return self._packer.convert(data[1:], may_drop=True, by_annotation=True)
+            if not self.needs_names:
+                return self.unpack_result(plain_packed(data[1:]))
+            if (value := self._unpack_named(data, True)) is ABSENT:
+                raise
+            return value
 
     def _check_result(self, decoded: Any) -> None:
         """Raise if a plain result lacks a field that has no default or may have been renamed."""
@@ -296,7 +383,8 @@ class ValueCodec:
 
 def _encodes_as(value: Any, data: bytes) -> bool:
     try:
-        return codec.encode(value) == data
+        plain = codec.encode(value)
+        return data in (plain, _WIDE_HEADS.get(plain[0], b"") + plain[1:])
     except codec.UNFIT:
         return False
 

@@ -144,10 +144,12 @@ def test_a_member_does_not_enter_another_enum_by_its_number(site: Deployments) -
 def test_a_renamed_class_needs_the_name_that_the_refusal_advises(
     site: Deployments, name: str, text: str
 ) -> None:
-    """With it, old and new code understand each other."""
+    """With it, old and new code understand each other. In a call the annotation suffices."""
     old = project(name, PARTS)
     new = edited(old, name, "New")
-    assert_refused(site.carry(old, new, text), advice := f'@quorate.named("{name}")')
+    advice = f'@quorate.named("{name}")'
+    assert_refused(site.carry(old, new, text, roles=("actor", "object", "error")), advice)
+    assert site.carry(old, new, text, "type(it).__name__", CALLS) == {"'New'"}
     named = edited(new, "class New", f"{advice}\nclass New")
     shown, new_text = "type(it).__name__", text.replace(name, "New")
     assert site.carry(old, named, text, shown) == {"'New'"}

@@ -14,6 +14,7 @@ from quorate.client.core.participant import value_of
 from quorate.client.errors import BadVersion, NoAuth
 from quorate.client.values import Znode
 from quorate.errors import InvalidClass
+from quorate.objects.values.names import is_same_module
 from quorate.protocol.actor_layout import ROOT, folder_of
 
 IsGone: TypeAlias = Callable[[Description], bool]
@@ -38,7 +39,7 @@ def register(store: Store, new: Description, is_gone: IsGone, partitions: int) -
                 continue
             value_of(answer)
         old = identity.releases_in(znode.data)[-1:]
-        if old and not (new.is_named or identity.is_same_module(new.module, old[0].module)):
+        if old and not (new.is_named or is_same_module(new.module, old[0].module)):
             store.host.report(
                 f"{new} serves the actors of {old[0].module}.{new.name}; if it is another class, "
                 "stop this worker, and give the class a name of its own with @quorate.named"

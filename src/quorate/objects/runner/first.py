@@ -61,10 +61,9 @@ class FirstObject(LiveObject):
         meter.is_opaque = not old.owner.is_transparent
         answer = perform(self, old, it, (method, arguments), meter, call)
         self.has_changed = meter.has_changed or not is_query  # each command counts for the interval
-        answer = within(call, None, old.owner.methods[name].exact_answer, answer, body)
         if len(answer) > ANSWER_BYTES_MAX and not is_query:
             return failed("the result may have 64 KiB; use a query; nothing changed")
-        return answer
+        return bytes(within(call, None, old.owner.methods[name].exact_answer, answer, body))
 
     def _is_base_due(self) -> bool:
         self._calls += 1

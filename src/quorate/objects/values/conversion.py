@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from enum import Enum, IntEnum
 from typing import Any, Final
 
@@ -44,6 +45,10 @@ class Lost(Unfit):
         return self
 
 
+class ClassLost(Lost):
+    """This code lacks a whole class."""
+
+
 class _Dropped(Exception):
     """A value's class or enum member is in ``@drops``; the field or item holding it is omitted."""
 
@@ -59,6 +64,8 @@ class Converter:
         is_lenient: prepare the input of ``upgrade``: coerce nothing, and keep mismatches as views.
         drops_fields: omit the fields that the current classes lack; used for methods' results.
         is_call: the value is an argument or a result, which no ``upgrade`` can convert.
+        by_annotation: a class that this code lacks means the only one that is annotated.
+        keeps_types: the annotations are those of the writer, so coerce nothing.
 
     Attributes:
         omitted, defaulted: the fields that ``drops_fields`` has omitted, and that had no value.
@@ -74,7 +81,10 @@ class Converter:
         is_lenient: bool = False,
         drops_fields: bool = False,
         is_call: bool = False,
+        by_annotation: bool = False,
+        keeps_types: bool = False,
     ) -> None:
+        self._by_annotation, self._keeps_types = by_annotation, keeps_types
         self.omitted: set[str] = set()
         self.defaulted: set[str] = set()
         self._is_call, self._is_level_2 = is_call, catalog.is_level_2
@@ -157,7 +167,10 @@ class Converter:
         """Return the class to convert a value to, such as ``Account`` for an ``AccountV1``."""
         if older := self._previous and self._previous.by_class.get(type(value)):
             return self._successor(older, spec)
-        return self._catalog.by_class.get(type(value)) or self._named(name, spec)
+        found = self._catalog.by_class.get(type(value)) or self._named(name, spec)
+        if found is None and self._by_annotation and len(annotated := _annotated(spec)) == 1:
+            return self._catalog.by_class[annotated.pop()]
+        return found
 
     def _successor(self, older: Record, spec: Spec) -> Record | None:
         """The class for one of the previous version, which may number its classes differently."""
@@ -185,7 +198,8 @@ class Converter:
 
     def _class_loss(self, name: str) -> Exception:
         bare = name.bare if isinstance(name, StoredName) else name
-        return self._loss(f"the class {bare}", bare, self._root, self._catalog.advice_for(name))
+        error = self._loss(f"the class {bare}", bare, self._root, self._catalog.advice_for(name))
+        return ClassLost(error.reason) if isinstance(error, Lost) else error
 
     def _convert(self, value: Any, spec: Spec, default: Any, change: Change) -> Any:
         kind = type(value)
@@ -228,6 +242,8 @@ class Converter:
         found = ABSENT
         if record is not None and record.kind == f.MEMBER:
             found = record.member(stored.names, stored.value)
+            if found is ABSENT and self._is_call and not self._is_level_2:
+                found = _unlisted_member(record.cls, stored)
         if found is ABSENT and self._previous is not None and not self._is_lenient:
             found = self._retyped(value, stored, spec)
             found = found if isinstance(found, Enum) else ABSENT
@@ -240,6 +256,8 @@ class Converter:
             return found
         if self._is_lenient:
             return value
+        if record is None and self._by_annotation and not _annotated(spec):
+            return stored.value
         if record is None:
             raise self._class_loss(stored.enum)
         known = record.cls.__members__ if record.kind == f.MEMBER else {}
@@ -279,6 +297,9 @@ class Converter:
             if record is None or not self._fits(name, state, record):
                 return self._view(value, value.__quorate_form__[0], name, state)
             return self._instance(value, name, state, record, spec)
+        is_tuple = type(value) is View and value.__quorate_form__[0] == f.NAMED_TUPLE
+        if record is None and is_tuple and self._by_annotation and not spec.records:
+            return self._convert(list(state.values()), spec, ABSENT, change)
         is_mismatch = record is None or spec.fields_of(record) is None
         is_older = record is not None and record.name.partition("#")[0] != record.name
         if is_mismatch and (self._previous is not None or is_older or (change and record)):
@@ -366,9 +387,19 @@ class Converter:
         if it is not None:
             self._converted.update(dict.fromkeys(map(id, (value, *aliases)), it))
         specs, stored = record.model or spec.fields_of(record) or record.specs, state
+        # Release 0.2 has noted nothing of a model's annotations, and converts none of its fields.
+        is_unstamped = type(value) is View and getattr(name, "stamp", UNKNOWN) == UNKNOWN
+        if is_unstamped and record.model is not None and not models.is_edited(record.cls, state):
+            for field, each in state.items():
+                record.fill(
+                    it, [(field, self._convert(each, specs.get(field, ANY), ABSENT, Change.NO))]
+                )
+            return it
         if models.GIVEN in state and not self._is_level_2:
             state = models.flattened(state)
-        keeps_values = record.model and record.cls.model_config.get("use_enum_values")
+        keeps_values = self._keeps_types or (
+            record.model and record.cls.model_config.get("use_enum_values")
+        )
         defaults = constant_defaults(record, self._catalog)
         kept: dict[str, Any] = {}
         for field, each in state.items():
@@ -521,6 +552,14 @@ class Converter:
         if isinstance(error, Lost) and not self._is_lenient:
             raise error
         return factory if self._is_lenient else None
+
+
+def _unlisted_member(cls: Any, stored: StoredMember) -> Any:
+    """The member that ``_missing_`` makes of the stored value, if it has the stored name."""
+    with suppress(Exception):
+        if member_names(found := cls(stored.value)) == stored.names:
+            return found
+    return ABSENT
 
 
 def _annotated(spec: Spec) -> set[type]:

@@ -305,6 +305,16 @@ class Layout:
         tree = f.parsed(base, self.name)
         return type(tree) is dict and self._has_only_scalars(tree)
 
+    def has_edited_models(self, base: bytes) -> bool:
+        """Whether a state with ``first_shape`` shows an edit that this shape does not cover."""
+        every = self.catalog.by_class
+        found = ((every.get(type(it)), it) for it in self.load_numbered(base))
+        return any(
+            models.is_edited(record.cls, record.state(it))
+            for record, it in found
+            if record and record.model is not None
+        )
+
     def _has_saved(self, shape: int, known: Lineage) -> bool:
         """Whether objects with this shape need no conversion."""
         names = known.names.get(shape)
@@ -348,10 +358,13 @@ class Layout:
         old_info: FieldInfo | None,
         *,
         runs_upgrade: bool,
+        keeps_types: bool = False,
     ) -> tuple[Any, set[str]]:
         """Build an object from ``load_as_views``; also return the fields that had no value."""
         field_info = old_info, self._field_info
-        converter = Converter(self.catalog, field_info, orders, is_lenient=runs_upgrade)
+        converter = Converter(
+            self.catalog, field_info, orders, is_lenient=runs_upgrade, keeps_types=keeps_types
+        )
         it = converter.root(old, self.spec, self.name)
         if runs_upgrade:
             with reads_of(it) as read:
@@ -385,6 +398,18 @@ class Layout:
 
 def _names_of(layout: Layout) -> Names:
     return Names(layout.shape, {it.name: it.stamp for it in layout.catalog.in_order()})
+
+
+def _fields_mark(record: Record) -> str:
+    """The end of the stamp of a class whose instances need not have all its attributes."""
+    if not record.is_plain:
+        return ""
+    if record.model is None:
+        declared = sorted(record.set_in("__init__"))
+    else:
+        extra = record.cls.model_config.get("extra")
+        declared = [*record.model, *sorted(record.cls.__private_attributes__), extra]
+    return f";={_hash(declared) >> 31:x}"
 
 
 def _hash(described: Any) -> int:
@@ -422,28 +447,30 @@ class Packer:
     def __init__(
         self, hint: Any, where: str, modules: Sequence[ModuleType], *, is_level_2: bool = False
     ) -> None:
-        self._where, self._catalog = where, Catalog(modules, is_level_2=is_level_2)
-        builder = Builder(self._catalog)
+        self._where, self.catalog = where, Catalog(modules, is_level_2=is_level_2)
+        builder = Builder(self.catalog)
         self._spec = builder.root(hint, where)
         self._enums = {it for it in builder.annotated if issubclass(it, Enum)}
         if not is_level_2:
             builder.add_models()
-            self._catalog.stamp(with_bases=True)
-            self._catalog.writes_stamps = True
+            self.catalog.stamp(with_bases=True)
+            self.catalog.writes_stamps = True
+            for record in self.catalog.by_class.values():
+                record.stamp += _fields_mark(record)
 
     def pack(self, value: Any, size_max: int, *, is_checked: bool = True) -> bytes:
         """Encode a value. Raises Unfit."""
-        data = Writer(self._catalog, size_max).pack(value, self._where)
+        data = Writer(self.catalog, size_max).pack(value, self._where)
         if is_checked:
             self._check(value)
         return data
 
     def unpack(self, data: bytes, *, is_checked: bool = True) -> Any:
         """Decode an untrusted value, and check it against the annotation. Raises Unfit."""
-        reader = Reader(self._catalog, is_untrusted=True)
+        reader = Reader(self.catalog, is_untrusted=True)
         value = reader.unpack(data, self._where)
-        for record, names, *_ in () if self._catalog.is_level_2 else reader.forms:
-            if record.kind == f.RECORD and self._is_edited(record, names, reader.numbered):
+        for record, names, *_ in () if self.catalog.is_level_2 else reader.forms:
+            if record.kind == f.RECORD and self._is_edited(record, names, reader):
                 raise Unfit(f"has a {record.name} with other fields than in this code", self._where)
             # The check would take it for the annotated enum's member of the same value.
             if record.kind == f.MEMBER and self._enums and record.cls not in self._enums:
@@ -452,27 +479,38 @@ class Packer:
             self._check(value)
         return value
 
-    def _is_edited(self, record: Record, names: tuple[str, ...], values: list[Any]) -> bool:
+    def _is_edited(self, record: Record, names: tuple[str, ...], reader: Reader) -> bool:
         """Whether instances with these attributes come from another version of their class."""
-        if record.model is not None:
-            states = (record.state(it) for it in values if type(it) is record.cls)
-            return not all(models.is_current(record.cls, it) for it in states)
         if not record.is_plain:
             return names != record.fields and not set(names).issuperset(record.fields)
+        if reader.stamps.get(record.name, "").endswith(record.stamp.rpartition(";")[2]):
+            return False
+        if record.model is not None:
+            states = (record.state(it) for it in reader.numbered if type(it) is record.cls)
+            if not reader.stamps:
+                return any(models.is_edited(record.cls, it) for it in states)
+            return not all(models.is_current(record.cls, it) for it in states)
         missing = record.set_in("__init__").difference(names)
         if missing and not record.attributes.issuperset(names) and "*" not in record.attributes:
             return True
-        return not missing.isdisjoint(constant_defaults(record, self._catalog))
+        return bool(reader.stamps) and not missing.isdisjoint(
+            constant_defaults(record, self.catalog)
+        )
 
-    def convert(self, data: bytes, *, may_drop: bool) -> Any:
+    def convert(self, data: bytes, *, may_drop: bool, by_annotation: bool = False) -> Any:
         """Like ``unpack``, for a value that another version of the user's classes has encoded.
 
         ``may_drop`` is for a result: trust the data, and discard fields that are only new.
         """
-        reader = Reader(self._catalog, as_views=True, is_untrusted=not may_drop)
+        reader = Reader(self.catalog, as_views=True, is_untrusted=not may_drop)
         view = reader.unpack(data, self._where)
         converter = Converter(
-            self._catalog, (None, {}), reader.orders, drops_fields=may_drop, is_call=True
+            self.catalog,
+            (None, {}),
+            reader.orders,
+            drops_fields=may_drop,
+            is_call=True,
+            by_annotation=by_annotation,
         )
         try:
             return self._built(converter.value, view)
@@ -482,7 +520,7 @@ class Packer:
 
     def from_plain(self, data: bytes) -> Any:
         """Decode untrusted plain msgpack into a value of the annotated type. Raises Unfit."""
-        return self._built(PlainDecoder(self._catalog).value, f.parsed(data, self._where))
+        return self._built(PlainDecoder(self.catalog).value, f.parsed(data, self._where))
 
     def _built(self, build: Callable[[Any, Spec], Any], source: Any) -> Any:
         try:
@@ -496,4 +534,4 @@ class Packer:
 
     def _check(self, value: Any) -> None:
         if type(value) not in self._spec.types:
-            Tracker(self._catalog, value).start(self._spec, self._where, ())
+            Tracker(self.catalog, value).start(self._spec, self._where, ())

@@ -10,11 +10,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from quorate.objects.declare import DROPS
 from quorate.objects.values.format import Unfit
 
 GIVEN: Final = "__pydantic_fields_set__"
 EXTRA: Final = "__pydantic_extra__"
 PRIVATE: Final = "__pydantic_private__"
+_UNDEFINED: Final = "PydanticUndefinedType"
 SLOTS: Final = (EXTRA, GIVEN, PRIVATE)
 
 
@@ -82,6 +84,25 @@ def is_current(cls: Any, state: dict[str, Any]) -> bool:
     )
 
 
+def is_edited(cls: Any, state: dict[str, Any]) -> bool:
+    """Whether stored attributes alone show that the model had other fields.
+
+    ``model_construct`` may omit required fields, and ``model_copy`` may add unknown ones.
+    """
+    if GIVEN not in state:
+        return True
+    fields = cls.model_fields
+    missing = fields.keys() - state.keys() - set(state[GIVEN])
+    unknown = {it for it in state if it not in fields and it[:1] != "_" and not hasattr(cls, it)}
+    private = [it for k, it in cls.__private_attributes__.items() if k not in flattened(state)]
+    return (
+        bool(missing and unknown)
+        or not unknown.isdisjoint(getattr(cls, DROPS, ()))
+        or not all(fields[name].is_required() for name in missing)
+        or any(it.default_factory or type(it.default).__name__ != _UNDEFINED for it in private)
+    )
+
+
 def can_hold(cls: Any, name: str, stored: dict[str, Any]) -> bool:
     """Whether a model has a place for one of the ``flattened`` attributes of ``stored``."""
     if name in cls.model_fields or name in cls.__private_attributes__:
@@ -100,7 +121,7 @@ def completed(cls: Any, values: dict[str, Any], stored: dict[str, Any]) -> dict[
         state[name] = rest.pop(name) if name in rest else _default(info, state)
     for name, info in cls.__private_attributes__.items():
         value = rest.pop(name) if name in rest else _default(info, state)
-        if type(value).__name__ != "PydanticUndefinedType":
+        if type(value).__name__ != _UNDEFINED:
             private[name] = value
     extra = {name: rest.pop(name) for name in stored.get(EXTRA) or () if name in rest}
     state |= rest | {GIVEN: values.keys() & stored.get(GIVEN, values)}

@@ -3,6 +3,7 @@
 A class is written with its name and a *stamp*, which earlier releases ignore:
 
     stamp    its origin; those of the other classes of that name; ``^`` and the name of each base
+             and, in a call, ``=`` and a hash of the fields of a plain class or a model
     origin   the module; then ``:`` and the class's name in the source, if that is another
 
 Invariant: a class of another module is chosen only if no other class can be meant.
@@ -81,7 +82,7 @@ class StoredName(str):
         self.stamp, self.bare = stamp, name.partition("#")[0]
         self.origin, *rest = stamp.split(";")
         self.module = self.origin.partition(":")[0]
-        self.rivals = {it for it in rest if it[:1] != "^"}
+        self.rivals = {it for it in rest if it[:1] not in ("^", "=")}
         self.bases = [it[1:] for it in rest if it[:1] == "^"]
 
     def choose(self, known: Iterable[Identity], annotated: Collection[type] = ()) -> list[Identity]:

@@ -109,6 +109,7 @@ class Reader:
 
     Attributes:
         forms: the class layouts and enum members that occurred, like the keys of ``Writer.forms``.
+        stamps: those in the data, by the name of the class.
         numbered: the mutable values, by their numbers.
         orders: with views, the members of each set in their stored order, by its id.
     """
@@ -122,7 +123,7 @@ class Reader:
         stamp_of: StampOf = None,
     ) -> None:
         self._stamp_of = stamp_of
-        self._stamps: dict[str, str] = {}
+        self.stamps: dict[str, str] = {}
         self._catalog, self._as_views = catalog, as_views
         self._is_foreign = is_untrusted
         self._hashed = self._size = self._repeated = 0
@@ -201,7 +202,7 @@ class Reader:
                 for stamp in (
                     names.values() if type(names) is dict else value[:1] * (kind != f.MEMBER)
                 ):
-                    self._stamps[name] = stamp
+                    self.stamps[name] = stamp
             names = tuple(names)
             if self._as_views:
                 name = self._stamped(name)
@@ -219,13 +220,13 @@ class Reader:
             self.forms.append(member_form(record, names) if kind == f.MEMBER else (record, names))
 
     def _stamped(self, name: str) -> str:
-        stamp = self._stamps.get(name) or (self._stamp_of and self._stamp_of(name))
+        stamp = self.stamps.get(name) or (self._stamp_of and self._stamp_of(name))
         return StoredName(name, stamp) if stamp else name
 
     def _record(self, name: str) -> Record:
         catalog = self._catalog
         record = catalog.by_name.get(name)
-        if record is None or self._stamps.get(name, record.stamp) != record.stamp:
+        if record is None or self.stamps.get(name, record.stamp) != record.stamp:
             record = catalog.find(name := self._stamped(name))
         if record is None:
             advice = "" if catalog.is_level_2 else f"; {catalog.advice_for(name)}"

@@ -203,20 +203,25 @@ class Record:
 
     def member(self, names: Sequence[str], value: Any) -> Any:
         """The enum member that was stored with these names and this value; ABSENT if none."""
-        members = self.cls.__members__
-        if issubclass(self.cls, Flag):
-            try:
-                if tuple(member_names(self.cls(value))) == tuple(names):
-                    return self.cls(value)
-            except (ValueError, TypeError):
-                pass
-            if names and members.keys() >= set(names):
-                return self.cls(sum({members[name].value for name in names}))
-        elif len(names) == 1 and names[0] in members:
-            return members[names[0]]
-        elif is_standard(self.cls):  # Python renames them
-            return next((each for each in self.cls if each.value == value), ABSENT)
-        return ABSENT
+        return member_of(self.cls, names, value)
+
+
+def member_of(cls: Any, names: Sequence[str], value: Any) -> Any:
+    """Like ``Record.member``, for an enum that is in no catalog."""
+    members = cls.__members__
+    if issubclass(cls, Flag):
+        try:
+            if tuple(member_names(cls(value))) == tuple(names):
+                return cls(value)
+        except (ValueError, TypeError):
+            pass
+        if names and members.keys() >= set(names):
+            return cls(sum({members[name].value for name in names}))
+    elif len(names) == 1 and names[0] in members:
+        return members[names[0]]
+    elif is_standard(cls):  # Python renames them
+        return next((each for each in cls if each.value == value), ABSENT)
+    return ABSENT
 
 
 def member_form(record: Record, member: Any) -> tuple[Any, ...]:

@@ -44,6 +44,10 @@ def fit(
     if previous is not None and version < layout.version:
         raise Unfit(f"has version {version}, which this code cannot convert", layout.name)
     runs_upgrade = version < layout.version and hasattr(layout.cls, "upgrade")
+    is_stamped = any(map(_has_stamp, _forms(base)))
+    is_unedited = shape == layout.first_shape and not is_stamped
+    if is_unedited and not layout.has_edited_models(base):
+        return layout.load(base)[0], kept
     stamp_of = None if shape in (0, layout.first_shape) else lambda _: UNKNOWN
     view, orders = layout.load_as_views(base, stamp_of)
     rest = {name: part for name, part in kept.items() if name not in dropped}
@@ -56,9 +60,16 @@ def fit(
     lacking = [name for name in unknown if name not in dropped]
     for name in unknown:
         del vars(view)[name]
-    it, defaulted = layout.from_views(view, orders, None, runs_upgrade=runs_upgrade)
-    if defaulted and (old := next(iter([*lacking, *rest]), "")):
-        new = min(defaulted).removeprefix(f"{layout.record.name}.")
+    it, defaulted = layout.from_views(
+        view, orders, None, runs_upgrade=runs_upgrade, keeps_types=is_unedited
+    )
+    prefix = f"{layout.record.name}."
+    # Release 0.2 looked for a new name only among the actor's own fields, and its records open.
+    added = {it for it in defaulted if is_stamped or it.startswith(prefix)}
+    renames = [(old, new) for old in lacking for new in sorted(added)]
+    renames += [(old, new) for old in rest for new in _new_since(rest[old], defaulted, prefix)]
+    if renames:
+        old, new = renames[0][0], renames[0][1].removeprefix(prefix)
         raise Unfit(
             f"has the field {old} but not {new}. If newer code has saved it, run that. If this "
             "code renames or moves the field, convert it with @quorate.upgrades; if it removes the "
@@ -66,6 +77,23 @@ def fit(
             layout.name,
         )
     return it, rest | _extract(base, lacking, layout.name)
+
+
+def _forms(base: bytes) -> Any:
+    return f.parsed(base, "the state").get(f.FORMS, ())
+
+
+def _has_stamp(form: list[Any]) -> bool:
+    return type(form[2]) is dict if form[0] == f.MEMBER else len(form) > 3
+
+
+def _new_since(part: bytes, fields: set[str], prefix: str) -> list[str]:
+    """The fields that may be new names of a kept one, because they did not exist beside it."""
+    forms = _forms(part)
+    if not forms or forms[-1][1]:
+        return []  # release 0.2 has kept it, and allowed any field after that
+    beside = {f"{cls}.{it}" if cls else prefix + it for _, cls, names, *_ in forms for it in names}
+    return sorted(fields - beside)
 
 
 def _extract(base: bytes, names: list[str], place: str) -> dict[str, bytes]:
@@ -76,7 +104,8 @@ def _extract(base: bytes, names: list[str], place: str) -> dict[str, bytes]:
             "holds one value in two places; run the newer code, or name it in @quorate.drops",
             place,
         )
-    forms = {f.FORMS: tree[f.FORMS]} if f.FORMS in tree else {}
+    beside = (f.RECORD, "", [name for name in tree if type(name) is str])  # for ``_new_since``
+    forms = {f.FORMS: [*tree.get(f.FORMS, ()), beside]}
     return {name: f.encode({name: tree[name], **forms}) for name in names}
 
 

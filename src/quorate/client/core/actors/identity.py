@@ -14,6 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from quorate.errors import InvalidClass
+from quorate.objects.values.names import is_same_module
 
 RELEASES_MAX: Final = 16
 _RELEASES_BYTES_MAX: Final = 32 << 10
@@ -80,11 +81,6 @@ def may_be_renamed(new: Description, old: Description) -> bool:
     """Whether classes of two names agree in all traits, or differ in nothing but their module."""
     is_copy = (new.fields, new.methods) == (old.fields, old.methods)
     return new.has_fields == old.has_fields and (is_copy or _agreements(new, old) == 3)
-
-
-def is_same_module(one: str, other: str) -> bool:
-    """Whether two names may mean one file, as ``bank`` and ``shop.bank`` do."""
-    return f".{one}".endswith(f".{other}") or f".{other}".endswith(f".{one}")
 
 
 def _agreements(new: Description, old: Description) -> int:
