@@ -25,6 +25,7 @@ NAMED: Final = b"\xc1\xdd"
 
 _ARRAYS: Final = (list, tuple, set, frozenset)
 _FORMS_MAX: Final = 1024
+_EXPANDED_BYTES_MAX: Final = 32 << 20  # the plain form repeats a name for each use
 _NO_CLASS: Final = f.encode((f.RECORD, "", ()))
 """Makes release 0.2 convert the value, which runs ``__post_init__`` and ``_missing_``."""
 
@@ -143,17 +144,19 @@ class NamedReader:
         has_other_fields: some instance may lack an annotated field, or have another.
     """
 
-    __slots__ = ("_forms", "_members", "has_other_fields")
+    __slots__ = ("_forms", "_left", "_members", "_sizes", "has_other_fields")
 
     def __init__(self) -> None:
         self._forms: list[Any] = []
         self._members: dict[tuple[int, Shape], Any] = {}
-        self.has_other_fields = False
+        self._sizes: list[int] = []
+        self._left, self.has_other_fields = _EXPANDED_BYTES_MAX, False
 
     def plain(self, data: bytes, shape: Shape) -> bytes:
         """Return the plain form that has this meaning for ``shape``; ``b""`` if there is none."""
         try:
             tree, *self._forms = f.decode(data[1:])
+            self._sizes = list(map(len, map(f.encode, self._forms)))
             return codec.encode(self._value(tree, shape, 1))
         except Exception:  # ``Packer`` will say what is wrong
             return b""
@@ -168,6 +171,9 @@ class NamedReader:
             return self._map(tree, shape, depth + 1)
         tag, *rest = tree
         if tag >= f.FIRST_FORM:
+            self._left -= self._sizes[tag - f.FIRST_FORM]
+            if self._left < 0:
+                raise TooLarge
             kind, _, names, *more = self._forms[tag - f.FIRST_FORM]
             if kind == f.MEMBER:
                 if (key := (tag, shape)) not in self._members:

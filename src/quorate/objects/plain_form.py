@@ -207,7 +207,7 @@ def records_in(decoded: Any, shape: Shape) -> Iterator[tuple[dict[Any, Any], Sha
 def pin_defaults(value: Any, shape: Shape) -> None:
     """Set the fields that msgspec has left to their class, where an edit would change them."""
     parts: Iterable[tuple[Any, Shape]] = ()
-    if type(value) is shape.array:
+    if isinstance(value, (list, tuple, set, frozenset)):
         parts = zip(value, shape.places or repeat(shape.item), strict=False)
     elif type(value) is dict:
         parts = ((it, (shape.fields or {}).get(key, shape.value)) for key, it in value.items())

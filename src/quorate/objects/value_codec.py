@@ -196,7 +196,7 @@ class ValueCodec:
                 return self.pack_exact(self.decode(data), size_max, is_checked=False)
         return data
 
-    def pack_flat(self, value: Any, size_max: int) -> bytes:
+    def pack_flat(self, value: Any, size_max: int, may_mark: bool) -> bytes:
         """Fast path of ``pack`` for a dataclass of scalars; return ``b""`` if it does not apply."""
         found = {}
         try:
@@ -208,7 +208,7 @@ class ValueCodec:
             data = codec.encode(found)
         except (*codec.UNFIT, AttributeError):
             return b""
-        if self._marks_results:
+        if may_mark and self._marks_results:
             data = _WIDE_HEADS[data[0]] + data[1:]
         return data if len(data) <= size_max else b""
 

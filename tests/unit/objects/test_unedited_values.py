@@ -13,6 +13,8 @@ import pytest
 
 from quorate.objects import codec, wire
 from quorate.objects.interface import Method, raised
+from quorate.objects.named_form import NamedReader
+from quorate.objects.plain_form import ANY
 from quorate.objects.values import Unfit
 from quorate.protocol.actor_records import State
 from support.edited_values import Deployments, Files, assert_refused, edited, project
@@ -212,3 +214,10 @@ def test_names_do_not_count_for_the_limit_of_a_commands_result(site: Deployments
         assert code.method.read(code.method.answer(moves, wire.ANSWER_BYTES_MAX)) == moves
         with pytest.raises(Unfit, match="larger than 65,535"):
             code.method.answer(moves + moves[:1000], wire.ANSWER_BYTES_MAX)
+
+
+def test_a_long_name_is_not_repeated_without_end() -> None:
+    """A small argument could otherwise fill the memory."""
+    for uses, fits in [(2, True), (400, False)]:
+        data = b"\xc1" + codec.encode([[0, *[[40, 1]] * uses], [0, "Row", ["n" * 100_000]]])
+        assert bool(NamedReader().plain(data, ANY)) is fits
