@@ -10,6 +10,7 @@ It needs annotations but no source code. ``value_codec.py`` describes the two fo
 
 from __future__ import annotations
 
+import builtins
 import dis
 import inspect
 import re
@@ -350,9 +351,9 @@ class Method:
 
 
 def _is_stub(function: Any) -> bool:
-    """Whether the body is like ``...`` or ``raise NotImplementedError``."""
+    """Whether the body uses nothing of the program, like ``...`` or raising a built-in error."""
     code = getattr(inspect.unwrap(function), "__code__", None)
-    if code is None or set(code.co_names) - {"NotImplementedError"}:
+    if code is None or set(code.co_names) - vars(builtins).keys():
         return False
     return not any(it.opcode in (*dis.haslocal, *dis.hasfree) for it in dis.get_instructions(code))
 
