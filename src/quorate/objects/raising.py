@@ -156,7 +156,7 @@ def error_in(
         args = [f"in {title}; nothing changed, and the log of the {runner} has the traceback"]
     stored, own = StoredName(name, stamp), _own_errors(value_codec.owner) if stamp else []
     kinds = _stamped(stored, is_own, own, namespace) if stamp else _candidates(name, namespace)
-    if value_codec.is_stub and not stored.rivals:
+    if stamp and value_codec.is_stub and not stored.rivals:
         kinds = chain(kinds, _candidates(name, namespace))
     if attributes.pop(_OF_MERGING, False):
         kinds = (kind for kind in kinds if getattr(kind, "__module__", "").startswith(_MERGING))

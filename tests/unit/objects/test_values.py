@@ -196,7 +196,7 @@ for is_level_2 in (True, False):
         printed = subprocess.check_output([sys.executable, file], env=environment, text=True)
         assert printed.splitlines() == [
             "8334232528048745292 2633291599 923921869",
-            "8334232528048745292 1086739514 589281472",
+            "8334232528048745292 1086739514 3090074175",
         ]
 
 
