@@ -339,9 +339,9 @@ class Method:
                     return answer
             except codec.UNFIT:
                 pass  # the slower path below raises a better error
-        elif type(value) is result.flat_record and (
-            data := result.pack_flat(value, size_max - 1, body[:1] in _KNOWS_EXACT)
-        ):
+        elif type(value) is result.flat_record and (data := result.pack_flat(value, size_max - 1)):
+            if result.marks_results and body[:1] in _KNOWS_EXACT:
+                data = result.marked_result(data, size_max - 1, is_coerced=False)
             return RESULT + data
         if body[:1] not in _KNOWS_EXACT and not self._answers_by_names:
             return RESULT + result.pack_plain(value, size_max - 1)

@@ -73,6 +73,7 @@ class ValueCodec:
     Attributes:
         is_plain: msgspec can decode the annotation, so feature level 1 accepts it.
         needs_names: although it can, values go in exact form.
+        marks_results: plain results may begin with a length of 32 bits.
         flat_record: the annotated class, if ``pack_flat`` can take its instances; else None.
         keys: decoders for the types of dict keys and set members that are open to hash flooding.
 
@@ -94,7 +95,7 @@ class ValueCodec:
         self.flat_record = self.shape.mapping if is_flat else None
         self._forms: dict[Any, bytes] = {}
         self._is_direct = self.needs_names and not (self.shape.has_hook or self.shape.has_limits)
-        self._marks_results = self.shape.has_fields and not is_level_2
+        self.marks_results = self.shape.has_fields and not is_level_2
         self._members: dict[bytes, Any] = {}
         self._takes_iterable = (get_origin(hint) or hint) in _ITERABLES
 
@@ -128,8 +129,8 @@ class ValueCodec:
                         self.decode(data)
                         self.check_fields(codec.decode(data))
                     return self._by_names(value, data, size_max, is_result, writer.is_coerced)
-                if is_result and self._marks_results:
-                    return self._plain_result(data, size_max, writer.is_coerced)
+                if is_result and self.marks_results:
+                    return self.marked_result(data, size_max, writer.is_coerced)
                 return data
         elif self._takes_iterable and isinstance(value, _VIEWS):
             value = list(islice(value, size_max))
@@ -185,7 +186,8 @@ class ValueCodec:
         except Exception:
             return False
 
-    def _plain_result(self, data: bytes, size_max: int, is_coerced: bool) -> bytes:
+    def marked_result(self, data: bytes, size_max: int, is_coerced: bool) -> bytes:
+        """Mark a plain result if its instances are of the annotated classes."""
         if not is_coerced:
             wide = _WIDE_HEADS.get(data[0], data[:1]) + data[1:]
             return wide if len(wide) <= size_max else data
@@ -196,7 +198,7 @@ class ValueCodec:
                 return self.pack_exact(self.decode(data), size_max, is_checked=False)
         return data
 
-    def pack_flat(self, value: Any, size_max: int, may_mark: bool) -> bytes:
+    def pack_flat(self, value: Any, size_max: int) -> bytes:
         """Fast path of ``pack`` for a dataclass of scalars; return ``b""`` if it does not apply."""
         found = {}
         try:
@@ -208,8 +210,6 @@ class ValueCodec:
             data = codec.encode(found)
         except (*codec.UNFIT, AttributeError):
             return b""
-        if may_mark and self._marks_results:
-            data = _WIDE_HEADS[data[0]] + data[1:]
         return data if len(data) <= size_max else b""
 
     def pack_exact(self, value: Any, size_max: int, *, is_checked: bool = True) -> bytes:

@@ -105,6 +105,8 @@ def test_a_dropped_member_that_cannot_be_left_out_is_named(site: Deployments) ->
 def test_an_alias_renames_a_member(site: Deployments) -> None:
     """As the refusal advises."""
     old = project("Act", PARTS)
+    refusals = site.carry(old, edited(old, "REFUND", "CREDIT"), "Act.REFUND", roles=ROLES[:2])
+    assert_refused(refusals, "as an alias", "resets each field")
     new = edited(old, "REFUND = auto()", "CREDIT = auto(); REFUND = CREDIT")
     assert site.carry(old, new, "Act.REFUND") == {"CREDIT"}
 

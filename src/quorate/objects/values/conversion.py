@@ -193,6 +193,12 @@ class Converter:
         advice = advice and f"; {advice}"
         if self._is_call and not self._is_level_2:
             return Lost(f"{what} would be lost; run code that has it{advice}")
+        if record.kind == f.MEMBER and not self._is_level_2:
+            return Lost(
+                f"{what} would be lost{advice}; if newer code has saved it, run that; else "
+                f"{_ADVICE}, or name it in @quorate.drops, which resets each field that holds it "
+                "to its default and removes it from containers"
+            )
         more = "" if self._is_level_2 else f"; if newer code has saved it, run that{advice}"
         return Lost(f"{what} would be lost; {_ADVICE}, or name it in @quorate.drops{more}")
 
