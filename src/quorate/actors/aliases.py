@@ -34,11 +34,16 @@ _CONTAINERS: Final = frozenset({"builtins", "collections", "functools", "types",
 
 
 class Aliases:
-    """Follows references among the values of one actor class."""
+    """Follows references among the values of one actor class.
+
+    Attributes:
+        indexes: the ``_`` attributes that have led into the fields of some actor. They count as
+            such even when they are empty, as a failed command may have emptied them.
+    """
 
     def __init__(self, catalog: Catalog) -> None:
         records = [each for each in catalog.by_class.values() if each.kind != f.MEMBER]
-        self._catalog = catalog
+        self._catalog, self.indexes = catalog, set[str]()
         self._frozen = {it.cls: it for it in records if it.is_value or it.kind == f.NAMED_TUPLE}
         self._holders = {*f.TAGS, bytearray, *(each.cls for each in records)}
         self._mutable = self._holders - {tuple, frozenset, *self._frozen}

@@ -226,5 +226,7 @@ def _reminder_name(running: Running, method: Any, what: str) -> str:
 def _checked_ms(name: str, value: object, least: int) -> int:
     is_number = isinstance(value, (int, float)) and not isinstance(value, bool)
     if not (is_number and least <= cast("float", value) <= _SPAN_MS_MAX):
-        raise UsageError(f"{name} is a number of milliseconds from {least}, not {value!r}")
+        raise UsageError(
+            f"{name} is a number of milliseconds from {least} to 1,000 years, not {value!r}"
+        )
     return math.ceil(cast("float", value))

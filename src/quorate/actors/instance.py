@@ -43,8 +43,7 @@ class Kind(ActorClass):
     Attributes:
         context: the context variables of the task that opened the worker; each method gets a copy.
         tasks: keeps the running tasks alive, because the event loop refers to them only weakly.
-        indexes: the ``_`` attributes that were seen to lead into the fields.
-        caches: those of them that a query fills. A query on a copy gets copies of these.
+        caches: the indexes that a query fills. A query on a copy gets copies of these.
     """
 
     def __init__(self, cls: type, now_ms: Callable[[], int]) -> None:
@@ -52,7 +51,7 @@ class Kind(ActorClass):
         self.context, self.task_counter = Context(), TaskCounter(now_ms)
         self.tasks: set[Task[Any]] = set()
         self.aliases = Aliases(self.layout.catalog)
-        self.indexes, self.caches = set[str](), set[str]()
+        self.caches: set[str] = set()
 
     def instance(self) -> Instance:
         """Make the ``Instance`` for a new activation; no user's code runs yet."""
@@ -140,6 +139,8 @@ class Instance:
             self._is_running = False
             done(outcome)
 
+        if not is_query and (names := self._kind.private_names(run.job.asked)):
+            live.note_indexes(names)
         self._is_running = True
         return self._call(run, live.it, finish, end)
 
@@ -150,7 +151,9 @@ class Instance:
         names = self._kind.private_names(asked)
         if not names or self._can_use_object(state, asked):
             return False
-        return bool(self._live.is_detached or names & self._kind.indexes or self._indexes_of(asked))
+        return bool(
+            self._live.is_detached or names & self._kind.aliases.indexes or self._indexes_of(asked)
+        )
 
     def is_undone(self, state: State | None) -> bool:
         """Whether the ``_`` attributes may lead to changes that ``state``, the latest, lacks."""
@@ -170,7 +173,7 @@ class Instance:
             for name, each in live.private_of(live.it).items()
             if name in names and live.is_reached_from([each], copy, is_sampled=True)
         }
-        self._kind.indexes.update(found)
+        self._kind.aliases.indexes.update(found)
         return found
 
     def query(self, state: State, run: MethodRun, done: Done) -> Stop | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
@@ -57,6 +57,7 @@ class LiveObject:
         if self.is_detached and self._leads_to(self.private_of(self.it).values(), orphans):
             return "a _ attribute refers to a field that the constructor sets; set it in __aenter__"
         self.is_detached = False
+        self.note_indexes(self.private_of(self.it))
         return self.describe_change(self.it, self.state, "__aenter__") if self.has_changed else ""
 
     def _has_references(self) -> bool:
@@ -99,7 +100,9 @@ class LiveObject:
         """Replace the fields by those of ``state``."""
         layout, it = self._kind.layout, self.it
         saved = layout.record.state(layout.load(state.base)[0])
-        self.is_detached |= self.is_reached_from(self.private_of(it).values())
+        if private := self.private_of(it):
+            has_index = not self._aliases.indexes.isdisjoint(private)
+            self.is_detached |= has_index or self.is_reached_from(private.values())
         for name in layout.record.state(it).keys() - saved.keys():
             object.__delattr__(it, name)
         layout.record.fill(it, saved.items())
@@ -131,6 +134,13 @@ class LiveObject:
             not self._has_references()
             or self._leads_to(self._aliases.globals(), self._parts, is_sampled=True)
         )
+
+    def note_indexes(self, names: Iterable[str]) -> None:
+        """Find out which of these attributes lead into the fields, while no command is running."""
+        private, indexes = self.private_of(self.it) if self._parts else {}, self._aliases.indexes
+        for name in (private.keys() & names) - indexes:
+            if self._leads_to([private[name]], self._parts, is_sampled=True):
+                indexes.add(name)
 
     def is_reached_from(
         self, values: Collection[Any], copy: Any = None, *, is_sampled: bool = False

@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from dataclasses import dataclass
 from types import ModuleType
 
 import pytest
@@ -88,6 +89,24 @@ async def test_another_class_under_a_name_in_use_is_refused(on, define):
     points = define(*LOYALTY, above="@quorate.named('Points')")
     await on.worker(define("moved"), points)
     assert [await on.client.actor("ann", it).add() for it in (billing, points)] == [2, 1]
+
+
+@staged
+async def test_a_command_cannot_reach_actors_through_another_class(on, define):
+    """Neither by a call nor by a message."""
+    billing, loyalty = define(), define(*LOYALTY)
+
+    @dataclass
+    class Till:
+        async def reward(self, by_message: bool) -> None:
+            add = quorate.actor("ann", loyalty).add
+            quorate.send(add) if by_message else await add()
+
+    await on.worker(billing, Till)
+    for by_message in (False, True):
+        with pytest.raises(quorate.CallFailed, match=r"@quorate\.named"):
+            await on.client.actor("a", Till).reward(by_message)
+    assert await on.client.actor("ann", billing).add() == 1
 
 
 @pytest.mark.parametrize("data", [None, b"", b"4"])

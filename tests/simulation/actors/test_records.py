@@ -248,3 +248,23 @@ async def test_a_command_without_a_change_notices_that_the_record_was_deleted(on
         await put(5)
         await on.emptied(Wallet, "a", "inbox")
         assert await on.znode(Wallet, "a")
+
+
+@staged
+async def test_at_a_full_quota_a_deletion_frees_its_record_at_once(on):
+    """Although that has an answer which only an earlier worker knew to be confirmed."""
+    worker, wallet = await on.worker(Wallet), on.client.actor("a", Wallet)
+    await wallet.put(5)
+    await worker.close()
+    await on.worker(Wallet)
+    await asyncio.sleep(0.1)
+    async with on.server.connect() as operator:
+        quota = "/zookeeper/quota/test"
+        await operator.create(quota)
+        await operator.create(f"{quota}/zookeeper_limits", b"count=-1,bytes=-1=;countHardLimit=5")
+        await operator.create(f"{quota}/zookeeper_stats", b"count=0,bytes=0")
+    with pytest.raises(quorate.CallFailed, match=r"defaults.*quota"):
+        await on.client.actor("b", Wallet).get()
+    assert await wallet.close() == 5
+    await asyncio.sleep(0.1)
+    assert await is_gone(on, "a")

@@ -112,7 +112,7 @@ class Cached(Shelf):
 
 
 def sees_no_alias(patches):
-    patches.put(LiveObject, "is_reached_from", lambda *_, **__: False)
+    patches.put(LiveObject, "_leads_to", lambda *_, **__: False)
 
 
 @pytest.mark.parametrize("cls", [Entered, Closure, Constructed, Sorted, Weak, Lazy, Cached])
@@ -144,6 +144,22 @@ async def test_a_query_sees_no_unsaved_change_through_an_index(on):
     await asyncio.sleep(0.1)
     on.open("gate")
     assert (await asyncio.gather(*calls, return_exceptions=True))[::2] == [100, 100]
+
+
+class Emptied(Entered):
+    @quorate.command
+    async def clear(self) -> None:
+        self.items.remove(self._index.pop(0))
+        raise quorate.Refused("never")
+
+
+@staged
+async def test_an_index_that_a_failed_command_has_emptied_is_built_again(on):
+    """By then it leads nowhere."""
+    await on.worker(Emptied)
+    with pytest.raises(quorate.Refused):
+        await on.client.actor("a", Emptied).clear()
+    assert await on.client.actor("a", Emptied).left() == 100
 
 
 @dataclass

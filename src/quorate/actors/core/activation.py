@@ -276,9 +276,9 @@ class Activation:
         may_be_read = self.actor.key in self._hold.doubted and not record.is_empty
         if not (self._queries.jobs or may_be_read):
             record.tidy(self._host.date_ms(), self._wakeups.alarms.get(self.actor.key, 0))
-        if record.is_dirty:
+        if record.is_dirty and not self._can_remove(record):
             yield from self._save(self._begin_batch(record))
-        elif self._can_remove(record):
+        if self._can_remove(record):
             yield from upkeep.remove(record, self._hold, self._wakeups)
 
     def abandon(self) -> None:

@@ -253,6 +253,7 @@ class Batch:
             error = yield from self._hold.commit(parts)
             if error and not isinstance(error, RETRYABLE) and change and record.is_empty:
                 change.alarms = change.alarms[0], 0  # a full cluster must let an actor be deleted
+                record.is_in_the_way = True
                 error = yield from self._hold.commit(self._operations())
             self.is_publishing = False
         elif must_check:

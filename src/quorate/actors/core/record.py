@@ -40,11 +40,12 @@ class CachedRecord:
         outbox: the receiver and the data of each message that the next save sends.
         is_stored: the znode has every value of ``saved_state``; none is only a default.
         is_unseen: the znode has only defaults, which no method has returned from.
+        is_in_the_way: the cluster had no room for its alarm, so once empty it keeps no answers.
         is_writing: a write is under way, and no other may begin. Its writer sets this.
         removal_ms: the date of the alarm for a deleted actor, in case its worker cannot remove it.
     """
 
-    is_unseen = is_writing = False
+    is_unseen = is_in_the_way = is_writing = False
     removal_ms = 0
 
     def __init__(self, actor: Actor, code: Code, znode: Znode | None) -> None:

@@ -16,6 +16,7 @@ from quorate.actors.core.wakeups import WakeupSchedule
 from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps
 from quorate.errors import QuorateError
+from quorate.protocol.job_record import SKEW_MAX_MS
 
 
 def store_defaults(
@@ -35,7 +36,10 @@ def store_defaults(
 def can_remove(record: CachedRecord, hold: Hold, wakeups: WakeupSchedule) -> bool:
     """Whether a record is empty and no call needs it. Renews a hold that is in the way too long."""
     key, date_ms = record.actor.key, hold.host.date_ms()
-    if record.version == ABSENT or not record.is_empty or record.answers_expire_ms > date_ms:
+    kept_ms = (
+        record.unconfirmed_ms - SKEW_MAX_MS if record.is_in_the_way else record.answers_expire_ms
+    )
+    if record.version == ABSENT or not record.is_empty or kept_ms > date_ms:
         return False
     if key in hold.doubted and 0 < wakeups.alarms.get(key, 0) <= date_ms:
         hold.renew()
