@@ -16,6 +16,7 @@ from quorate.objects.interface import Method, interface_of, unresolved
 from quorate.objects.value_codec import modules_of
 from quorate.objects.values import Layout, Unfit
 from quorate.objects.values.format import SCALARS
+from quorate.objects.values.leaves import LEAVES
 from quorate.objects.values.records import Record
 from quorate.objects.values.unknown_fields import fit, refers_to_root
 from quorate.protocol.actor_records import STATE_BYTES_MAX, Reminder, State
@@ -43,6 +44,7 @@ class ActorClass:
         self.methods = {name.encode(): each for name, each in interface.methods.items()}
         self._awaiting = {name for name, each in self.methods.items() if suspends(each.function)}
         self.layout, self.whole = _layout_of(self.cls, self.name), Record(self.cls)
+        _store_class_defaults(self.layout)
         self.has_only_fields = all(
             each.attributes == {name for name in each.fields if name[0] != "_"}
             for each in self.layout.catalog.by_class.values()
@@ -149,3 +151,13 @@ def _layout_of(cls: type, name: str) -> Layout:
         return Layout(cls, name, modules_of(cls), older, hides_private=True)
     except NameError as error:
         raise unresolved(name, error) from None
+
+
+def _store_class_defaults(layout: Layout) -> None:
+    """A default that only its class holds, as with ``init=False``, would follow its edits."""
+    atoms = {*SCALARS, *LEAVES, *(layout.catalog.by_class.keys() - layout.records)}
+    for cls, record in layout.catalog.by_class.items():
+        for name, value in record.constants.items():
+            is_inherited = type(value) in atoms and getattr(cls, name, record) is value
+            if is_inherited and name in record.specs and record.specs[name].accepts(value):
+                record.implied[name] = value

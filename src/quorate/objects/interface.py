@@ -287,6 +287,8 @@ class Method:
                 given = dict(zip(arguments, given, strict=False))
             for key in self._with_fields:
                 self._codecs[key].check_fields(given.get(key))
+        for key in self._with_fields:
+            self._codecs[key].pin_defaults(arguments[key])
         return arguments
 
     def _decode_each(self, body: bytes) -> dict[str, Any]:

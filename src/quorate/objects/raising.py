@@ -74,7 +74,8 @@ def answer_for(error: BaseException, with_arguments: bool, value_codec: ValueCod
         about = {_CLASS: [stamp, is_own, is_refusal(error)]} if stamp else {}
     if with_arguments or type(error) is KeyError:
         mark = {_OF_MERGING: True} if type(error).__module__.startswith(_MERGING) else {}
-        parts = [list(error.args), vars(error) | mark]
+        is_opaque = bool(about) and type(error).__module__.startswith("pydantic_core")
+        parts = [[str(error)] if is_opaque else list(error.args), vars(error) | mark]
         plain, is_exact = _plain_parts(parts)
         options = [plain] if plain else []
         if value_codec is not None and not is_exact:

@@ -271,7 +271,13 @@ class ValueCodec:
         value = self.decode(data)
         if self.shape.has_fields:
             self.check_fields(codec.decode(data))
+            self.pin_defaults(value)
         return value
+
+    def pin_defaults(self, value: Any) -> None:
+        """Give a decoded argument the defaults of the fields that its sender lacks."""
+        if self.shape.has_defaults and not self.is_level_2:
+            pin_defaults(value, self.shape)
 
     def _unpack_named(self, data: bytes, is_result: bool) -> Any:
         """Decode an exact form as the annotation alone asks; ABSENT if it does not fit."""

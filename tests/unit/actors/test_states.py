@@ -6,10 +6,13 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from decimal import Decimal
 
+import pydantic
 import pytest
+from msgspec import msgpack
 
 import quorate
 from quorate.actors.classes import ActorClass
+from quorate.objects.interface import raised
 from quorate.objects.values import Unfit
 
 
@@ -249,3 +252,39 @@ def test_a_class_that_cannot_be_an_actor_is_refused_with_the_remedy():
     ]:
         with pytest.raises(quorate.InvalidClass, match=remedy):
             ActorClass(cls)
+
+
+@dataclass
+class Parcel:
+    grams: int = 7
+
+
+@dataclass
+class Depot:
+    parcel: Parcel | None = None
+    bonus: int = field(init=False, default=5)
+    tier: Tier = field(init=False, default=Tier.LOW)
+    unset: str = field(init=False, default=None)
+
+    async def store(self, parcel: Parcel) -> None: ...
+
+
+def test_a_default_that_only_the_class_holds_is_stored(monkeypatch):
+    """That of a field without ``init``, or which an older caller has not sent."""
+    kind = ActorClass(Depot)
+    arguments = kind.methods[b"store"].take(msgpack.encode({"parcel": {}}))
+    assert vars(arguments["parcel"]) == {"grams": 7}
+    state = kind.state_of(Depot(**arguments), {})
+    monkeypatch.setattr(Depot, "bonus", 50)
+    monkeypatch.setattr(Depot, "tier", Tier.HIGH)
+    loaded = ActorClass(Depot).layout.load(state.base)[0]
+    assert (loaded.bonus, loaded.tier) == (5, Tier.LOW)
+
+
+def test_an_error_of_pydantic_keeps_its_text():
+    """It has no arguments, and cannot be built again."""
+    with pytest.raises(pydantic.ValidationError) as caught:
+        pydantic.TypeAdapter(int).validate_python("seven")
+    method = ActorClass(Depot).methods[b"store"]
+    with pytest.raises(quorate.Refused, match=r"ValidationError.*seven"):
+        method.read(raised(caught.value, True, method))

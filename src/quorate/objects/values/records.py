@@ -78,6 +78,7 @@ class Record:
         fields: the declared fields; a plain class has none, nor has a pydantic model.
         model: the annotation of each field of a pydantic model; None for other classes.
         defaults: by field, a function that returns the default.
+        implied: defaults that ``state`` adds, as an instance may leave them to its class.
         specs: the annotation of each field; other attributes may hold anything.
         is_value: frozen, and compared by all fields: equal instances have equal contents.
     """
@@ -95,6 +96,7 @@ class Record:
             name: partial(_same, it) for name, it in self.constants.items()
         }
         self.specs: dict[str, Spec] = {}
+        self.implied: dict[str, Any] = {}
         self._set_in: dict[str, frozenset[str]] = {}
         self.is_plain = self.kind == RECORD and not is_declared(cls)
         self.has_dict = bool(cls.__dictoffset__)
@@ -161,6 +163,7 @@ class Record:
                     continue
         if self.is_plain or tuple(found) == self.fields:
             return found
+        found = self.implied | found
         ordered = {name: found[name] for name in self.fields if name in found}
         return ordered | {name: found[name] for name in sorted(found.keys() - ordered, key=str)}
 
