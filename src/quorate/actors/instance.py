@@ -66,7 +66,7 @@ class Instance:
     def __init__(self, kind: Kind) -> None:
         self._kind, self._is_running = kind, False
         self._spoilt: set[str] = set()  # attributes in which a query has left a part of its copy
-        self._answers: tuple[State | None, dict[bytes, Outcome]] = None, {}  # cached for getters
+        self._answers: tuple[State | None, dict[bytes, bytes]] = None, {}  # cached for getters
         self._copy: tuple[State, Any, object] | None = None  # state, copy for queries, fingerprint
 
     def enter(self, state: State, run: MethodRun, done: Done) -> Stop | None:
@@ -95,7 +95,8 @@ class Instance:
                 self._report_error(run, error)
             done(Outcome(RESULT))
 
-        self._is_changed_by_task(run)
+        if self._live.has_changed:
+            self._report_change(run)
         if hasattr(self._live.it, "__aexit__"):
             leave = partial(self._live.it.__aexit__, None, None, None)
             return self._start(run, leave, ended, suspends=True)
@@ -105,19 +106,19 @@ class Instance:
     def prepare(self, state: State, run: MethodRun) -> bool:
         """Give the fields the values of ``state``; False if that takes a new object."""
         live = self._live
-        live.unshare()
-        if self._is_changed_by_task(run) or (state is not live.state and state != live.state):
+        if live.has_new_parts:
+            live.unshare()
+        if live.has_changed:
+            self._report_change(run)
+            live.restore(state)
+        elif state is not live.state and state != live.state:
             live.restore(state)
         return not (live.is_detached or self._spoilt)
 
-    def _is_changed_by_task(self, run: MethodRun) -> bool:
-        """Whether a background task has changed a field since the last command; warns if so."""
-        live = self._live
-        if not live.has_changed:
-            return False
-        if reason := live.describe_change(live.it, live.state, "a task"):
+    def _report_change(self, run: MethodRun) -> None:
+        """Warn that a background task has changed a field since the last command."""
+        if reason := self._live.describe_change(self._live.it, self._live.state, "a task"):
             run.host.report(f"{run.actor}: {reason}; that change is not saved")
-        return True
 
     def command(self, state: State, run: MethodRun, done: Done) -> Stop | None:
         """Run the method of ``run.job`` after ``prepare``; if it fails, undo its changes."""
@@ -139,12 +140,16 @@ class Instance:
             self._is_running = False
             done(outcome)
 
-        if not is_query and (names := self._kind.private_names(run.job.asked)):
-            live.note_indexes(names)
+        if not (is_query or self._kind.is_flat):
+            live.note_indexes(self._kind.private_names(run.job.asked))
         self._is_running = True
         return self._call(run, live.it, finish, end)
 
     # ---- queries -------------------------------------------------------------------------------
+
+    def known_answer(self, state: State | None, asked: bytes) -> bytes:
+        """The answer of a query that only returns fields, if it has run on ``state``."""
+        return self._answers[1].get(asked, b"") if self._answers[0] is state else b""
 
     def needs_turn(self, state: State | None, asked: bytes) -> bool:
         """Whether a query may see unsaved changes, through a ``_`` attribute such as an index."""
@@ -179,8 +184,8 @@ class Instance:
     def query(self, state: State, run: MethodRun, done: Done) -> Stop | None:
         """Run the query of ``run.job`` on a copy of ``state``; it fails if it changes a field."""
         asked, kind, live = run.job.asked, self._kind, self._live
-        if self._answers[0] is state and (cached := self._answers[1].get(asked)) is not None:
-            done(cached)
+        if known := self.known_answer(state, asked):
+            done(Outcome(known, state))
             return None
         uses_private = kind.private_names(asked)
         if uses_private and self._can_use_object(state, asked):
@@ -206,7 +211,7 @@ class Instance:
                     kind.whole.fill(live.it, [(name, each)])
             if asked in kind.getters:
                 self._answers = state, self._answers[1] if self._answers[0] is state else {}
-                self._answers[1][asked] = Outcome(answer, state)
+                self._answers[1][asked] = answer
             return Outcome(answer, state)
 
         def end(outcome: Outcome) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
@@ -43,7 +43,7 @@ class LiveObject:
     def __init__(self, kind: ActorClass, aliases: Aliases, state: State) -> None:
         self._kind, self._aliases = kind, aliases
         self._parts: list[Any] = []  # the mutable values that the fields had with ``state``
-        self._is_new = False  # a command has added to these, and may have added a global
+        self.has_new_parts = False  # a command has added to these, perhaps a global
         self.it = kind.cls()
         self._orphans = self._parts_of(self.it)  # made by the constructor, and then replaced
         self.restore(state)
@@ -90,11 +90,13 @@ class LiveObject:
     def save(self, old: State) -> State:
         """Encode the fields after a command on ``old``. Raises Unfit."""
         size_max = max(STATE_BYTES_MAX, len(old.base))  # an oversized state may still shrink
-        before = self._parts
-        self._note(self._kind.state_of(self.it, old.kept, size_max))
-        if self._parts:
-            self._is_new = not set(map(id, before)).issuperset(map(id, self._parts))
-        return self.state
+        state, before = self._kind.state_of(self.it, old.kept, size_max), self._parts
+        if self._kind.is_flat and self._fingerprint == old.base:  # scalars are encoded alike
+            self.state, self._fingerprint = state, state.base
+        else:
+            self._note(state)
+            self.has_new_parts = not set(map(id, before)).issuperset(map(id, self._parts))
+        return state
 
     def restore(self, state: State) -> None:
         """Replace the fields by those of ``state``."""
@@ -109,7 +111,11 @@ class LiveObject:
         self._note(state)
 
     def _note(self, state: State) -> None:
-        self.state, self._fingerprint, self._is_new = state, self.fingerprint_of(self.it), False
+        self.state, self._fingerprint, self.has_new_parts = (
+            state,
+            self.fingerprint_of(self.it),
+            False,
+        )
         self._parts = self._parts_of(self.it)
 
     def _parts_of(self, it: Any) -> list[Any]:
@@ -124,8 +130,8 @@ class LiveObject:
 
     def unshare(self) -> None:
         """Copy the fields if the last command has put a value there that others have too."""
-        is_new, self._is_new = self._is_new, False
-        if is_new and (self._aliases.has_global(self._parts) or self._is_shared()):
+        self.has_new_parts = False
+        if self._aliases.has_global(self._parts) or self._is_shared():
             self.restore(self.state)
 
     def _is_shared(self) -> bool:
@@ -135,9 +141,12 @@ class LiveObject:
             or self._leads_to(self._aliases.globals(), self._parts, is_sampled=True)
         )
 
-    def note_indexes(self, names: Iterable[str]) -> None:
+    def note_indexes(self, names: Collection[str]) -> None:
         """Find out which of these attributes lead into the fields, while no command is running."""
-        private, indexes = self.private_of(self.it) if self._parts else {}, self._aliases.indexes
+        private, indexes = (
+            self.private_of(self.it) if self._parts and names else {},
+            self._aliases.indexes,
+        )
         for name in (private.keys() & names) - indexes:
             if self._leads_to([private[name]], self._parts, is_sampled=True):
                 indexes.add(name)

@@ -67,7 +67,7 @@ class DriverHost:
     def date_ms(self) -> int:
         """That, or the cluster's date if they differ much. A test may advance or freeze it."""
         date_ms = self._driver.wall_ms()
-        if self.cluster_date.read_ms is not None:
+        if date_ms not in self.cluster_date.trusted:
             date_ms = self.cluster_date.date_ms(date_ms, self.now_ms())
         return self.held_ms or date_ms + self.ahead_ms
 

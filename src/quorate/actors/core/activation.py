@@ -74,9 +74,12 @@ class Activation:
         if job.is_query and (not job.is_joined or self.joins.is_held_by(job.joint)):
             self._add_query(job)
             return
+        was_working = self.is_working
         self._start_fiber()
         if job.is_joined:
             self.joins.on_call(job)
+            if was_working:
+                self.joins.search_while_queued()
         else:
             self.backlog.add_call(job)
 
@@ -99,9 +102,7 @@ class Activation:
 
     def evict(self) -> None:
         """Like ``deactivate_if_idle``, also if transactions have read the actor and still run."""
-        if self.joins.shares.held and not (
-            self._has_work() or self._executor.command or self.joins.joint
-        ):
+        if not (self._has_work() or self._executor.command or self.joins.joint):
             for joint in list(self.joins.shares.held):
                 self.joins.on_over(Over(self.actor, joint, Ending.UNKNOWN))
         self.deactivate_if_idle()
@@ -151,7 +152,7 @@ class Activation:
                 yield from self._join(job, record)
             elif joins.shares.held:
                 yield from joins.wait_for_readers(is_urgent=self._has_work())
-            elif self._hold.is_closing or self.backlog.is_deferred():
+            elif self._hold.is_closing or (self.backlog.resume_ms and self.backlog.is_deferred()):
                 break
             elif self.backlog.has_unread:
                 yield from self.backlog.read_messages()
@@ -198,7 +199,7 @@ class Activation:
         wakeups, key, resume_ms = self._wakeups, self.actor.key, self.backlog.resume_ms
         self.is_working = False
         if self._record is not None and not resume_ms:
-            wakeups.review_pauses(key, self._record.reminders)
+            wakeups.review_pauses(key, self._record.content.reminders)
         if self._hold.is_closing:
             self.backlog.refuse_calls()
         elif self._record is None:
@@ -332,9 +333,12 @@ class Activation:
     def _begin_query(self, job: Job, record: CachedRecord) -> None:
         instance, may_be_stale = self._executor.instance, self._may_be_stale
         state = None if may_be_stale else record.saved_state
-        needs_turn = job.joint is None and instance and instance.needs_turn(state, job.asked)
+        if job.joint is not None or instance is None:
+            self._queries.begin(job, record, may_be_stale=may_be_stale)
+        elif record.is_stored and (known := instance.known_answer(state, job.asked)):
+            self._queries.repeat(job, record, known)
         # One that awaits might wait for a command, so it runs at once, and is checked afterwards.
-        if needs_turn and not self._code.awaits(job.asked):
+        elif instance.needs_turn(state, job.asked) and not self._code.awaits(job.asked):
             self._queries.jobs.pop(job, None)
             self.backlog.add_call(job)
             self._start_fiber()
@@ -375,7 +379,7 @@ class Activation:
             job.fail(f"the defaults of its fields cannot be saved: {error}")
             return False
         if error is not None:  # the record must be read again
-            self._refusals += 1
+            self._refusals = self._refusals or 1
             self._executor.request_exit()
             self._start_fiber()
         job.reply(Status.MOVED)

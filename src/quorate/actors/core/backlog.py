@@ -82,7 +82,7 @@ class Backlog:
 
     def peek(self, record: CachedRecord) -> Job | None:
         """The next job to run, if any, left in its queue. Expired calls are refused on the way."""
-        if not self._messages and not record.reminders:
+        if not self._messages and not record.content.reminders:
             return self._first_call() if self.calls else None
         for _ in range(3):
             if self._kind == 0:

@@ -273,9 +273,10 @@ class Batch:
         return None
 
     def _operations(self) -> list[requests.Request[Any]]:
-        parts = [part for each in self._changes for part in parts_of(self._store, each)]
-        if self._last_run is not None and self._last_run.changes:
-            parts[:0] = guards_of(self._store, self._changes)
+        has_others = self._last_run is not None and self._last_run.changes
+        parts = guards_of(self._store, self._changes) if has_others else []
+        for each in self._changes:
+            parts += parts_of(self._store, each)
         return parts + self._parts + self._mark.deletion()
 
     def _compare_version(self) -> Steps[QuorateError | None]:

@@ -19,6 +19,10 @@ class Instance(Protocol):
         """Give the fields the values of ``state``; False if that takes a new object."""
         ...
 
+    def known_answer(self, state: State | None, asked: bytes) -> bytes:
+        """The answer of a query that only returns fields, if it has run on ``state``."""
+        ...
+
     def needs_turn(self, state: State | None, asked: bytes) -> bool:
         """Whether a query on ``state`` may see the unsaved changes of commands beside it."""
         ...

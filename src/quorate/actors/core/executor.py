@@ -101,7 +101,7 @@ class Executor:
             self.is_outdated or record.state is None or not self.instance.prepare(record.state, run)
         ):
             yield self.exit
-        instance = yield from self.enter(record)
+        instance = self.instance or (yield from self.enter(record))
         if isinstance(instance, Outcome):
             return run, instance, False
         if run.doom:
@@ -116,7 +116,7 @@ class Executor:
         if outcome.state is None:
             return run, outcome, False
         try:
-            messages = yield from self._encode_messages(run)
+            messages = (yield from self._encode_messages(run)) if run.sends else []
         except QuorateError as error:
             return run, failure(f"its message cannot be sent: {error}"), False
         while record.is_writing:  # a query stores the defaults

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from enum import IntEnum
+from functools import cached_property
 from typing import Any, Final
 
 from quorate.actors.core.settings import WorkerSettings
@@ -92,7 +93,7 @@ class Hold:
         if len(self.doubted) > DOUBTS_MAX:
             self.renew()
 
-    @property
+    @cached_property
     def name(self) -> str:
         """The name of the lock's znode, by which other workers' transactions check the hold."""
         return self.lock.path.rpartition("/")[2]

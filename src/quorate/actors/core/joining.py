@@ -65,6 +65,7 @@ class JoinedCalls:
         self._streak = 0  # transactions served in a row while the actor's own jobs waited
         self._runs: list[MethodRun] = []
         self._ending: Ending | None = None
+        self._alarm_ms = 0  # when the earliest timer of ``_sleep`` is due; 0 if there is none
         self._resume: Callable[[], None] = lambda: None
 
     def has_joined(self, joint: Joint | None) -> bool:
@@ -92,13 +93,16 @@ class JoinedCalls:
         return [Vertex(it.chain[0], it.age[1], it.age) for it in others]
 
     def on_call(self, job: Job) -> None:
-        """Queue a joined call, and check it for a deadlock for as long as it waits."""
+        """Queue a joined call, and refuse it if it is known to close a cycle."""
         assert job.joint is not None
         behind = dict.fromkeys(job.joint.held, job.joint.age)
         self.queue[job], self._is_expected = _Waiting(self._host.now_ms(), behind), False
         self._resume()
         if job in self.queue:
             self._check_deadlock(job)
+
+    def search_while_queued(self) -> None:
+        """Begin to look for deadlocks, because a queued call must wait."""
         if self.queue and not self._is_searching:
             self._is_searching = True
             self._hold.fibers.advance(self._keep_searching())
@@ -137,6 +141,7 @@ class JoinedCalls:
         elif self._streak < STREAK_MAX or backlog.is_deferred():
             self._streak += 1
         else:
+            self.search_while_queued()
             return False
         return True
 
@@ -262,6 +267,7 @@ class JoinedCalls:
 
     def wait_for_readers(self, *, is_urgent: bool) -> Steps[None]:
         """Wait for a call or the end of a transaction, but not for long if other work waits."""
+        self.search_while_queued()
         yield partial(self._sleep, span_ms=POLL_MS if is_urgent else 10 * POLL_MS)
         yield from self.shares.expire()
 
@@ -289,7 +295,8 @@ class JoinedCalls:
             self._executor.forget_command()
             self._wakeups.on_progress(record.actor.key)
             event = yield from self._wait(event)
-        self.shares.release(job.joint.id, event)
+        if self.shares.held:
+            self.shares.release(job.joint.id, event)
         self.joint, runs, self._runs = None, self._runs, []
         for run in runs:
             run.release_callees(event)
@@ -309,22 +316,25 @@ class JoinedCalls:
             for job in () if self._executor.has_threads else self.queue:
                 if self.has_joined(job.joint):
                     return job
-            if self._host.now_ms() < polled_ms + POLL_MS:
-                yield self._sleep
+            if (left_ms := polled_ms + POLL_MS - self._host.now_ms()) > 0:
+                yield partial(self._sleep, span_ms=left_ms)
             elif (yield from is_lost(self._hold, last, since_ms)):
                 break
             else:
                 polled_ms = self._host.now_ms()
         return Ending.UNKNOWN if self._ending is None else self._ending
 
-    def _sleep(self, resume: Callable[[], None], span_ms: int = POLL_MS) -> None:
-        stop = self._host.later(span_ms, resume)
+    def _sleep(self, resume: Callable[[], None], span_ms: int) -> None:
+        """Wait for news, or at most ``span_ms``. A busy actor's transactions share one timer."""
+        self._resume, due_ms = resume, self._host.now_ms() + span_ms
+        if not 0 < self._alarm_ms <= due_ms:
+            self._alarm_ms = due_ms
+            self._host.later(span_ms, partial(self._on_alarm, due_ms))
 
-        def wake() -> None:
-            stop()
-            resume()
-
-        self._resume = wake
+    def _on_alarm(self, due_ms: int) -> None:
+        if due_ms == self._alarm_ms:
+            self._alarm_ms = 0
+            self._resume()
 
     def prevent_commit(self, record: CachedRecord) -> Steps[None]:
         """Rewrite the saved record, so that a transaction in doubt fails unless it committed."""

@@ -66,6 +66,16 @@ class Queries:
         else:
             self._run(job, record, record.saved_state)
 
+    def repeat(self, job: Job, record: CachedRecord, answer: bytes) -> None:
+        """Give a query the answer that it has had for the stored state, without a run."""
+        self.jobs.pop(job, None)
+        if self._hold.is_sure:
+            self._hold.counts["queries"] += 1
+            record.is_unseen = False
+            job.reply(Status.DONE, answer)
+        else:
+            job.reply(Status.MOVED)
+
     def end(self, job: Job, status: Status, answer: bytes = b"") -> None:
         """Forget a query, and answer it unless that is done."""
         del self.jobs[job]

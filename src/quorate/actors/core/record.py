@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -24,6 +25,7 @@ ANSWERS_BYTES_MAX: Final = 256 << 10
 STALE_BYTES_MAX: Final = 256
 """Answers that nobody needs stay in the record of an idle actor only if not worth a write."""
 _NO_FIELDS: Final = records.encode({})
+_path_of: Final = lru_cache(maxsize=4_096)(Actor.path)
 
 
 class CachedRecord:
@@ -206,7 +208,8 @@ class CachedRecord:
         self.saved_state = self.state
         self._saved = self.content.state, self.content.reminders
         self.outbox, self.is_dirty = [], False
-        self.is_stored, self.is_unseen = self._has_all_values(), False
+        self.is_stored = self.state is self.content.state is not None or self._has_all_values()
+        self.is_unseen = False
 
     def roll_back(self) -> None:
         """Discard the unsaved state, reminders and messages of an aborted transaction."""
@@ -223,7 +226,7 @@ def guards_of(store: Store, changes: list[Change]) -> list[Request[Any]]:
 
 def parts_of(store: Store, change: Change) -> list[Request[Any]]:
     """The operations of a transaction that write one actor's record, alarm and sent messages."""
-    actor, (old_ms, new_ms), path = change.actor, change.alarms, change.actor.path("state")
+    actor, (old_ms, new_ms), path = change.actor, change.alarms, _path_of(change.actor, "state")
     parts: list[Request[Any]] = []
     if not change.record:
         is_absent = change.version == ABSENT  # only an actor without fields joins like that

@@ -201,7 +201,9 @@ class WakeupSchedule:
 
     def review_pauses(self, key: str, reminders: dict[str, Reminder]) -> None:
         """Drop the pauses of removed reminders, and keep paused ones from delaying the others."""
-        for job in [job for job in self._pauses.get(key, ()) if job and job not in reminders]:
+        if key not in self._pauses:
+            return
+        for job in [job for job in self._pauses[key] if job and job not in reminders]:
             self.reset_pause(key, job)
         if key in self._pauses:
             dates = [it.due_ms for name, it in reminders.items() if not self.is_paused(key, name)]
