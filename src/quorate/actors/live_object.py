@@ -39,6 +39,7 @@ class LiveObject:
     is_detached = False
     it: Any
     state: State
+    _fingerprint: object
 
     def __init__(self, kind: ActorClass, aliases: Aliases, state: State) -> None:
         self._kind, self._aliases = kind, aliases
