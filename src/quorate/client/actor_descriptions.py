@@ -21,9 +21,10 @@ def description_of(interface: Interface) -> Description:
     cls = each = interface.cls
     fields: dict[int, list[str]] = {}
     while each is not None:
+        version = version_of(each)
         own = dataclasses.fields(each) if dataclasses.is_dataclass(each) else ()
         names = {it.name for it in own if it.name[0] != "_"}
-        fields[version_of(each)] = sorted(names.union(vars(each).get(DROPS, ())))
+        fields[version] = sorted(names.union(vars(each).get(DROPS, ())))
         each = vars(each).get(PREVIOUS)
     is_global = getattr(sys.modules.get(cls.__module__), cls.__name__, None) is cls
     return Description(
