@@ -22,7 +22,7 @@ from quorate.protocol.actor_records import Letter, Record, Reminder
 from support import ROOT, till
 from support.groups import Groups
 from support.harness import PATIENCE, environment, quorate_command
-from support.ports import HOST
+from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.process
 
@@ -216,9 +216,12 @@ async def test_what_a_worker_refuses_at_its_start_is_a_usage_error(stage):
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_an_interrupted_check_does_not_pass(number):
+def test_an_interrupted_check_does_not_pass(number, request):
     """A worker exits with 0 at these signals, which would let a deployment go on."""
-    with socket.create_server((HOST, 0)) as silent:
+    # A job in the background of a shell ignores SIGINT, and so would its children.
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    request.addfinalizer(lambda: signal.signal(signal.SIGINT, before))
+    with socket.create_server((HOST, *free_ports(1))) as silent:
         silent.settimeout(PATIENCE)
         line = [f"{ROOT}/tests/support/till.py:Till", "--check"]
         line += ["--servers", f"{HOST}:{silent.getsockname()[1]}"]

@@ -155,6 +155,18 @@ async def test_a_command_runs_again_if_an_actor_that_it_has_read_loses_sight_of_
 
 
 @staged
+async def test_an_actor_that_is_only_read_notices_that_its_record_was_set(on):
+    """Otherwise the check of its old version would fail every run of the reader."""
+    await on.worker(Stock)
+    on.open("gate")
+    await on.client.actor("b", Stock).take()
+    path = (await on.place(Stock, "b")).path("state")
+    await on.client.set(path, (await on.client.get(path)).data)
+    await on.client.actor("a", Stock).follow("b", "gate")
+    assert (await counts(on, "a"), len(on.notes["gate"])) == ([98], 2)
+
+
+@staged
 async def test_a_command_may_give_up_a_query(on):
     """Unlike a command, that has no effect to undo."""
     await on.worker(Order, Stock)

@@ -139,6 +139,8 @@ class Activation:
                     break
                 has_exited = False
                 yield from self._load()
+            elif joins.shares.must_reload and not record.is_writing:
+                joins.shares.must_reload, self._record = False, None
             elif executor.is_outdated and not executor.must_exit:
                 yield executor.exit
             elif self._queries.jobs and not all(self._queries.jobs.values()):

@@ -32,7 +32,12 @@ class Share(NamedTuple):
 
 
 class Shares:
-    """The transactions that hold one actor for reading, by their ids in ``held``."""
+    """The transactions that hold one actor for reading, by their ids in ``held``.
+
+    ``must_reload`` says that one may have failed for an outdated record; the activation clears it.
+    """
+
+    must_reload = False
 
     def __init__(self, key: str, hold: Hold) -> None:
         self.held: dict[bytes, Share] = {}
@@ -48,6 +53,7 @@ class Shares:
         if (share := self.held.pop(joint, None)) is not None:
             if ending is Ending.UNKNOWN:
                 self._hold.note_doubt(self._key)
+                self.must_reload = True
             for run in share.runs:
                 run.cancel()
                 run.release_callees(ending)
