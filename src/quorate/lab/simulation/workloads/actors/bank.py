@@ -62,7 +62,7 @@ class Bank:
         self._options: dict[int, dict[str, int]] = {}  # of each client's next process
         self._processes: dict[int, ActorProcess] = {}
         self._unanswered: dict[Order, ActorProcess] = {}
-        self._is_calm = not stage.scenario.actions
+        self._is_calm, self._is_synced = not stage.scenario.actions, False
         self._ending, self._left = self._end(), "the faults have not ended"
 
     def start(self) -> None:
@@ -191,6 +191,14 @@ class Bank:
         for process in processes:
             process.set_clock(0)
         yield from self._wait_for_work()
+        # A new leader may yet commit the message of a sender that has died or given up.
+        while not self._is_synced:
+            *_, reader = processes
+            syncing = reader.spawn(self._sync, reader)
+            yield "the cluster does not answer"
+            while reader.is_up and not syncing.done():
+                yield "the cluster does not answer"
+        yield from self._wait_for_work()
         *_, reader = processes
         for key in self.checker.used():
             reader.spawn(self._order, reader, STEPS(("get", key)))
@@ -200,6 +208,12 @@ class Bank:
             process.strike("term", NEVER_US)
         while any(each.died_us is None for each in processes):
             yield "a process has not exited"
+
+    async def _sync(self, process: ActorProcess) -> None:
+        with suppress(QuorateError):
+            for actor in self.checker.actors.values():
+                await process.client.sync(actor.path("inbox"))
+            self._is_synced = True
 
     def _wait_for_work(self) -> Iterator[str]:
         while True:
