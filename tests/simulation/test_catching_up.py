@@ -10,6 +10,7 @@ import pytest
 from quorate.consensus.progress import SNAPSHOT
 from quorate.consensus.raft import catch_up
 from quorate.lab.simulation.model.links import LinkQuality
+from quorate.storage import store
 from support.mutants import catches
 from support.virtual_time import in_virtual_time, until
 
@@ -196,3 +197,17 @@ async def test_the_log_is_dropped_without_waiting_for_the_next_snapshot(cluster,
         await asyncio.sleep(0.3)
         assert scene.kept_entries() == 0
         assert scene.leader._store.statistics().floor == scene.state.snapshot.index
+
+
+@in_virtual_time(nodes=3)
+async def test_a_leader_that_cannot_read_its_log_takes_a_snapshot_for_the_follower(
+    cluster, monkeypatch
+):
+    """Its disk is damaged, and no snapshot would come due by itself."""
+    async with staged(cluster, snapshot_send_bytes_per_second=0) as scene:
+        with cluster.stop(scene.late):
+            await scene.write(100, 0.2)
+            monkeypatch.setattr(store, "read_entries", lambda *_: [])
+        await asyncio.sleep(6)
+        saved = scene.leader.replica.statistics().snapshots_saved
+        assert (scene.lag(scene.late), installs(scene.late), saved) == (0, 1, 1)

@@ -37,6 +37,7 @@ from quorate.consensus.engine import (
     Effects,
     Engine,
     Leadership,
+    LogRead,
     Marks,
     PeerClosed,
     PeerOpened,
@@ -163,6 +164,7 @@ class Replica(Replicated):
         self._is_disk_full = self._is_witness = False  # a witness keeps no state
         self._snapshot_not_before_ms = 0  # retry time after a failed snapshot
         self._keep_from = 0
+        self._snapshot_index = 0
         self._may_snapshot = may_snapshot
         self._restore_wait = restore_wait
         self._new_turn = new_turn
@@ -288,8 +290,14 @@ class Replica(Replicated):
             case SnapshotSaved():
                 self._counters.snapshots_saved += 1
                 self._snapshots.end()
+                self._snapshot_index = max(self._snapshot_index, event.meta.index)
                 keep_from = min(self._keep_from, event.meta.index + 1)
                 self.engine.step(SnapshotSaved(event.meta, event.size_bytes, keep_from))
+            case LogRead():
+                is_damaged = not event.entries and event.first > self._snapshot_index
+                if is_damaged and not self._snapshots.is_running:
+                    self.ask_for_snapshot()  # nothing else can take that member past the gap
+                self.engine.step(event)
             case SnapshotFailed():
                 self._snapshots.put_off()
                 self._snapshot_not_before_ms = self._now_ms + self.settings.snapshot_retry_ms
@@ -803,4 +811,4 @@ class Replica(Replicated):
             if self._restore_wait is not None:
                 self._restore_wait.follow(self.log_state)
         self._context.epoch, self._members = meta.epoch, meta.configuration
-        self.applied_index = meta.index
+        self.applied_index = self._snapshot_index = meta.index
