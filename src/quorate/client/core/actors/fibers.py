@@ -24,7 +24,7 @@ class Fibers:
     def advance(self, steps: Steps[object], value: object = None) -> None:
         """Start or resume a generator, and run it until it waits."""
         while not self.is_stopped:
-            resume = _Resume(self, steps)
+            resume = _Resume()
             try:
                 steps.send(value)(resume)
             except StopIteration:
@@ -33,23 +33,29 @@ class Fibers:
                 self._on_error(error)
                 return
             if not resume.was_called:
-                resume.is_late = True
+                resume.waiting = resume, self, steps
                 return
             value = resume.value
 
 
 class _Resume:
-    """The callback that resumes a waiting generator. Calls after the first are ignored."""
+    """The callback that resumes a waiting generator. Calls after the first are ignored.
 
-    __slots__ = ("_fibers", "_steps", "is_late", "value", "was_called")
+    An inner generator may have the only other reference to it, through a request. If the collector
+    closed that one first, the outer one would be freed during the close, and Python would print
+    "generator already executing". So it refers to itself for as long as it refers to the fiber.
+    """
 
-    def __init__(self, fibers: Fibers, steps: Steps[object]) -> None:
-        self._fibers, self._steps = fibers, steps
-        self.was_called = self.is_late = False
+    __slots__ = ("value", "waiting", "was_called")
+
+    def __init__(self) -> None:
+        self.waiting: tuple[_Resume, Fibers, Steps[object]] | None = None
+        self.was_called = False
         self.value: object = None
 
     def __call__(self, value: object = None) -> None:
         if not self.was_called:
             self.was_called, self.value = True, value
-            if self.is_late:
-                self._fibers.advance(self._steps, value)
+            if self.waiting is not None:
+                (_, fibers, steps), self.waiting = self.waiting, None
+                fibers.advance(steps, value)
