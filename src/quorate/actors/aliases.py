@@ -11,7 +11,7 @@ import gc
 import sys
 import weakref
 from collections import Counter, deque
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Sequence
 from contextvars import Context
 from enum import Enum
 from itertools import islice
@@ -63,7 +63,7 @@ class Aliases:
                     fields += frozen[type(each)].state(each).values()
         return [each for each in found if id(each) not in self._catalog.labels]
 
-    def has_global(self, references: list[Any]) -> bool:
+    def has_global(self, references: Sequence[Any]) -> bool:
         """Whether one of these values was in the user's modules when the worker started."""
         return not self._catalog.mutable_globals.keys().isdisjoint(map(id, references))
 
@@ -106,7 +106,7 @@ class Aliases:
         return False
 
 
-def has_other_references(references: list[Any]) -> bool:
+def has_other_references(references: Sequence[Any]) -> bool:
     """Whether anything but the fields and this list refers to a value of ``references_in``."""
     counts = Counter(map(id, references))
     values: list[Any] = [*{id(each): each for each in references}.values(), []]

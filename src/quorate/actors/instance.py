@@ -62,30 +62,36 @@ class Instance:
     """A user's object. An undo restores its fields, and keeps attributes named ``_*``."""
 
     _live: LiveObject
+    _spoilt: frozenset[str] = frozenset()  # attributes in which a query has left a part of its copy
 
     def __init__(self, kind: Kind) -> None:
         self._kind, self._is_running = kind, False
-        self._spoilt: set[str] = set()  # attributes in which a query has left a part of its copy
-        self._answers: tuple[State | None, dict[bytes, bytes]] = None, {}  # cached for getters
+        self._answers: dict[bytes, bytes] = {}  # of getters, for the state ``_answered``
+        self._answered: State | None = None
         self._copy: tuple[State, Any, object] | None = None  # state, copy for queries, fingerprint
 
-    def enter(self, state: State, run: MethodRun, done: Done) -> Stop | None:
-        """Create the user's object with the fields of ``state``, and run its ``__aenter__``."""
+    def load(self, state: State) -> Outcome | None:
+        """Create the user's object with the fields of ``state``; None if ``enter`` must follow."""
+        try:
+            self._live = LiveObject(self._kind, self._kind.aliases, state)
+        except Exception as error:
+            return failure(str(error) if isinstance(error, Unfit) else repr(error))
+        return None if hasattr(self._live.it, "__aenter__") else self._check_start()
+
+    def enter(self, run: MethodRun, done: Done) -> Stop | None:
+        """Run the ``__aenter__`` of the user's object."""
 
         def ended(_: Any, error: BaseException | None) -> None:
-            reason = "" if error is None else f"__aenter__ {self._report_error(run, error)}"
-            reason = reason or live.check_start()
-            done(failure(reason) if reason else Outcome(RESULT, state))
+            if error is None:
+                done(self._check_start())
+            else:
+                done(failure(f"__aenter__ {self._report_error(run, error)}"))
 
-        try:
-            live = self._live = LiveObject(self._kind, self._kind.aliases, state)
-        except Exception as error:
-            done(failure(str(error) if isinstance(error, Unfit) else repr(error)))
-            return None
-        if hasattr(live.it, "__aenter__"):
-            return self._start(run, live.it.__aenter__, ended, suspends=True)
-        ended(None, None)
-        return None
+        return self._start(run, self._live.it.__aenter__, ended, suspends=True)
+
+    def _check_start(self) -> Outcome:
+        reason = self._live.check_start()
+        return failure(reason) if reason else Outcome(RESULT, self._live.state)
 
     def exit(self, run: MethodRun, done: Done) -> Stop | None:
         """Run the ``__aexit__`` of the user's object, if it has one. Its errors are only logged."""
@@ -149,7 +155,7 @@ class Instance:
 
     def known_answer(self, state: State | None, asked: bytes) -> bytes:
         """The answer of a query that only returns fields, if it has run on ``state``."""
-        return self._answers[1].get(asked, b"") if self._answers[0] is state else b""
+        return self._answers.get(asked, b"") if self._answered is state else b""
 
     def needs_turn(self, state: State | None, asked: bytes) -> bool:
         """Whether a query may see unsaved changes, through a ``_`` attribute such as an index."""
@@ -210,13 +216,14 @@ class Instance:
                 if shared.get(name, shared) is not each and not live.is_reached_from([each], copy):
                     kind.whole.fill(live.it, [(name, each)])
             if asked in kind.getters:
-                self._answers = state, self._answers[1] if self._answers[0] is state else {}
-                self._answers[1][asked] = answer
+                if self._answered is not state:
+                    self._answered, self._answers = state, {}
+                self._answers[asked] = answer
             return Outcome(answer, state)
 
         def end(outcome: Outcome) -> None:
             for name, each in self._indexes_of(asked, copy).items():
-                self._spoilt.add(name)
+                self._spoilt |= {name}
                 if isinstance(each, (MutableMapping, MutableSequence)):
                     kind.caches.add(name)
             done(outcome)
@@ -264,7 +271,8 @@ class Instance:
         context.run(RUNNING.set, running)
         if suspends:
             kind.tasks.add(task := create_task(self._run_in_task(running, begin), context=context))
-            task.add_done_callback(partial(self._on_done, run, ended), context=kind.context.copy())
+            on_done = partial(self._on_done, running, ended)
+            task.add_done_callback(on_done, context=kind.context.copy())
             return task.cancel
         try:
             context.run(begin().send, None)
@@ -299,8 +307,9 @@ class Instance:
                 run.has_leaked_tasks = await self._kind.task_counter.has_leaked_tasks()
         return value, caught
 
-    def _on_done(self, run: MethodRun, ended: Ended, task: Task[Any]) -> None:
+    def _on_done(self, running: Running, ended: Ended, task: Task[Any]) -> None:
         self._kind.tasks.remove(task)
+        running.task = None  # or it and its context would be a cycle
         try:
             value, caught = task.result()
         except BaseException as error:  # such as a cancellation before the task's first step
@@ -308,7 +317,7 @@ class Instance:
         try:
             ended(value, caught)
         except Exception as bug:  # no fiber would hear of it, and the actor would wait for ever
-            run.on_bug(bug)
+            running.run.on_bug(bug)
 
     def _outcome_of(self, run: MethodRun, method: Method, error: BaseException) -> Outcome:
         reason = "it " + self._report_error(run, error)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
@@ -43,7 +43,7 @@ class LiveObject:
 
     def __init__(self, kind: ActorClass, aliases: Aliases, state: State) -> None:
         self._kind, self._aliases = kind, aliases
-        self._parts: list[Any] = []  # the mutable values that the fields had with ``state``
+        self._parts: Sequence[Any] = ()  # the mutable values that the fields had with ``state``
         self.has_new_parts = False  # a command has added to these, perhaps a global
         self.it = kind.cls()
         self._orphans = self._parts_of(self.it)  # made by the constructor, and then replaced
@@ -54,11 +54,12 @@ class LiveObject:
 
     def check_start(self) -> str:
         """Why the object cannot be used, now that its ``__aenter__`` has run; or ""."""
-        orphans, self._orphans = self._orphans, []
+        orphans, self._orphans = self._orphans, ()
         if self.is_detached and self._leads_to(self.private_of(self.it).values(), orphans):
             return "a _ attribute refers to a field that the constructor sets; set it in __aenter__"
         self.is_detached = False
-        self.note_indexes(self.private_of(self.it))
+        if self._parts:
+            self.note_indexes(self.private_of(self.it))
         return self.describe_change(self.it, self.state, "__aenter__") if self.has_changed else ""
 
     def _has_references(self) -> bool:
@@ -112,16 +113,12 @@ class LiveObject:
         self._note(state)
 
     def _note(self, state: State) -> None:
-        self.state, self._fingerprint, self.has_new_parts = (
-            state,
-            self.fingerprint_of(self.it),
-            False,
-        )
-        self._parts = self._parts_of(self.it)
+        self.state, self._fingerprint = state, self.fingerprint_of(self.it)
+        self._parts, self.has_new_parts = self._parts_of(self.it), False
 
-    def _parts_of(self, it: Any) -> list[Any]:
+    def _parts_of(self, it: Any) -> Sequence[Any]:
         if self._kind.is_flat:
-            return []
+            return ()
         return self._aliases.references_in(self._kind.layout.record.state(it).values())
 
     @property
@@ -144,10 +141,9 @@ class LiveObject:
 
     def note_indexes(self, names: Collection[str]) -> None:
         """Find out which of these attributes lead into the fields, while no command is running."""
-        private, indexes = (
-            self.private_of(self.it) if self._parts and names else {},
-            self._aliases.indexes,
-        )
+        if not (self._parts and names):
+            return
+        private, indexes = self.private_of(self.it), self._aliases.indexes
         for name in (private.keys() & names) - indexes:
             if self._leads_to([private[name]], self._parts, is_sampled=True):
                 indexes.add(name)
@@ -159,10 +155,10 @@ class LiveObject:
         if SCALARS.issuperset(map(type, values)):
             return False
         it, more = (self.it, self._parts) if copy is None else (copy, [copy])
-        return self._leads_to(values, self._parts_of(it) + more, is_sampled=is_sampled)
+        return self._leads_to(values, [*self._parts_of(it), *more], is_sampled=is_sampled)
 
     def _leads_to(
-        self, values: Collection[Any], parts: list[Any], *, is_sampled: bool = False
+        self, values: Collection[Any], parts: Sequence[Any], *, is_sampled: bool = False
     ) -> bool:
         ids = set(map(id, parts))
         return bool(ids) and self._aliases.reaches(values, ids, self.it, is_sampled=is_sampled)

@@ -15,7 +15,7 @@ ASKED_BYTES_MAX: Final = 512 << 10
 encode: Final = msgpack.encode
 
 
-class State(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+class State(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True, gc=False):
     """The fields of an actor.
 
     Attributes:
@@ -41,7 +41,7 @@ class Reminder(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=Tr
     catches_up: bool = False
 
 
-class Record(Struct, omit_defaults=True, forbid_unknown_fields=True):
+class Record(Struct, omit_defaults=True, forbid_unknown_fields=True, gc=False):
     """An actor's znode.
 
     Attributes:

@@ -1,6 +1,7 @@
 """Activations and workers: their beginnings and ends, and where partitions go. In virtual time."""
 
 import asyncio
+import gc
 from collections import Counter
 from dataclasses import dataclass, field
 
@@ -8,6 +9,7 @@ import pytest
 
 import quorate
 from process.actors.stage import stage, until
+from quorate.actors.core.method_run import MethodRun
 from quorate.protocol.actor_layout import partition_of
 from simulation.actors.stage import staged
 
@@ -55,6 +57,20 @@ class Meter:
         return self.count, self._seen
 
 
+@dataclass
+class Plain:
+    count: int = 0
+
+    async def __aenter__(self):
+        pass
+
+    @quorate.command
+    async def add(self, also: str = "") -> None:
+        self.count += 1
+        if also:
+            await quorate.actor(also, Plain).add()
+
+
 @staged
 async def test_gr_5_deactivate_ends_the_activation_after_the_save(on):
     """But not if its command raises."""
@@ -75,6 +91,31 @@ async def test_beyond_active_max_the_least_recently_used_end(on):
     assert on.notes["life"][:3] == ["+a", "+b", "-b"]
     assert await asyncio.gather(*(on.client.actor(key, Meter).add(1) for key in "defgh")) == [1] * 5
     assert len(worker.core.active) <= 2
+
+
+@staged
+async def test_idle_activations_keep_no_run_and_no_read(on):
+    """Nor do they leave these in cycles: garbage collection is much of a busy worker's time."""
+
+    def count():
+        return sum(type(each) in (MethodRun, quorate.Znode) for each in gc.get_objects())
+
+    async def call_all():
+        for number in range(100):
+            await on.client.actor(str(number), Plain).add("sum")
+        await asyncio.sleep(1)  # until the searches for deadlocks have ended
+
+    worker = await on.worker(Plain)
+    await call_all()
+    await worker.close()
+    worker = await on.worker(Plain)
+    gc.disable()
+    try:
+        before = count()
+        await call_all()
+        assert len(worker.core.active) == 101 and count() - before < 20
+    finally:
+        gc.enable()
 
 
 @staged

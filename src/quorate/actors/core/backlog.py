@@ -137,9 +137,8 @@ class Backlog:
         if not due:
             return None
         due_ms, name = min(due)
-        job = Job(f"{actor.kind}/{actor.key}/{name}/{due_ms}", due_ms, name.encode() + NO_ARGUMENTS)
-        if self._reminder is not None and self._reminder.id == job.id:
-            job = self._reminder
+        job, job_id = self._reminder, f"{actor.kind}/{actor.key}/{name}/{due_ms}"
+        if job is None or job.id != job_id:
+            job = self._reminder = Job(job_id, due_ms, name.encode() + NO_ARGUMENTS)
         job.reminder, job.is_suspect = record.reminders[name], due_ms <= self._wakeups.began_ms
-        self._reminder = job
         return job

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from quorate.actors.core.method_run import Done, MethodRun
+from quorate.actors.core.method_run import Done, MethodRun, Outcome
 from quorate.client.core.actors.host import Stop
 from quorate.protocol.actor_records import Reminder, State
 
@@ -12,8 +12,11 @@ from quorate.protocol.actor_records import Reminder, State
 class Instance(Protocol):
     """A user's object. A method with ``done`` calls it once, and may return how to cancel it."""
 
-    def enter(self, state: State, run: MethodRun, done: Done) -> Stop | None:
-        """Create the user's object with the fields of ``state``, and run its ``__aenter__``."""
+    def load(self, state: State) -> Outcome | None:
+        """Create the user's object with the fields of ``state``; None if ``enter`` must follow."""
+
+    def enter(self, run: MethodRun, done: Done) -> Stop | None:
+        """Run the ``__aenter__`` of the user's object."""
 
     def prepare(self, state: State, run: MethodRun) -> bool:
         """Give the fields the values of ``state``; False if that takes a new object."""

@@ -35,7 +35,7 @@ class Executor:
     ) -> None:
         self.instance: Instance | None = None  # between its __aenter__ and its __aexit__
         self.command: MethodRun | None = None  # while it runs, and during its save
-        self.hook: MethodRun | None = None  # the latest __aenter__ or __aexit__
+        self.hook: MethodRun | None = None  # __aenter__ or __aexit__, while it runs
         self.must_exit = False  # the activation must end before the next command
         self.is_outdated = False  # the next method needs a new object, as after a deletion
         self.has_threads = False  # threads of a command outlast it, so no other may begin
@@ -48,9 +48,14 @@ class Executor:
         return MethodRun(self._actor, job, self._hold, self._suspended)
 
     def _run_hook(self, begin: Begin, name: bytes, then: Done) -> None:
+        def done(outcome: Outcome) -> None:
+            if self.hook is not None and self.hook.is_over:  # else a later hook has begun
+                self.hook = None
+            then(outcome)
+
         job = Job(f"{self._actor.kind}/{self._actor.key}/{self._hold.lock.fence}", 0, name)
         run = self.hook = self.new_run(job)
-        run.start(begin, then)
+        run.start(begin, done)
         if not run.is_over:
             self._hold.fibers.advance(self._watch_hook(run))
 
@@ -69,8 +74,9 @@ class Executor:
             return failure(f"it cannot be loaded: {record.defect or 'a default has raised'}")
         if self.instance is None:
             instance = self._code.instance()
-            begin = partial(instance.enter, record.state)
-            outcome = yield partial(self._run_hook, begin, b"__aenter__")
+            outcome: Outcome = instance.load(record.state) or (
+                yield partial(self._run_hook, instance.enter, b"__aenter__")
+            )
             if outcome.state is None:
                 return failure(f"it cannot be loaded: {outcome.reason}")
             self.instance = instance

@@ -66,7 +66,7 @@ class JoinedCalls:
         self._runs: list[MethodRun] = []
         self._ending: Ending | None = None
         self._alarm_ms = 0  # when the earliest timer of ``_sleep`` is due; 0 if there is none
-        self._resume: Callable[[], None] = lambda: None
+        self._resume: Callable[[], None] = _nothing
 
     def has_joined(self, joint: Joint | None) -> bool:
         """Whether the actor is currently a participant in the transaction ``joint``."""
@@ -344,6 +344,10 @@ class JoinedCalls:
         error = yield from self._hold.commit(parts_of(self._hold.store, same))
         if error is not None and not isinstance(error, (BadVersion, NodeExists, NoNode)):
             raise error  # ends the hold, which also prevents the commit
+
+
+def _nothing() -> None:
+    pass
 
 
 def reply_of(run: MethodRun, outcome: Outcome, change: Change | None) -> Reply:

@@ -184,9 +184,10 @@ class MethodRun:
 
     def _on_done(self, then: Done, outcome: Outcome) -> None:
         assert not self.is_over, "a run ends once"
-        self.is_over = True
+        self.is_over, self._stop = True, None  # the task refers to the run, and both must be freed
         if self._stop_timer is not None:
             self._stop_timer()
+            self._stop_timer = None
             del self._suspended[self]
         for call, on_reply in list(self.waiting.items()):
             self._abandon_call(call, "it has ended before its call of")

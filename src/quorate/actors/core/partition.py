@@ -51,6 +51,7 @@ class Partition:
         self.host, self._store, settings = hold.host, hold.store, hold.settings
         self.address, self._drain_ms = settings.address, settings.drain_ms
         self._pool, self._suspects = pool, suspects
+        self._callbacks = pool.announce_call, self._on_ended  # bound once, for all activations
         self._on_released, self._on_bug = on_released, on_bug
         self.lock.observers.append(self._on_lock_changed)
         self.active: dict[str, Activation] = {}
@@ -151,8 +152,7 @@ class Partition:
                 self.wakeups,
                 self._suspects,
                 self._suspended,
-                self._pool.announce_call,
-                self._on_ended,
+                *self._callbacks,
             )
         self._pool.touch(self.active[key])
         return self.active[key]

@@ -261,6 +261,7 @@ class Caller:
     def _finish(self, call: Call, outcome: Reply | Exception) -> None:
         if self.cancel(call):
             call.then(outcome)
+            del call.then  # it may refer to the call, and both must be freed
 
     def on_reply(self, call: Call, reply: Reply) -> None:
         """Complete a call with a worker's reply, or schedule a retry if its status asks for one."""

@@ -84,11 +84,12 @@ class Store:
 
     def _send_all(self, batch: Sequence[Request[Any]], resume: Callable[[Any], None]) -> None:
         answers: dict[int, Any] = {}
+        count = len(batch)  # with ``batch`` in the closure, every request would be in a cycle
 
         def note(position: int, answer: Any) -> None:
             answers[position] = answer
-            if len(answers) == len(batch):
-                resume([answers[each] for each in range(len(batch))])
+            if len(answers) == count:
+                resume([answers[each] for each in range(count)])
 
         for position, request in enumerate(batch):
             self.host.submit(request, partial(note, position))
