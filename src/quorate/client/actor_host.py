@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar, cast
 from quorate.client.address import parse_hosts
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
-from quorate.client.core.actors.host import Receiver, Stop
+from quorate.client.core.actors.host import Receiver, Stop, do_nothing
 from quorate.client.core.actors.identity import Description
 from quorate.client.core.cluster_date import ClusterDate
 from quorate.client.core.participant import Participant
@@ -76,7 +76,7 @@ class DriverHost:
         if delay_ms > 0:
             return self._loop.call_later(delay_ms / 1000, call).cancel
         self._loop.call_soon(call)
-        return _nothing
+        return do_nothing
 
     def submit(self, request: Request[Any], then: Callable[[Any], None]) -> None:
         """Send a request to the cluster; call ``then`` with its result or error."""
@@ -127,7 +127,7 @@ class DriverHost:
 
         fibers = Fibers(end)
         fibers.advance(whole())
-        stop: Stop = _nothing
+        stop: Stop = do_nothing
         if due_ms is not None and not future.done():
             stop = self.later(max(due_ms - driver.now_ms(), 1), time_out)
         try:
@@ -193,7 +193,3 @@ def host_of(driver: Driver, root: str) -> DriverHost:
         driver.actors = DriverHost(driver, root)
     host: DriverHost = driver.actors
     return host
-
-
-def _nothing() -> None:
-    pass

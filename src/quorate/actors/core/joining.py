@@ -27,6 +27,7 @@ from quorate.actors.core.shares import POLL_MS, Shares, is_lost
 from quorate.actors.core.wakeups import WakeupSchedule
 from quorate.client.core.actors import wire
 from quorate.client.core.actors.fibers import Steps
+from quorate.client.core.actors.host import do_nothing
 from quorate.client.core.actors.wire import Change, Ending, Joint, Reply, Status
 from quorate.client.errors import BadVersion, NodeExists, NoNode
 from quorate.objects.wire import failed
@@ -66,7 +67,7 @@ class JoinedCalls:
         self._runs: list[MethodRun] = []
         self._ending: Ending | None = None
         self._alarm_ms = 0  # when the earliest timer of ``_sleep`` is due; 0 if there is none
-        self._resume: Callable[[], None] = _nothing
+        self._resume: Callable[[], None] = do_nothing
 
     def has_joined(self, joint: Joint | None) -> bool:
         """Whether the actor is currently a participant in the transaction ``joint``."""
@@ -344,10 +345,6 @@ class JoinedCalls:
         error = yield from self._hold.commit(parts_of(self._hold.store, same))
         if error is not None and not isinstance(error, (BadVersion, NodeExists, NoNode)):
             raise error  # ends the hold, which also prevents the commit
-
-
-def _nothing() -> None:
-    pass
 
 
 def reply_of(run: MethodRun, outcome: Outcome, change: Change | None) -> Reply:

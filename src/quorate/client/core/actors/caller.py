@@ -51,12 +51,17 @@ class Call:
     is_over = False
 
     def __init__(self, ask: Ask, due_ms: int, then: Then) -> None:
-        self.ask, self.due_ms, self.then = ask, due_ms, then
+        self.ask, self.due_ms, self._then = ask, due_ms, then
         self.route: Route | None = None
         self.link: Link[Call] | None = None
         self.written_to: Channel | None = None
         self.lost: dict[int, int] = {}
         self.obstacle, self.pause_ms = "", 1
+
+    def end(self, outcome: Reply | Exception) -> None:
+        """Pass on the outcome, once; then drop the callback, which may refer to the call."""
+        self._then(outcome)
+        del self._then
 
     def __str__(self) -> str:
         return f"{self.ask.actor}.{method_of(self.ask.asked)}"
@@ -163,7 +168,7 @@ class Caller:
     def fail(self, call: Call, error: Exception) -> None:
         """Fail a call with ``error``, or with ``OutcomeUnknown`` if it may have taken effect."""
         if self.cancel(call):
-            call.then(OutcomeUnknown(f"{call}: {error}") if _may_be_saved(call) else copy(error))
+            call.end(OutcomeUnknown(f"{call}: {error}") if _may_be_saved(call) else copy(error))
 
     def close(self, error: Exception | None = None) -> None:
         """End all calls and connections, because the client is closed."""
@@ -260,8 +265,7 @@ class Caller:
 
     def _finish(self, call: Call, outcome: Reply | Exception) -> None:
         if self.cancel(call):
-            call.then(outcome)
-            del call.then  # it may refer to the call, and both must be freed
+            call.end(outcome)
 
     def on_reply(self, call: Call, reply: Reply) -> None:
         """Complete a call with a worker's reply, or schedule a retry if its status asks for one."""
@@ -304,7 +308,7 @@ class Caller:
             reason += f" (workers that have ended during it: {len(call.lost)})"
         if self.cancel(call):
             error = TimedOutMeanwhile if _may_be_saved(call) else TimedOutBefore
-            call.then(error(f"{call}: no answer within timeout_ms; {reason}"))
+            call.end(error(f"{call}: no answer within timeout_ms; {reason}"))
 
 
 def _may_be_saved(call: Call) -> bool:

@@ -88,3 +88,7 @@ class Host(Protocol):
 
     def report(self, text: str, error: BaseException | None = None) -> None:
         """Log a warning; with an error, its traceback too."""
+
+
+def do_nothing() -> None:
+    """The callback for when there is nothing to stop or to resume."""
