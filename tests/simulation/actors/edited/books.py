@@ -27,6 +27,7 @@ class Written(NamedTuple):
     value: object
     writer: Program
     before: "Written | None" = None
+    is_untyped: bool = False  # an answer for which no annotation names a class
 
 
 class Books:
@@ -48,8 +49,7 @@ class Books:
 
     def read(self, written, release, seen):
         """Assert that a value has kept its meaning; return what is now known of it."""
-        is_answer = written.channel in ("result", "error")
-        value = as_dicts(written.value, release.program) if is_answer else written.value
+        value = as_dicts(written.value, release.program) if written.is_untyped else written.value
         outcome = "kept" if uids_in(value) == uids_in(written.value) else "a dict"
         expected = without_dropped(value, release.program)
         try:
@@ -113,7 +113,8 @@ class Books:
             reminder = rng.choice(program.methods)
             if method.kind == "command" and reminder.kind == "reminder":
                 self._remind(program, actor, key, reminder)
-        self.answers[tag] = Written(channel, release.meaning(answer), program)
+        is_untyped = channel == "error" or ("Any",) in (method.hint, method.hint[-1])
+        self.answers[tag] = Written(channel, release.meaning(answer), program, None, is_untyped)
         return answer
 
     def _write(self, release, actor, key, state):

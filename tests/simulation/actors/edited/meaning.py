@@ -127,7 +127,8 @@ def without_dropped(value, reader):
 def as_dicts(value, reader):
     """An answer in which the instances of classes that ``reader`` lacks are dicts of their fields.
 
-    Earlier releases answer so where the annotation is ``Any``, and programs may rely on it.
+    Earlier releases answer so where the annotation is ``Any``, and programs may rely on it:
+    see ``released/test_unknown_classes.py``.
     """
     if isinstance(value, Many):
         return Many(value.kind, [as_dicts(it, reader) for it in value.items])
