@@ -56,6 +56,11 @@ class Job:
         return method_of(self.asked)
 
     @property
+    def suspicion(self) -> int:
+        """How many workers this one knows the job may have ended, its callees' included."""
+        return self.is_suspect + len(self.lost)
+
+    @property
     def is_disconnected(self) -> bool:
         """Whether the job is a call whose connection has closed, so that no reply can be sent."""
         return self._peer is not None and self._peer.is_closed
