@@ -17,11 +17,10 @@ from quorate.actors.core.worker import WorkerCore, WorkerSettings
 from quorate.actors.instance import Kind
 from quorate.actors.metrics import METRICS
 from quorate.actors.output import print_if_unhandled
-from quorate.client.actor_descriptions import description_of, is_gone
+from quorate.client.actor_descriptions import Program
 from quorate.client.actor_handles import RUNNING
 from quorate.client.actor_host import DriverHost, host_of, logger
 from quorate.client.address import milliseconds, positive
-from quorate.client.core.actors.identity import Description
 from quorate.client.core.actors.wire import HANDSHAKE_MS
 from quorate.client.core.requests import encode_acl
 from quorate.client.dialling import READ_BYTES, error_text
@@ -30,7 +29,6 @@ from quorate.client.errors import ClientClosed
 from quorate.client.statements import entering, watched_exit
 from quorate.client.values import AclEntry, State
 from quorate.errors import InvalidClass, QuorateError, UsageError
-from quorate.objects.interface import interface_of
 from quorate.prometheus import render
 from quorate.protocol.actor_layout import ROOT, TLS
 
@@ -93,19 +91,14 @@ async def name_refusals(client: Client, classes: Iterable[type]) -> dict[str, st
     """Why a worker of these classes would be refused, by their stored names. Only reads."""
     engine, refusals = client._engine, {}  # noqa: SLF001
     host = host_of(engine, client._root)  # noqa: SLF001
-    descriptions, is_dropped = _described(classes)
-    for each in descriptions:
-        steps = registration.check(host.caller.store, each, is_dropped)
+    program = Program(classes)
+    for each in program.served:
+        steps = registration.check(host.caller.store, each, program)
         try:
             await host.run(steps, engine.due(engine.settings.request_timeout_ms), "check")
         except InvalidClass as error:
             refusals[each.name] = str(error)
     return refusals
-
-
-def _described(classes: Iterable[type]) -> tuple[list[Description], registration.IsGone]:
-    own = [description_of(interface_of(cls, is_async=True)) for cls in classes]
-    return own, lambda old: all(old.name != each.name for each in own) and is_gone(old)
 
 
 class Worker:
@@ -181,8 +174,8 @@ class Worker:
     async def _join(self, host: DriverHost, due_ms: int | None) -> None:
         core = self.core
         try:
-            steps = core.prepare(*_described(kind.cls for kind in self._kinds))
-            await host.run(steps, due_ms, "worker")
+            program = Program(kind.cls for kind in self._kinds)
+            await host.run(core.prepare(program.served, program), due_ms, "worker")
             if has_groups := self._engine.router is not None:
                 self._tasks.append(spreading := asyncio.create_task(self._spread()))
                 await asyncio.wait([spreading], timeout=SPREAD_MS / 1000)

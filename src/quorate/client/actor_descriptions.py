@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import ast
 import dataclasses
 import sys
+from collections.abc import Iterable
 from functools import lru_cache
+from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import find_spec
-from itertools import accumulate
-from pathlib import PurePath
+from pathlib import Path
 
 from quorate.client.core.actors.identity import Description
 from quorate.objects.declare import DROPS, PREVIOUS, declared_name, unversioned, version_of
-from quorate.objects.interface import Interface
+from quorate.objects.interface import Interface, interface_of
 from quorate.objects.values.names import is_same_module
 
 
@@ -37,23 +39,59 @@ def description_of(interface: Interface) -> Description:
     )
 
 
-def is_gone(old: Description) -> bool:
-    """Whether this program evidently no longer has a class. Imports nothing."""
-    if not old.attribute:
-        return False
+class Program:
+    """Looks for stored classes in the program of a worker of ``classes``. Imports nothing."""
+
+    def __init__(self, classes: Iterable[type]) -> None:
+        self._classes = list(classes)
+        self.served = [description_of(interface_of(it, is_async=True)) for it in self._classes]
+
+    def lacks(self, old: Description) -> bool:
+        """Whether this program evidently no longer has a class."""
+        if not old.attribute or any(old.name == each.name for each in self.served):
+            return False
+        found = _imported(old)
+        return _spec_of(old.module) is None if found is None else not found
+
+    def has_apart(self, old: Description) -> bool:
+        """Whether its module still defines a class, which shares no code with a served one."""
+        if (found := _imported(old)) is not None:
+            return any(
+                not any(issubclass(it, own) or issubclass(own, it) for own in self._classes)
+                for it in found
+                if dataclasses.is_dataclass(it)
+            )
+        try:
+            tree = ast.parse(Path(getattr(_spec_of(old.module), "origin", "") or "").read_bytes())
+        except (OSError, SyntaxError, ValueError):
+            return False
+        classes = [each for each in tree.body if isinstance(each, ast.ClassDef)]
+        return any(each.name == old.attribute and each.decorator_list for each in classes)
+
+
+def _imported(old: Description) -> list[type] | None:
+    """The classes that have the name and place of ``old``; None if its module is not imported."""
     found = [
         getattr(module, old.attribute, None)
         for name, module in list(sys.modules.items())
         if is_same_module(_import_name(name), old.module)
     ]
-    if found:
-        classes = [each for each in found if isinstance(each, type)]
-        return all((declared_name(it) or unversioned(it.__name__)) != old.name for it in classes)
-    names = accumulate(old.module.split("."), "{}.{}".format)
+    classes = [each for each in found if isinstance(each, type)]
+    named = [it for it in classes if (declared_name(it) or unversioned(it.__name__)) == old.name]
+    return named if found else None
+
+
+def _spec_of(module: str) -> ModuleSpec | None:
+    """Find a module. ``find_spec`` alone would import its packages."""
+    first, *others = module.split(".")
     try:
-        return find_spec(next(name for name in names if name not in sys.modules)) is None
+        spec = find_spec(first)
     except (ImportError, ValueError):
-        return True
+        return None
+    for name in others:
+        folders = spec and spec.submodule_search_locations
+        spec = PathFinder.find_spec(name, list(folders)) if folders else None
+    return spec
 
 
 def _import_name(name: str) -> str:
@@ -62,4 +100,4 @@ def _import_name(name: str) -> str:
         return name
     module = sys.modules.get(name)
     spec, file = getattr(module, "__spec__", None), getattr(module, "__file__", None)
-    return str(spec.name) if spec else PurePath(file or name).stem
+    return str(spec.name) if spec else Path(file or name).stem

@@ -168,3 +168,27 @@ async def test_a_class_without_fields_keeps_its_name_while_it_has_a_worker(on, d
     await worker.close()
     await on.worker(define())
     assert await name_refusals(on.client, [mailer])
+
+
+@pytest.mark.parametrize("is_imported", [True, False])
+@staged
+async def test_a_twin_is_refused_while_its_program_defines_the_original(
+    on, define, is_imported, tmp_path, monkeypatch
+):
+    """It has not moved, then. Only an exact copy may follow the original's last worker."""
+    worker = await on.worker(define("mall.billing"))
+    (file := tmp_path / "mall" / "billing.py").parent.mkdir()
+    file.write_text("raise SystemExit\n@dataclass\nclass Account: ...")
+    monkeypatch.syspath_prepend(tmp_path)
+    if not is_imported:
+        del sys.modules["mall.billing"]
+    copy, twin = define("copied"), define("loyalty", "cents level")
+    for each in (copy, twin):
+        with pytest.raises(quorate.InvalidClass, match=r"billing\.Account.*@quorate\.named"):
+            await on.worker(each)
+    await worker.close()
+    assert [bool(await name_refusals(on.client, [it])) for it in (copy, twin)] == [False, True]
+    file.write_text("from loyalty import Account")
+    if is_imported:
+        sys.modules["mall.billing"].Account = twin
+    await on.worker(twin)

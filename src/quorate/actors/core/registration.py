@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TypeAlias
+from typing import Protocol
 
 from quorate.client.core import requests
 from quorate.client.core.actors import identity
@@ -17,17 +16,26 @@ from quorate.errors import InvalidClass
 from quorate.objects.values.names import is_same_module
 from quorate.protocol.actor_layout import ROOT, folder_of
 
-IsGone: TypeAlias = Callable[[Description], bool]
-"""Whether the worker's program no longer has a class."""
+
+class Program(Protocol):
+    """What a worker can tell about a stored class from its own program. In doubt, both say no."""
+
+    def lacks(self, old: Description) -> bool:
+        """Whether the program no longer has the class."""
+        ...
+
+    def has_apart(self, old: Description) -> bool:
+        """Whether the program defines the class, apart from those of the worker."""
+        ...
 
 
-def register(store: Store, new: Description, is_gone: IsGone, partitions: int) -> Steps[None]:
+def register(store: Store, new: Description, program: Program, partitions: int) -> Steps[None]:
     """Create the class, or add a release to it. Raises as ``check`` does.
 
     The write is conditional, so of two workers that start together, one sees the other's class.
     """
     while True:
-        znode = yield from check(store, new, is_gone)
+        znode = yield from check(store, new, program)
         if znode is None or not znode.data:
             yield from store.create_class(new.name, partitions, [new])
             continue
@@ -48,7 +56,7 @@ def register(store: Store, new: Description, is_gone: IsGone, partitions: int) -
         return
 
 
-def check(store: Store, new: Description, is_gone: IsGone) -> Steps[Znode | None]:
+def check(store: Store, new: Description, program: Program) -> Steps[Znode | None]:
     """Return the class's znode, and change nothing.
 
     Raises:
@@ -61,22 +69,27 @@ def check(store: Store, new: Description, is_gone: IsGone) -> Steps[Znode | None
         (workers,) = yield from store.read(requests.children, f"{ROOT}/{new.name}/workers")
         if workers or not identity.inherits_nothing(new, releases):
             raise error
+    elif (old := identity.moved_from(new, releases)) and program.has_apart(old):
+        # A copy that starts after the original has stopped is a release in a new file.
+        (workers,) = yield from store.read(requests.children, f"{ROOT}/{new.name}/workers")
+        if workers or not identity.is_copy(new, old):
+            raise identity.refusal(new, old)
     # Only digits: release 0.2 has made the class, so its name is not new.
     if not new.is_named and not data.isdigit() and all(it.is_unserved for it in releases):
         (names,) = yield from store.read(requests.children, ROOT)
         for name in sorted(filter(str.isidentifier, names or ())):
             try:
-                yield from _refuse_if_renamed(store, new, name, is_gone)
+                yield from _refuse_if_renamed(store, new, name, program)
             except NoAuth:  # another application's
                 continue
     return znode
 
 
-def _refuse_if_renamed(store: Store, new: Description, name: str, is_gone: IsGone) -> Steps[None]:
+def _refuse_if_renamed(store: Store, new: Description, name: str, program: Program) -> Steps[None]:
     (znode,) = yield from store.read(requests.get_from_owner, f"{ROOT}/{name}")
     if name == new.name or znode is None or not (releases := identity.releases_in(znode.data)):
         return
-    if not (identity.may_be_renamed(new, releases[-1]) and is_gone(releases[-1])):
+    if not (identity.may_be_renamed(new, releases[-1]) and program.lacks(releases[-1])):
         return
     numbers = range(partitions_in(name, znode.data))
     folders = [folder_of(name, n, it) for n in numbers for it in ("state", "inbox", "failed")]

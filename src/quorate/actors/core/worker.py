@@ -21,7 +21,7 @@ from quorate.actors.core.job import Job
 from quorate.actors.core.partition import Partition
 from quorate.actors.core.peer import Peer
 from quorate.actors.core.pool import ActivationPool
-from quorate.actors.core.registration import IsGone, register
+from quorate.actors.core.registration import Program, register
 from quorate.actors.core.settings import WorkerSettings
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
@@ -94,11 +94,11 @@ class WorkerCore:
 
     # ---- start and stop ------------------------------------------------------------------------
 
-    def prepare(self, classes: Sequence[Description], is_gone: IsGone) -> Steps[None]:
+    def prepare(self, classes: Sequence[Description], program: Program) -> Steps[None]:
         """Create ``/actors`` and the secret unless they exist, and register the classes."""
         yield from self.access.prepare()
         for each in classes:
-            yield from register(self.store, each, is_gone, self.settings.partitions)
+            yield from register(self.store, each, program, self.settings.partitions)
 
     def start(self, *, has_groups: bool) -> None:
         """Register as a worker of each class, and begin to take partitions; after ``prepare``."""

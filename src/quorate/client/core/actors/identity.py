@@ -1,7 +1,8 @@
 """Decides whether two classes of one name are releases of one class, or unrelated.
 
 The rule: a class that declares its name is the class of that name. Any other must agree with a
-recent release in two of three traits: its module, its fields and its methods.
+recent release in two of three traits: its module, its fields and its methods. Its worker must also
+not be part of a program that still defines that release in another module.
 """
 
 from __future__ import annotations
@@ -56,8 +57,13 @@ def refusal_of(new: Description, releases: Sequence[Description]) -> InvalidClas
     """The error for a class that is unrelated to the ``releases`` stored under its name."""
     if new.is_named or not releases or any(_agreements(new, old) >= 2 for old in releases):
         return None
+    return refusal(new, releases[-1])
+
+
+def refusal(new: Description, old: Description) -> InvalidClass:
+    """The error for a class whose name belongs to ``old``."""
     return InvalidClass(
-        f"the actors named {new.name} belong to {releases[-1]}, and {new} seems to be another "
+        f"the actors named {new.name} belong to {old}, and {new} seems to be another "
         f'class. If it is, give it a name of its own, such as @quorate.named("Other{new.name}"); '
         f'if it is the same class, say so with @quorate.named("{new.name}")'
     )
@@ -79,8 +85,18 @@ def inherits_nothing(new: Description, releases: Sequence[Description]) -> bool:
 
 def may_be_renamed(new: Description, old: Description) -> bool:
     """Whether classes of two names agree in all traits, or differ in nothing but their module."""
-    is_copy = (new.fields, new.methods) == (old.fields, old.methods)
-    return new.has_fields == old.has_fields and (is_copy or _agreements(new, old) == 3)
+    return new.has_fields == old.has_fields and (is_copy(new, old) or _agreements(new, old) == 3)
+
+
+def is_copy(new: Description, old: Description) -> bool:
+    """Whether two classes have the same fields and methods."""
+    return (new.fields, new.methods) == (old.fields, old.methods)
+
+
+def moved_from(new: Description, releases: Sequence[Description]) -> Description | None:
+    """The latest release, if ``new`` comes from a module that has never served these actors."""
+    is_known = new.is_named or any(is_same_module(new.module, old.module) for old in releases)
+    return None if is_known or not releases or releases[-1].is_unserved else releases[-1]
 
 
 def _agreements(new: Description, old: Description) -> int:
