@@ -31,6 +31,7 @@ class ActorClass:
         is_flat: its fields can hold only scalars.
         getters: the encoded calls of methods that only return fields, so answers can be cached.
         called: by method, the names that it uses which may be commands of other actors.
+        fenced: the methods that evidently read ``this_call().fence``, or start work that does.
         whole: reads and sets all attributes of an object, including the unsaved ones.
 
     Raises:
@@ -62,6 +63,11 @@ class ActorClass:
             for name, each in interface.methods.items()
         }
         self.called = {name: called_names(each) for name, each in codes.items()}
+        self.fenced = {
+            name
+            for name, each in codes.items()
+            if any({"this_call", "fence"}.issubset(code.co_names) for code in each)
+        }
         self._private = {name.encode(): private_names(each) for name, each in codes.items()}
         if hasattr(self.cls, "upgrade") and self.version == 1:
             raise InvalidClass(

@@ -6,17 +6,21 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, Literal, NamedTuple, ParamSpec, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, ParamSpec, TypeVar, cast
 from zoneinfo import ZoneInfo
 
-from quorate.actors.classes import ActorClass, calendar_of
+from quorate.actors.classes import calendar_of
 from quorate.actors.core.method_run import Callee, MethodRun
+from quorate.actors.fenced_work import FencedWork
 from quorate.actors.leaked_tasks import is_awaited_by
 from quorate.client.actor_handles import RUNNING, TIMEOUT_MS, Handle, Stub, message_of
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.identity import Description
 from quorate.errors import CallFailed, UsageError
 from quorate.protocol.actor_records import Reminder
+
+if TYPE_CHECKING:
+    from quorate.actors.instance import Kind
 
 P = ParamSpec("P")
 A = TypeVar("A")
@@ -44,13 +48,28 @@ class ThisCall(NamedTuple):
     date: datetime
 
 
+def _read_fence(call: ThisCall) -> int:
+    if isinstance(running := RUNNING.get(), Running):
+        running.note_fence()
+    return call[2]
+
+
+ThisCall.fence = property(_read_fence)  # type: ignore[assignment]
+
+
 class Running:
     """The context that all tasks of one run of a method share; it routes their calls to actors."""
 
     task: object = None
+    fenced_work: FencedWork | None = None
 
-    def __init__(self, run: MethodRun, kind: ActorClass) -> None:
+    def __init__(self, run: MethodRun, kind: Kind) -> None:
         self.run, self.kind, self.caller = run, kind, run.caller
+
+    def note_fence(self) -> None:
+        """Begin to track the tasks and threads of a command, which may give them its fence."""
+        if self.fenced_work is None and self.run.is_open:
+            self.fenced_work = FencedWork(self.kind.loop, self.kind.layout.catalog.stems)
 
     def future(self) -> Any:
         """Make a future with which a task of the method can await a reply."""
@@ -71,6 +90,8 @@ class Running:
             if run.job.is_query and not run.is_over:
                 raise UsageError(f"a query changes nothing, so it cannot call {stub.method.title}")
             self._refuse_if_undone()
+            if self.fenced_work is not None:
+                self.fenced_work.release_current_task()
         if run.is_over or not (run.is_open or is_awaited_by(self.task)):
             return stub.begin(self.caller, asked, then)
         return run.call_unjoined(callee, then)

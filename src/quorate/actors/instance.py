@@ -5,9 +5,9 @@ A method that can suspend runs in an asyncio task. Any other runs at once, which
 
 from __future__ import annotations
 
-from asyncio import CancelledError, Task, create_task, current_task
+from asyncio import CancelledError, Task, create_task, current_task, get_running_loop
 from collections.abc import Callable, MutableMapping, MutableSequence, Sequence
-from contextvars import Context
+from contextvars import copy_context
 from copy import copy as shallow_copy
 from functools import partial
 from typing import Any, Final
@@ -18,6 +18,7 @@ from quorate.actors.context import Running
 from quorate.actors.core.method_run import Done, MethodRun, Outcome, failure
 from quorate.actors.leaked_tasks import TaskCounter
 from quorate.actors.live_object import LiveObject
+from quorate.actors.stray_writes import Watch, WatchedLoop
 from quorate.client.actor_handles import RUNNING
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
@@ -48,10 +49,16 @@ class Kind(ActorClass):
 
     def __init__(self, cls: type, now_ms: Callable[[], int]) -> None:
         super().__init__(cls)
-        self.context, self.task_counter = Context(), TaskCounter(now_ms)
+        self.task_counter = TaskCounter(now_ms)
         self.tasks: set[Task[Any]] = set()
         self.aliases = Aliases(self.layout.catalog)
         self.caches: set[str] = set()
+
+    def open(self) -> None:
+        """Adopt the event loop and the context variables of the task that opens the worker."""
+        self.loop, self.context = get_running_loop(), copy_context()
+        self.context.run(RUNNING.set, None)
+        self.watched_loop = WatchedLoop.of(self.loop)
 
     def instance(self) -> Instance:
         """Make the ``Instance`` for a new activation; no user's code runs yet."""
@@ -62,6 +69,7 @@ class Instance:
     """A user's object. An undo restores its fields, and keeps attributes named ``_*``."""
 
     _live: LiveObject
+    _watch: Watch | None = None  # while a command runs that background work could disturb
     _spoilt: frozenset[str] = frozenset()  # attributes in which a query has left a part of its copy
 
     def __init__(self, kind: Kind) -> None:
@@ -134,6 +142,9 @@ class Instance:
             if self._spoilt and self._spoilt & self._kind.private_names(run.job.asked):
                 live.restore(state)
                 run.restart()  # its changes may have gone to that copy
+            elif self._watch is not None and (reason := self._watch.complaint()):
+                run.host.report(f"{run.actor}.{run.job.method} has failed: {reason}")
+                return failure(f"{reason}; nothing changed")
             elif not is_query:
                 return Outcome(answer, live.save(state))
             elif live.has_changed and (reason := live.describe_change(live.it, state, "a query")):
@@ -141,6 +152,9 @@ class Instance:
             return Outcome(answer, state)
 
         def end(outcome: Outcome) -> None:
+            if self._watch is not None:
+                self._kind.watched_loop.remove(self._watch)
+                self._watch = None
             if live.has_changed if is_query else outcome.state is None and not run.has_yielded:
                 live.restore(state)
             self._is_running = False
@@ -148,6 +162,9 @@ class Instance:
 
         if not (is_query or self._kind.is_flat):
             live.note_indexes(self._kind.private_names(run.job.asked))
+        if not is_query and self._kind.awaits(run.job.asked) and live.is_held_elsewhere:
+            self._watch = Watch(run, live, self._kind.layout.catalog.stems)
+            self._kind.watched_loop.add(self._watch)
         self._is_running = True
         return self._call(run, live.it, finish, end)
 
@@ -269,6 +286,8 @@ class Instance:
         kind = self._kind
         context, running = kind.context.copy(), Running(run, kind)
         context.run(RUNNING.set, running)
+        if kind.fenced and run.job.method in kind.fenced:
+            running.note_fence()
         if suspends:
             kind.tasks.add(task := create_task(self._run_in_task(running, begin), context=context))
             on_done = partial(self._on_done, running, ended)
@@ -277,12 +296,20 @@ class Instance:
         try:
             context.run(begin().send, None)
         except StopIteration as stop:
+            self._note_fenced_work(running)
             ended(stop.value, None)
         except KeyboardInterrupt:
             raise
         except BaseException as error:
+            self._note_fenced_work(running)
             ended(None, error)
         return None
+
+    def _note_fenced_work(self, running: Running) -> None:
+        """Make the next command wait for it. What a ``_`` attribute holds is the activation's."""
+        work, live = running.fenced_work, self._live
+        if work is not None and work.close(live.private_of(live.it).values()):
+            running.run.leftovers += (work.wait,)
 
     async def _run_in_task(
         self, running: Running, begin: Callable[[], Any]
@@ -291,6 +318,8 @@ class Instance:
         value, caught, run, running.task = None, None, running.run, current_task()
         if run.yields_to_joined_call():
             return None, CancelledError()
+        if self._watch is not None and self._watch.run is run:  # others have run since ``prepare``
+            self._watch.begin(is_clean=self.prepare(self._live.state, run) or bool(self._spoilt))
         threads = ExecutorCalls() if run.is_command else None
         try:
             value = await begin()
@@ -300,7 +329,7 @@ class Instance:
             caught = error
         has_failed = bool(caught is not None or run.doom or (run.waiting and run.commands()))
         if threads is not None and (ended := threads.end(has_failed=has_failed)) is not None:
-            run.threads = partial(ended.add_done_callback, context=self._kind.context.copy())
+            run.leftovers += (partial(ended.add_done_callback, context=self._kind.context.copy()),)
         if run.is_command and has_failed:
             run.has_leaked_tasks = True  # a cancelled await may have left a thread running
             if run.is_conflict or not isinstance(caught, (CancelledError, TimeoutError)):
@@ -315,6 +344,7 @@ class Instance:
         except BaseException as error:  # such as a cancellation before the task's first step
             value, caught = None, error
         try:
+            self._note_fenced_work(running)
             ended(value, caught)
         except Exception as bug:  # no fiber would hear of it, and the actor would wait for ever
             running.run.on_bug(bug)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import partial
+from operator import countOf
 from typing import Any, Final
 
 from msgspec import msgpack
@@ -125,6 +127,25 @@ class LiveObject:
     def has_changed(self) -> bool:
         """Whether the fields differ from ``state``."""
         return self.fingerprint_of(self.it) != self._fingerprint
+
+    @property
+    def is_held_elsewhere(self) -> bool:
+        """Between commands, whether something such as a task refers to the object or a part."""
+        return sys.getrefcount(self.it) > 2 or bool(
+            self._parts and has_other_references(self._parts)
+        )
+
+    def is_among(self, values: Collection[Any]) -> bool:
+        """Whether one of these values is the object, or a mutable part of its fields."""
+        return not set(map(id, values)).isdisjoint(map(id, [self.it, *self._parts_of(self.it)]))
+
+    def count_blank_keys(self) -> int:
+        """How many keys of its defaultdicts a mere read may have added."""
+        return sum(
+            countOf(each.values(), each.default_factory())
+            for each in self._parts
+            if type(each) is defaultdict and each.default_factory
+        )
 
     def unshare(self) -> None:
         """Copy the fields if the last command has put a value there that others have too."""

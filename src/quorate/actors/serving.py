@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import ipaddress
 import socket
 import ssl
@@ -18,7 +17,6 @@ from quorate.actors.instance import Kind
 from quorate.actors.metrics import METRICS
 from quorate.actors.output import print_if_unhandled
 from quorate.client.actor_descriptions import Program
-from quorate.client.actor_handles import RUNNING
 from quorate.client.actor_host import DriverHost, host_of, logger
 from quorate.client.address import milliseconds, positive
 from quorate.client.core.actors.wire import HANDSHAKE_MS
@@ -147,8 +145,7 @@ class Worker:
         self._engine.future()  # refuses a client that is not open, or is of another loop
         host = host_of(self._engine, self._client._root)  # noqa: SLF001
         for kind in self._kinds:
-            kind.context = contextvars.copy_context()
-            kind.context.run(RUNNING.set, None)
+            kind.open()
         self.address = await self._port.open(self._accept)
         settings = self._settings._replace(address=self.address)
         core = self.core = WorkerCore(host.caller, self._kinds, settings, self._on_change)

@@ -1,4 +1,4 @@
-"""The threads that a command abandons end, or are fenced, before the next command begins."""
+"""The threads that a command leaves end, or are fenced, before the next command begins."""
 
 import asyncio
 import threading
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 import quorate
-from process.actors.stage import stage, staged
+from process.actors.stage import stage, staged, until
 from quorate.actors.core import executor
 
 pytestmark = pytest.mark.process
@@ -63,3 +63,69 @@ async def test_a_thread_that_hangs_is_fenced(on, database, monkeypatch):
     fence = await ann.fence()
     database.set()
     assert fence > on.notes["fences"][0]
+
+
+def store(database, _fence):
+    database.wait()
+
+
+@dataclass
+class Eager:
+    count: int = 0
+
+    def _add(self, database):
+        database.wait()
+        self.count += 1
+
+    async def write(self, how: str) -> None:
+        start(how, store, stage().notes["database"][0], quorate.this_call().fence)
+
+    async def add_later(self, how: str) -> None:
+        start(how, self._add, stage().notes["database"][0])
+        await asyncio.sleep(0.1)
+
+    async def linger(self) -> int:
+        stage().notes["database"][0].set()
+        await until(lambda: self.count)
+        return self.count
+
+    async def add_in_thread(self) -> int:
+        (event := threading.Event()).set()
+        await asyncio.sleep(0)
+        await asyncio.to_thread(self._add, event)
+        return self.count
+
+
+def start(how, function, *given):
+    if how == "thread":
+        threading.Thread(target=function, args=given).start()
+    elif how == "executor":
+        asyncio.get_running_loop().run_in_executor(None, function, *given)
+    else:
+        stage().note("tasks", asyncio.create_task(asyncio.to_thread(function, *given)))
+
+
+@pytest.mark.parametrize("how", ["thread", "executor", "task"])
+@staged
+async def test_the_next_command_waits_for_a_thread_that_was_given_the_fence(on, how, database):
+    """Its command has succeeded without waiting for it."""
+    on.note("database", database)
+    await on.worker(Eager)
+    await (ann := on.client.actor("ann", Eager)).write(how)
+    _, waiting = await asyncio.wait([asyncio.create_task(ann.add_in_thread())], timeout=0.3)
+    database.set()
+    assert await asyncio.gather(*waiting) == [1]
+
+
+@pytest.mark.parametrize("how", ["thread", "executor", "task"])
+@staged
+async def test_a_command_does_not_save_what_an_earlier_thread_changes(on, how, database):
+    """What its own thread changes is saved, also beside such a thread."""
+    on.note("database", database)
+    await on.worker(Eager)
+    ann, bob = (on.client.actor(key, Eager) for key in ("ann", "bob"))
+    await asyncio.gather(ann.add_later(how), bob.add_later(how))
+    assert await bob.add_in_thread() == 1
+    with pytest.raises(quorate.CallFailed, match="has changed a field meanwhile"):
+        await ann.linger()
+    assert await ann.add_in_thread() == 1

@@ -116,16 +116,14 @@ class Activation:
     def is_idle(self) -> bool:
         """Whether the actor runs nothing, and no job waits for the end of a backoff."""
         is_deferred = self.backlog.resume_ms >= self._host.now_ms()
-        return not (
-            self.is_working or self._queries.jobs or is_deferred or self._executor.has_threads
-        )
+        return not (self.is_working or self._queries.jobs or is_deferred or self._executor.left_by)
 
     def _start_fiber(self) -> None:
         if not self.is_working and not self._has_ended:
             self.is_working = True
             # After the current event, so that calls that have arrived together share a save.
             self._host.later(0, partial(self._hold.fibers.advance, self._work()))
-        elif self.joins.shares.held:
+        elif self.joins.shares.held or self.joins.is_blocked:
             self._host.later(0, self.joins.wake)
 
     # ---- the fiber -----------------------------------------------------------------------------
@@ -145,7 +143,9 @@ class Activation:
                 yield executor.exit
             elif self._queries.jobs and not all(self._queries.jobs.values()):
                 yield from self._admit_queries(record)
-            elif executor.has_threads:
+            elif executor.left_by:
+                if executor.must_exit or joins.queue or self.backlog.has_job(record):
+                    executor.limit_wait()
                 break
             elif executor.must_exit and not joins.shares.held:
                 yield from self._deactivate(record)
@@ -208,7 +208,7 @@ class Activation:
             assert self._executor.instance is None, "__aexit__ runs before an activation ends"
             self._has_ended = True
             self._on_ended(self.actor)
-        elif resume_ms and not self._executor.has_threads:
+        elif resume_ms and not self._executor.left_by:
             self._host.later(max(resume_ms - self._host.now_ms(), 1), self._start_fiber)
         elif self._record.state is None:  # an operator may repair the znode before the next job
             if self._record.is_foreign and key in wakeups.alarms:

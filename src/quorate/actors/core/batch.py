@@ -90,7 +90,7 @@ class Batch:
                 is_alone |= yield from self._mark.begin(job)
             self._has_run = True
             may_go_on = yield from self._run_job(job, executor, joins)
-            if not may_go_on or is_alone or executor.must_exit:
+            if not may_go_on or is_alone or executor.must_exit or executor.left_by:
                 break
 
     def _is_full(self) -> bool:

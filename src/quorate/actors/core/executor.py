@@ -13,16 +13,19 @@ from quorate.actors.core.job import Job
 from quorate.actors.core.method_run import Begin, Done, MethodRun, Outcome, Waiters, failure
 from quorate.actors.core.record import CachedRecord
 from quorate.client.core.actors.fibers import Steps, Wait
+from quorate.client.core.actors.host import Stop
 from quorate.errors import QuorateError
 from quorate.protocol.actor_layout import Actor, partition_of
 from quorate.protocol.actor_records import Letter, encode
 
 THREADS_MS: Final = 10_000
-"""How long an actor waits for the threads of an earlier command; then it gets a higher fence."""
+"""How long work waits for what an earlier command has left; then the actor gets a higher fence."""
 
 
 class Executor:
     """Creates an actor's object on demand, and runs its commands one at a time."""
+
+    _stop_renewal: Stop | None = None
 
     def __init__(
         self,
@@ -31,15 +34,15 @@ class Executor:
         hold: Hold,
         suspended: dict[MethodRun, None],
         on_entered: Callable[[CachedRecord], None],
-        on_threads_ended: Callable[[], None],
+        on_unblocked: Callable[[], None],
     ) -> None:
         self.instance: Instance | None = None  # between its __aenter__ and its __aexit__
         self.command: MethodRun | None = None  # while it runs, and during its save
         self.hook: MethodRun | None = None  # __aenter__ or __aexit__, while it runs
         self.must_exit = False  # the activation must end before the next command
         self.is_outdated = False  # the next method needs a new object, as after a deletion
-        self.has_threads = False  # threads of a command outlast it, so no other may begin
-        self._on_threads_ended = on_threads_ended
+        self.left_by = ""  # the command whose threads or tasks outlast it, so no other may begin
+        self._on_unblocked = on_unblocked
         self._actor, self._code, self._hold = actor, code, hold
         self._suspended, self._on_entered = suspended, on_entered
 
@@ -117,8 +120,8 @@ class Executor:
         if run.has_leaked_tasks:
             self.must_exit = self.is_outdated = True
         self._hold.counts["queries" if job.is_query else "commands"] += not run.has_yielded
-        if run.threads is not None:
-            self._hold.fibers.advance(self._wait_for_threads(job, run.threads))
+        if run.leftovers:
+            self._hold.fibers.advance(self._wait_for_leftovers(job.method, run.leftovers))
         if outcome.state is None:
             return run, outcome, False
         try:
@@ -133,19 +136,27 @@ class Executor:
             return run, outcome, False
         return run, outcome, record.apply(run, outcome.state, messages)
 
-    def _wait_for_threads(self, job: Job, threads: Wait) -> Steps[None]:
-        def fence() -> None:
+    def _wait_for_leftovers(self, method: str, leftovers: tuple[Wait, ...]) -> Steps[None]:
+        self.left_by = method
+        for wait in leftovers:  # noqa: UP028, as a tuple takes no ``send``
+            yield wait
+        if self._stop_renewal is not None:
+            self._stop_renewal()
+        self.left_by, self._stop_renewal = "", None
+        self._on_unblocked()
+
+    def limit_wait(self) -> None:
+        """Note that work waits because of ``left_by``. If that lasts, get a higher fence."""
+        if self._stop_renewal is None:
+            self._stop_renewal = self._hold.host.later(THREADS_MS, self._renew)
+
+    def _renew(self) -> None:
+        if not self._hold.is_closing:
             self._hold.host.report(
-                f"{self._actor}.{job.method} has left a thread that still runs; the actor goes on "
-                "with a higher fence. Give the blocking call a timeout"
+                f"{self._actor}.{self.left_by} has left a thread or task that still runs; the "
+                "actor gets a higher fence. Give it a timeout, or assign it to a _ attribute"
             )
             self._hold.renew()
-
-        self.has_threads, stop = True, self._hold.host.later(THREADS_MS, fence)
-        yield threads
-        stop()
-        self.has_threads = False
-        self._on_threads_ended()
 
     def forget_command(self) -> None:
         """Clear ``command``, once its save is over or its changes were sent to its caller."""

@@ -47,6 +47,8 @@ class _Waiting(NamedTuple):
 class JoinedCalls:
     """Queues and serves the calls that other actors' commands make to one actor."""
 
+    is_blocked = False  # the transaction's next call has had to wait for what its last has left
+
     def __init__(
         self,
         actor: Actor,
@@ -314,9 +316,12 @@ class JoinedCalls:
         """Wait for the transaction's next call or its outcome; UNKNOWN if its caller is gone."""
         since_ms = polled_ms = self._host.now_ms()
         while self._ending is None:
-            for job in () if self._executor.has_threads else self.queue:
+            for job in self.queue:
                 if self.has_joined(job.joint):
-                    return job
+                    self.is_blocked = bool(self._executor.left_by)
+                    if not self.is_blocked:
+                        return job
+                    self._executor.limit_wait()
             if (left_ms := polled_ms + POLL_MS - self._host.now_ms()) > 0:
                 yield partial(self._sleep, span_ms=left_ms)
             elif (yield from is_lost(self._hold, last, since_ms)):

@@ -88,7 +88,7 @@ class MethodRun:
         doom: if not empty, the run fails with this answer even if the method returns normally.
         is_conflict: the run must be undone, and its job run again.
         has_leaked_tasks: set by ``Instance`` if tasks of a failed method may still be running.
-        threads: set by ``Instance`` to a wait for the threads that the method has abandoned.
+        leftovers: set by ``Instance``; waits for the work that must end before the next command.
         wants_exit: set by ``quorate.deactivate``.
         deletes: the method has called ``quorate.delete``.
         has_commanded: a command of another actor has joined through this run.
@@ -97,7 +97,7 @@ class MethodRun:
 
     is_conflict = has_leaked_tasks = has_yielded = is_over = has_failed = wants_exit = False
     deletes = has_commanded = gives_way = _was_cancelled = False
-    threads: Wait | None = None
+    leftovers: tuple[Wait, ...] = ()
     doom, _sent_bytes = b"", 0
     _unserved_ms: int | None = None  # since when a callee's partition has had no worker
     _stop: Stop | None = None
@@ -158,7 +158,7 @@ class MethodRun:
 
     def yields_to_joined_call(self) -> bool:
         """Decide, before the method begins, whether to run it later, to avoid a likely deadlock."""
-        if self._waiters is not None and self.joint is None and not self.job.is_suspect:
+        if self._waiters is not None and self.joint is None and not self.job.suspicion:
             self.has_yielded = self.is_conflict = self._waiters.claim_precedence()
         return self.has_yielded
 

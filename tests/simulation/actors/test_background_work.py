@@ -1,0 +1,172 @@
+"""Work that outlasts its command gets nothing saved, and does not share a later command's fence."""
+
+import asyncio
+from collections import defaultdict
+from dataclasses import dataclass, field
+
+import pytest
+
+import quorate
+from process.actors.stage import stage
+from simulation.actors.stage import staged
+
+
+async def append_later(items):
+    await asyncio.sleep(1)
+    items.append("stray")
+
+
+@dataclass
+class Diary:
+    lines: list[str] = field(default_factory=list)
+    counts: defaultdict[str, int] = field(default_factory=lambda: defaultdict(int))
+
+    async def _count(self, step):
+        await asyncio.sleep(1)
+        self.counts["new"] += step
+
+    async def _serve(self):
+        while True:
+            line = await asyncio.wait_for(self._queue.get(), 100)
+            await asyncio.sleep(0.1)
+            self.lines.append(line)
+            self._queue.task_done()
+
+    async def start(self, how: str) -> None:
+        self._queue, loop = asyncio.Queue(), asyncio.get_running_loop()
+        self._work = {
+            "task": lambda: loop.create_task(self._count(1)),
+            "reader": lambda: loop.create_task(self._count(0)),
+            "part": lambda: loop.create_task(append_later(self.lines)),
+            "timer": lambda: loop.call_later(1, setattr, self, "lines", ["stray"]),
+            "server": lambda: loop.create_task(self._serve()),
+        }[how]()
+
+    async def write(self, seconds: float) -> list[str]:
+        async def branch(line):
+            await asyncio.sleep(seconds / 4)
+            self.lines.append(line)
+            await asyncio.sleep(seconds)
+
+        await asyncio.gather(*map(branch, "ab"))
+        return self.lines
+
+    async def delegate(self) -> list[str]:
+        self._queue.put_nowait("given")
+        await asyncio.sleep(1)
+        await self._queue.join()
+        return self.lines
+
+    async def collect(self) -> list[str]:
+        await asyncio.wait_for(self._work, 100)
+        return self.lines
+
+
+async def started(on, how):
+    await on.worker(Diary)
+    await (diary := on.client.actor("a", Diary)).start(how)
+    return diary
+
+
+@pytest.mark.parametrize(
+    ("how", "name"), [("task", "Diary._count"), ("part", "append_later"), ("timer", "setattr")]
+)
+@staged
+async def test_a_command_does_not_save_what_background_work_changes_meanwhile(on, how, name):
+    """The error names that work."""
+    diary = await started(on, how)
+    with pytest.raises(quorate.CallFailed, match=f"{name}, which start has started, has changed"):
+        await diary.write(2)
+    assert await diary.write(0) == ["a", "b"]
+
+
+@staged
+async def test_a_task_that_only_reads_is_not_blamed(on):
+    """Neither for the command's branches, nor for the key that a defaultdict adds."""
+    assert await (await started(on, "reader")).write(2) == ["a", "b"]
+
+
+@pytest.mark.parametrize(
+    ("how", "method", "line"), [("server", "delegate", "given"), ("part", "collect", "stray")]
+)
+@staged
+async def test_a_task_that_a_command_uses_is_part_of_it(on, how, method, line):
+    """The command wakes it, or waits for it."""
+    diary = await started(on, how)
+    assert await getattr(diary, method)() == [line]
+    assert await diary.write(0) == [line, "a", "b"]
+
+
+async def store(row, fence, seconds):
+    await asyncio.sleep(seconds)
+    stage().note("rows", (row, fence))
+
+
+def fence_of(call):
+    return call.fence
+
+
+@dataclass
+class Exporter:
+    async def write(self, row: str, seconds: float, is_kept: bool = False) -> None:
+        task = asyncio.create_task(store(row, fence_of(quorate.this_call()), seconds))
+        self._kept = task if is_kept else None
+
+    async def _store_late(self):
+        await asyncio.sleep(2)
+        await store("old", quorate.this_call().fence, 0)
+
+    async def write_late(self) -> None:
+        stage().note("tasks", asyncio.create_task(self._store_late()))
+
+    async def write_unfenced(self) -> None:
+        stage().note("tasks", asyncio.create_task(store("old", 0, 2)))
+
+    async def write_twice(self, key: str) -> None:
+        await quorate.actor(key, Exporter).write("old", 2)
+        await quorate.actor(key, Exporter).write("new", 0)
+
+    async def write_and_report(self) -> None:
+        async def work(call):
+            await store("old", call.fence, 1)
+            await asyncio.wait_for(quorate.actor(call.key, Exporter).write("new", 0), 100)
+
+        stage().note("tasks", asyncio.create_task(work(quorate.this_call())))
+        stage().note("fences", quorate.this_call().fence)
+
+
+@pytest.mark.parametrize(
+    ("calls", "order", "fences"),
+    [
+        ([("write", "old", 2), ("write", "new", 0)], "old new", 1),
+        ([("write_late",), ("write", "new", 0)], "old new", 1),
+        ([("write_twice", "b")], "old new", 1),
+        ([("write_and_report",)], "old new", 1),
+        ([("write", "old", 20), ("write", "new", 0)], "new old", 2),
+        ([("write", "old", 2, True), ("write", "new", 0)], "new old", 1),
+        ([("write_unfenced",), ("write", "new", 0)], "new old", 2),
+    ],
+)
+@staged
+async def test_a_task_with_the_fence_ends_or_is_fenced_before_the_next_command(
+    on, calls, order, fences
+):
+    """Unless the actor keeps it in an attribute. The calls could otherwise share a save."""
+    await on.worker(Exporter)
+    exporter = on.client.actor("a", Exporter)
+    await asyncio.gather(*(getattr(exporter, name)(*given) for name, *given in calls))
+    await asyncio.sleep(25)
+    rows = dict(on.notes["rows"])
+    assert (" ".join(rows), len(set(rows.values()))) == (order, fences)
+    assert rows["old"] <= rows["new"]
+
+
+@staged
+async def test_a_long_task_keeps_its_fence_while_no_command_waits(on):
+    """A handover would disturb the partition's other actors."""
+    await on.worker(Exporter)
+    for row in ("old", "new"):
+        await on.client.actor("a", Exporter).write(row, 20)
+        await asyncio.sleep(25)
+    (_, first), (_, second) = on.notes["rows"]
+    assert first == second
