@@ -177,6 +177,8 @@ async def test_a_twin_is_refused_while_its_program_defines_the_original(
 ):
     """It has not moved, then. Only an exact copy may follow the original's last worker."""
     worker = await on.worker(define("mall.billing"))
+    await (await on.worker(define("canary", above="@quorate.named('Account')"))).close()
+    del sys.modules["canary"]
     (file := tmp_path / "mall" / "billing.py").parent.mkdir()
     file.write_text("raise SystemExit\n@dataclass\nclass Account: ...")
     monkeypatch.syspath_prepend(tmp_path)

@@ -69,11 +69,11 @@ def check(store: Store, new: Description, program: Program) -> Steps[Znode | Non
         (workers,) = yield from store.read(requests.children, f"{ROOT}/{new.name}/workers")
         if workers or not identity.inherits_nothing(new, releases):
             raise error
-    elif (old := identity.moved_from(new, releases)) and program.has_apart(old):
+    elif others := list(filter(program.has_apart, identity.moved_from(new, releases))):
         # A copy that starts after the original has stopped is a release in a new file.
         (workers,) = yield from store.read(requests.children, f"{ROOT}/{new.name}/workers")
-        if workers or not identity.is_copy(new, old):
-            raise identity.refusal(new, old)
+        if workers or not identity.is_copy(new, others[-1]):
+            raise identity.refusal(new, others[-1])
     # Only digits: release 0.2 has made the class, so its name is not new.
     if not new.is_named and not data.isdigit() and all(it.is_unserved for it in releases):
         (names,) = yield from store.read(requests.children, ROOT)

@@ -93,10 +93,11 @@ def is_copy(new: Description, old: Description) -> bool:
     return (new.fields, new.methods) == (old.fields, old.methods)
 
 
-def moved_from(new: Description, releases: Sequence[Description]) -> Description | None:
-    """The latest release, if ``new`` comes from a module that has never served these actors."""
+def moved_from(new: Description, releases: Sequence[Description]) -> list[Description]:
+    """The latest release of each module, if ``new`` is from a module that is new to the class."""
     is_known = new.is_named or any(is_same_module(new.module, old.module) for old in releases)
-    return None if is_known or not releases or releases[-1].is_unserved else releases[-1]
+    latest = {old.module: old for old in releases if not old.is_unserved}
+    return [] if is_known else list(latest.values())
 
 
 def _agreements(new: Description, old: Description) -> int:
