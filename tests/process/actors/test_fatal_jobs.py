@@ -145,13 +145,13 @@ def test_a_fatal_query_is_not_sent_for_ever(stage):
     assert (stage.deaths, stage.failed()) == (3, [])
 
 
-@pytest.mark.parametrize("stage", [6], indirect=True)
+@pytest.mark.parametrize("stage", [7], indirect=True)
 def test_a_command_whose_callee_is_fatal_is_set_aside(stage):
     """The two may share a worker or not, as the ports decide."""
     with pytest.raises(quorate.OutcomeUnknown, match="set aside"):
         stage.actor("x").relay("y")
     assert [records.method_of(each.asked) for each in stage.failed()] == ["relay"]
-    assert stage.deaths <= 5
+    assert stage.deaths <= 6
 
 
 @pytest.mark.parametrize("stage", [1], indirect=True)

@@ -79,13 +79,13 @@ class Batch:
         backlog, is_marked = self._backlog, False
         while (job := backlog.peek(self._record)) is not None and not self._is_full():
             is_alone = self._code.awaits(job.asked) or self.refusals > 0
-            if self._has_run and (is_alone or job.suspicion > is_marked):
+            if self._has_run and (is_alone or job.needs_mark > is_marked):
                 break
             backlog.take(job)
             self.jobs.append(job)
             if self._answer_if_repeat(job):  # before the mark, which could blame a finished call
                 continue
-            if job.suspicion and not self._has_run:
+            if job.needs_mark and not self._has_run:
                 is_marked = True
                 is_alone |= yield from self._mark.begin(job)
             self._has_run = True

@@ -5,8 +5,8 @@ mark*: a znode in ``trials`` that their save deletes. If the next worker finds t
 each suspect job under a mark that names the job. If a named mark is found, and was its worker's
 only one, the job is set aside. So a job crashes three processes, and no other job is blamed.
 
-A job also gets the next kind of mark when it loses a callee's worker. Such losses are counted only
-in memory, so a fatal callee that sometimes shares the job's worker would restart their count.
+A job that loses a callee's worker gets a mark too, and runs alone after two losses. These are
+counted in memory, so a fatal callee that sometimes shares the job's worker would restart the count.
 
 Slow jobs must not wait for each other, because most are harmless. So jobs under named marks begin
 one by one, but may overlap. A crash then counts one *strike* against each, and two against the job
@@ -125,13 +125,13 @@ class CrashMark:
 
     def begin(self, job: Job) -> Steps[bool]:
         """Write the crash mark before a suspect job runs; return whether it names that one job."""
-        if not self._names_left and job.suspicion < 2:
+        if not self._names_left and len(job.lost) < 2:
             yield from self._write(Trial())
             return False
         self._names_left = max(self._names_left - 1, 0)
         found, suspects = self._found, self._suspects
         strikes = found.strikes if found and found.letter and found.letter.id == job.id else 0
-        lead_ms = ALONE_MS if strikes >= 2 else LEAD_MS
+        lead_ms = ALONE_MS if max(strikes, len(job.lost)) >= 2 else LEAD_MS
         yield partial(suspects.enter, self)
         for _ in range(lead_ms // LEAD_MS - 1):
             if suspects.running:

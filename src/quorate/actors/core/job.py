@@ -56,9 +56,9 @@ class Job:
         return method_of(self.asked)
 
     @property
-    def suspicion(self) -> int:
-        """How many workers this one knows the job may have ended, its callees' included."""
-        return self.is_suspect + len(self.lost)
+    def needs_mark(self) -> bool:
+        """Whether the job may have ended a worker: an earlier one, or that of a callee."""
+        return self.is_suspect or bool(self.lost)
 
     @property
     def is_disconnected(self) -> bool:

@@ -158,7 +158,7 @@ class MethodRun:
 
     def yields_to_joined_call(self) -> bool:
         """Decide, before the method begins, whether to run it later, to avoid a likely deadlock."""
-        if self._waiters is not None and self.joint is None and not self.job.suspicion:
+        if self._waiters is not None and self.joint is None and not self.job.needs_mark:
             self.has_yielded = self.is_conflict = self._waiters.claim_precedence()
         return self.has_yielded
 
