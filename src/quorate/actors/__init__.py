@@ -10,7 +10,7 @@ This is the worker, a library above the client (docs/actors.md). Callers need on
     live_object   keeps an object's fields equal to a state, and shared with nothing
     instance      runs the methods of one actor's object, and undoes failed commands
     leaked_tasks  detects tasks that a failed command has left running
-    fenced_work   tracks the tasks and threads that outlast a command which reads its fence
+    fenced_work   tracks the tasks and threads to which a command gives its fence
     stray_writes  detects background work that changes a field during a command
     context       what methods call: ``actor``, ``send``, ``remind``, ``this_call``
     readable      whether a class can read what is stored, for ``quorate worker --check``

@@ -6,6 +6,7 @@ import dataclasses
 import inspect
 from collections import deque
 from functools import lru_cache
+from types import CodeType
 from typing import Any
 
 from quorate.actors.bytecode import called_names, code_reached, is_getter, private_names, suspends
@@ -31,7 +32,7 @@ class ActorClass:
         is_flat: its fields can hold only scalars.
         getters: the encoded calls of methods that only return fields, so answers can be cached.
         called: by method, the names that it uses which may be commands of other actors.
-        fenced: the methods that evidently read ``this_call().fence``, or start work that does.
+        uses_fence: a method names the fence, or one has read it.
         whole: reads and sets all attributes of an object, including the unsaved ones.
 
     Raises:
@@ -63,11 +64,8 @@ class ActorClass:
             for name, each in interface.methods.items()
         }
         self.called = {name: called_names(each) for name, each in codes.items()}
-        self.fenced = {
-            name
-            for name, each in codes.items()
-            if any({"this_call", "fence"}.issubset(code.co_names) for code in each)
-        }
+        self._names: dict[CodeType, frozenset[str]] = {}
+        self.uses_fence = any(self.names_fence(each.function) for each in self.methods.values())
         self._private = {name.encode(): private_names(each) for name, each in codes.items()}
         if hasattr(self.cls, "upgrade") and self.version == 1:
             raise InvalidClass(
@@ -94,6 +92,20 @@ class ActorClass:
     def private_names(self, asked: bytes) -> frozenset[str]:
         """The ``_`` attributes that the method of the encoded call ``asked`` may use."""
         return self._private.get(asked[: asked.find(b" ")], frozenset())
+
+    def names_in(self, function: Any) -> frozenset[str]:
+        """The attributes and globals used by a function of the user's and those that it calls."""
+        function, modules = inspect.unwrap(function), self.layout.catalog.stems
+        if not inspect.isfunction(function) or function.__module__ not in modules:
+            return frozenset()
+        if (code := function.__code__) not in self._names:
+            codes = code_reached(function, self.cls, modules)
+            self._names[code] = frozenset(name for each in codes for name in each.co_names)
+        return self._names[code]
+
+    def names_fence(self, function: Any) -> bool:
+        """Whether such a function evidently uses a fence."""
+        return not self.names_in(function).isdisjoint(("fence", "_fence"))
 
     def state_of(self, it: Any, kept: dict[str, bytes], size_max: int = STATE_BYTES_MAX) -> State:
         """Encode an object's fields, and check them against their annotations. Raises Unfit."""

@@ -6,6 +6,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
+from threading import get_ident
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, ParamSpec, TypeVar, cast
 from zoneinfo import ZoneInfo
 
@@ -68,8 +69,9 @@ class Running:
 
     def note_fence(self) -> None:
         """Begin to track the tasks and threads of a command, which may give them its fence."""
-        if self.fenced_work is None and self.run.is_open:
-            self.fenced_work = FencedWork(self.kind.loop, self.kind.layout.catalog.stems)
+        self.kind.uses_fence = True
+        if self.fenced_work is None and self.run.is_open and get_ident() == self.kind.thread:
+            self.fenced_work = FencedWork(self.kind, self.run.fence)
 
     def future(self) -> Any:
         """Make a future with which a task of the method can await a reply."""
@@ -90,8 +92,8 @@ class Running:
             if run.job.is_query and not run.is_over:
                 raise UsageError(f"a query changes nothing, so it cannot call {stub.method.title}")
             self._refuse_if_undone()
-            if self.fenced_work is not None:
-                self.fenced_work.release_current_task()
+            if self.fenced_work is not None:  # that command might wait for this work in turn
+                self.fenced_work.release()
         if run.is_over or not (run.is_open or is_awaited_by(self.task)):
             return stub.begin(self.caller, asked, then)
         return run.call_unjoined(callee, then)

@@ -10,6 +10,7 @@ from collections.abc import Callable, MutableMapping, MutableSequence, Sequence
 from contextvars import copy_context
 from copy import copy as shallow_copy
 from functools import partial
+from threading import get_ident
 from typing import Any, Final
 
 from quorate.actors.aliases import Aliases
@@ -56,9 +57,9 @@ class Kind(ActorClass):
 
     def open(self) -> None:
         """Adopt the event loop and the context variables of the task that opens the worker."""
-        self.loop, self.context = get_running_loop(), copy_context()
+        self.thread, self.context = get_ident(), copy_context()
         self.context.run(RUNNING.set, None)
-        self.watched_loop = WatchedLoop.of(self.loop)
+        self.watched_loop = WatchedLoop.of(get_running_loop())
 
     def instance(self) -> Instance:
         """Make the ``Instance`` for a new activation; no user's code runs yet."""
@@ -163,7 +164,7 @@ class Instance:
         if not (is_query or self._kind.is_flat):
             live.note_indexes(self._kind.private_names(run.job.asked))
         if not is_query and self._kind.awaits(run.job.asked) and live.is_held_elsewhere:
-            self._watch = Watch(run, live, self._kind.layout.catalog.stems)
+            self._watch = Watch(run, live, self._kind)
             self._kind.watched_loop.add(self._watch)
         self._is_running = True
         return self._call(run, live.it, finish, end)
@@ -286,8 +287,8 @@ class Instance:
         kind = self._kind
         context, running = kind.context.copy(), Running(run, kind)
         context.run(RUNNING.set, running)
-        if kind.fenced and run.job.method in kind.fenced:
-            running.note_fence()
+        if kind.uses_fence:
+            context.run(running.note_fence)
         if suspends:
             kind.tasks.add(task := create_task(self._run_in_task(running, begin), context=context))
             on_done = partial(self._on_done, running, ended)

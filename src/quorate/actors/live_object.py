@@ -135,17 +135,11 @@ class LiveObject:
             self._parts and has_other_references(self._parts)
         )
 
-    def is_among(self, values: Collection[Any]) -> bool:
-        """Whether one of these values is the object, or a mutable part of its fields."""
-        return not set(map(id, values)).isdisjoint(map(id, [self.it, *self._parts_of(self.it)]))
-
-    def count_blank_keys(self) -> int:
-        """How many keys of its defaultdicts a mere read may have added."""
-        return sum(
-            countOf(each.values(), each.default_factory())
-            for each in self._parts
-            if type(each) is defaultdict and each.default_factory
-        )
+    def count_default_keys(self) -> tuple[int, int]:
+        """How many keys its defaultdicts have, and how many of them a mere read may have added."""
+        found = [each for each in self._parts_of(self.it) if type(each) is defaultdict]
+        blanks = [countOf(it.values(), it.default_factory()) for it in found if it.default_factory]
+        return sum(map(len, found)), sum(blanks)
 
     def unshare(self) -> None:
         """Copy the fields if the last command has put a value there that others have too."""

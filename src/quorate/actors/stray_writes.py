@@ -2,88 +2,93 @@
 
 The command's save would store them, although the same change a moment earlier is discarded. Python
 does not say who changes a list, so a ``Watch`` compares the fields around each step of such work.
-A step's context names its *origin*: the run of the method or hook that has started the work. All
-threads count as one origin.
+A step's context names its *origin*: the run of the method or hook that has started the work.
 
 A command may hand work to a background task, or wait for one. So an origin that wakes the command,
-or that the command wakes, is part of it. In any doubt nobody is blamed.
+or that the command wakes, is its *partner*. So is work that shares a ``_`` attribute with it, as
+either may poll that. In any doubt nobody is blamed.
 
 This relies on asyncio scheduling every step of a task with ``loop.call_soon``, which an instance
 attribute can override. That override exists only during a watch.
+
+Threads are not watched: they have no steps, and reading their frames can crash Python 3.11.
 """
 
 from __future__ import annotations
 
 import asyncio
-import sys
-import threading
-from collections.abc import Callable, Container
+import gc
+from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
-from traceback import walk_stack
-from typing import Any, Final, cast
+from types import FunctionType
+from typing import Any, Final, NamedTuple, cast
 
+from quorate.actors.classes import ActorClass
 from quorate.actors.core.method_run import MethodRun
 from quorate.actors.live_object import LiveObject
 from quorate.client.actor_handles import RUNNING
+from quorate.objects.values.format import SCALARS
 
-_THREADS: Final = "a thread"
-_BYTES_FREE: Final = 8 << 20
-_BYTES_PER_MS: Final = 20 << 10
-"""A watch compares no more than this, or a busy task beside a large state would fill the loop."""
+_THREAD: Final = object()
+_REST_FACTOR: Final = 10
+_CREDIT_MS: Final = 500
+"""Comparisons take at most a tenth of the loop's time, of which they can save up this much."""
+
+
+class _Fields(NamedTuple):
+    fingerprint: bytes
+    keys: int  # of its defaultdicts
+    blank_keys: int
 
 
 class Watch:
-    """Compares the fields of one object during one command. ``modules`` are the user's."""
+    """The evidence about one command."""
 
-    def __init__(self, run: MethodRun, live: LiveObject, modules: Container[str]) -> None:
-        self.run, self._live = run, live
-        self.partners: set[object] = {run}  # the origins that are part of the command
-        self.has_threads = _has_thread_with(live, modules)
+    def __init__(self, run: MethodRun, live: LiveObject, kind: ActorClass) -> None:
+        self.run, self._live, self._kind = run, live, kind
+        self.partners: set[object] = {run}
         self._writers: dict[object, str] = {}
-        self._seen: tuple[bytes, int] | None = None
-        self._spent_bytes = 0
-
-    def compare(self) -> bool:
-        """Whether the fields have certainly changed since the last call."""
-        before, self._seen, live = self._seen, None, self._live
-        age_ms = self.run.host.now_ms() - self.run.began_ms
-        if self._spent_bytes <= _BYTES_FREE + _BYTES_PER_MS * age_ms:
-            self._spent_bytes += len(live.state.base)
-            with suppress(Exception):  # a command may be half way, or its thread at work
-                if isinstance(fingerprint := live.fingerprint_of(live.it), bytes):
-                    self._seen = fingerprint, live.count_blank_keys()
-        now = self._seen
-        return (
-            before is not None and now is not None and now[0] != before[0] and now[1] <= before[1]
-        )
-
-    def before_step(self) -> None:
-        """Note the fields. If the command's steps are watched too, a change is a thread's."""
-        if self.compare() and self.has_threads:
-            self._writers[_THREADS] = _THREADS
-
-    def after_step(self, origin: MethodRun, callback: object, *, has_thread_ended: bool) -> None:
-        """Blame the origin of a step for a change, unless a thread may have made it."""
-        if self.compare() and origin not in self.partners:
-            is_unclear = has_thread_ended or _has_thread_with(self._live)
-            writer = f"{_name_of(callback)}, which {origin.job.method} has started,"
-            self._writers.setdefault(_THREADS if is_unclear else origin, writer)
 
     def begin(self, *, is_clean: bool) -> None:
         """Note the command's first step, and whether the changes before it could be discarded."""
         self._writers = {} if is_clean else {self: "a task"}
 
+    def read(self) -> _Fields | None:
+        """What to compare; None if the command has left the fields unfit for that."""
+        with suppress(Exception):
+            if isinstance(fingerprint := self._live.fingerprint_of(self._live.it), bytes):
+                return _Fields(fingerprint, *self._live.count_default_keys())
+        return None
+
+    def shares_attribute(self, step: Any) -> bool:
+        """Whether the work of a step is, has or names a ``_`` attribute that the command uses."""
+        kind, private = self._kind, self._live.private_of(self._live.it)
+        if not (names := private.keys() & kind.private_names(self.run.job.asked)):
+            return False
+        work = _work_of(step)
+        values = [getattr(step, "__self__", None), work, *gc.get_referents(work)]
+        used = {id(private[name]) for name in names if type(private[name]) not in SCALARS}
+        return not used.isdisjoint(map(id, values)) or any(
+            names & kind.names_in(each) for each in values if type(each) is FunctionType
+        )
+
+    def judge(self, origin: MethodRun, step: Any, before: _Fields, after: _Fields) -> None:
+        """Blame a step for a change, unless it has only read a defaultdict."""
+        has_read = after.keys - before.keys == after.blank_keys - before.blank_keys > 0
+        if after.fingerprint != before.fingerprint and not has_read:
+            name = getattr(_work_of(step), "__qualname__", "a callback")
+            self._writers.setdefault(origin, f"{name}, which {origin.job.method} has started,")
+
     def complaint(self) -> str:
         """Why the command, which has returned, must not be saved; or ""."""
-        if self.has_threads:
-            self.before_step()
         for origin, writer in self._writers.items():
-            if origin not in self.partners:
+            # The command's thread may have made the change during that step.
+            if origin is self or self.partners.isdisjoint((origin, _THREAD)):
                 return (
                     f"{writer} has changed a field meanwhile, and only a command can; let it call "
-                    "one, or use a _ attribute"
+                    "one, or keep the value in a _ attribute"
                 )
         return ""
 
@@ -94,7 +99,7 @@ class WatchedLoop:
     def __init__(self, loop: Any) -> None:
         self._loop, self._watches = loop, dict[object, Watch]()
         self._origin: object = None  # of the step that is running
-        self._calls_of_threads = 0
+        self._rests_until_ms = 0
         # A timer may be set long before a watch begins.
         loop.call_at = partial(self._set_timer, loop.call_at)
         loop.call_later = partial(self._set_timer, loop.call_later)
@@ -110,7 +115,7 @@ class WatchedLoop:
         """Begin a watch, before the command's task is created."""
         if not self._watches:
             loop = self._loop
-            self._plain = loop.call_soon, loop.call_soon_threadsafe
+            self._soon, self._threadsafe = loop.call_soon, loop.call_soon_threadsafe
             loop.call_soon, loop.call_soon_threadsafe = self._call_soon, self._call_from_thread
         self._watches[_place_of(watch.run)] = watch
 
@@ -118,22 +123,22 @@ class WatchedLoop:
         """End a watch."""
         del self._watches[_place_of(watch.run)]
         if not self._watches:
-            self._loop.call_soon, self._loop.call_soon_threadsafe = self._plain
+            self._loop.call_soon, self._loop.call_soon_threadsafe = self._soon, self._threadsafe
 
     def _call_soon(self, callback: Any, *args: Any, context: Context | None = None) -> Any:
         origin = _origin_of(context)
         if origin is not None and (watch := self._watches.get(_place_of(origin))) is not None:
-            if origin is watch.run:
+            if origin not in watch.partners:
+                if _origin_of(None) in watch.partners:
+                    watch.partners.add(origin)
+                elif _is_users(callback):
+                    return self._soon(self._step, origin, callback, *args, context=context)
+            elif self._origin is not None:
                 watch.partners.add(self._origin)
-            elif _origin_of(None) is watch.run:
-                watch.partners.add(origin)
-            if _is_users(callback):
-                return self._plain[0](self._step, origin, callback, *args, context=context)
-        return self._plain[0](callback, *args, context=context)
+        return self._soon(callback, *args, context=context)
 
     def _call_from_thread(self, callback: Any, *args: Any, context: Context | None = None) -> Any:
-        self._calls_of_threads += 1
-        return self._plain[1](self._run_as, _THREADS, callback, *args, context=context)
+        return self._threadsafe(self._run_as, _THREAD, callback, *args, context=context)
 
     def _set_timer(self, plain: Any, /, *args: Any, **options: Any) -> Any:
         if RUNNING.get() is not None and len(args) > 1 and _is_users(args[1]):
@@ -141,15 +146,24 @@ class WatchedLoop:
         return plain(*args, **options)
 
     def _step(self, origin: MethodRun, callback: Callable[..., object], *args: Any) -> None:
-        watch, calls = self._watches.get(_place_of(origin)), self._calls_of_threads
-        if watch is None or (origin in watch.partners and not watch.has_threads):
+        watch = self._watches.get(_place_of(origin))
+        if watch is None or origin in watch.partners:
             callback(*args)
             return
-        watch.before_step()
+        skips = origin.host.now_ms() < self._rests_until_ms or watch.shares_attribute(callback)
+        before = None if skips else self._read(watch)
         try:
             self._run_as(origin, callback, *args)
         finally:
-            watch.after_step(origin, callback, has_thread_ended=calls != self._calls_of_threads)
+            if before and (after := self._read(watch)):
+                watch.judge(origin, callback, before, after)
+
+    def _read(self, watch: Watch) -> _Fields | None:
+        now_ms = watch.run.host.now_ms
+        began_ms, fields = now_ms(), watch.read()
+        since_ms = max(self._rests_until_ms, began_ms - _CREDIT_MS)
+        self._rests_until_ms = since_ms + _REST_FACTOR * (now_ms() - began_ms)
+        return fields
 
     def _run_as(self, origin: object, callback: Callable[..., object], *args: Any) -> None:
         self._origin = origin
@@ -168,29 +182,14 @@ def _place_of(run: MethodRun) -> object:
     return run.caller, run.actor, run.fence
 
 
+def _work_of(step: Any) -> object:
+    task = getattr(step, "__self__", None)
+    return task.get_coro() if isinstance(task, asyncio.Task) else step
+
+
 def _is_users(callback: Any) -> bool:
     """The worker's own callbacks inherit contexts too, and they undo changes."""
     if isinstance(getattr(callback, "__self__", None), asyncio.Task):
         return True
     module = getattr(getattr(callback, "func", callback), "__module__", None)
     return not str(module).startswith(("quorate.", "asyncio."))
-
-
-def _name_of(callback: Any) -> str:
-    owner = getattr(callback, "__self__", None)
-    work = owner.get_coro() if isinstance(owner, asyncio.Task) else callback
-    return getattr(work, "__qualname__", "a callback")
-
-
-def _has_thread_with(live: LiveObject, modules: Container[str] | None = None) -> bool:
-    """Whether a function in another thread has the object, or a part of it, in a variable."""
-    tops = sys._current_frames()  # noqa: SLF001
-    del tops[threading.get_ident()]
-    values = [
-        value
-        for top in tops.values()
-        for frame, _ in walk_stack(top)
-        if modules is None or frame.f_globals.get("__name__") in modules
-        for value in list(frame.f_locals.values())
-    ]
-    return bool(values) and live.is_among(values)

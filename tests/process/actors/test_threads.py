@@ -2,13 +2,14 @@
 
 import asyncio
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 
 import pytest
 
 import quorate
-from process.actors.stage import stage, staged, until
+from process.actors.stage import stage, staged
 from quorate.actors.core import executor
 
 pytestmark = pytest.mark.process
@@ -71,61 +72,66 @@ def store(database, _fence):
 
 @dataclass
 class Eager:
-    count: int = 0
-
-    def _add(self, database):
-        database.wait()
-        self.count += 1
-
     async def write(self, how: str) -> None:
         start(how, store, stage().notes["database"][0], quorate.this_call().fence)
 
-    async def add_later(self, how: str) -> None:
-        start(how, self._add, stage().notes["database"][0])
-        await asyncio.sleep(0.1)
-
-    async def linger(self) -> int:
-        stage().notes["database"][0].set()
-        await until(lambda: self.count)
-        return self.count
-
-    async def add_in_thread(self) -> int:
-        (event := threading.Event()).set()
-        await asyncio.sleep(0)
-        await asyncio.to_thread(self._add, event)
-        return self.count
+    async def follow(self) -> int:
+        return 1
 
 
-def start(how, function, *given):
+def start(how, *call):
+    async def in_task():
+        if how == "nested":
+            start("thread", *call)
+            return
+        with suppress(TimeoutError):
+            await asyncio.wait_for(asyncio.to_thread(*call), 0.1 if how == "timeout" else None)
+
     if how == "thread":
-        threading.Thread(target=function, args=given).start()
-    elif how == "executor":
-        asyncio.get_running_loop().run_in_executor(None, function, *given)
+        threading.Thread(target=call[0], args=call[1:]).start()
+    elif how in ("executor", "pool"):
+        pool = ThreadPoolExecutor(1) if how == "pool" else None
+        asyncio.get_running_loop().run_in_executor(pool, *call)
     else:
-        stage().note("tasks", asyncio.create_task(asyncio.to_thread(function, *given)))
+        stage().note("tasks", asyncio.create_task(in_task()))
 
 
-@pytest.mark.parametrize("how", ["thread", "executor", "task"])
+@pytest.mark.parametrize("how", ["thread", "executor", "pool", "task", "timeout", "nested"])
 @staged
 async def test_the_next_command_waits_for_a_thread_that_was_given_the_fence(on, how, database):
     """Its command has succeeded without waiting for it."""
     on.note("database", database)
     await on.worker(Eager)
     await (ann := on.client.actor("ann", Eager)).write(how)
-    _, waiting = await asyncio.wait([asyncio.create_task(ann.add_in_thread())], timeout=0.3)
+    _, waiting = await asyncio.wait([asyncio.create_task(ann.follow())], timeout=0.3)
     database.set()
     assert await asyncio.gather(*waiting) == [1]
 
 
-@pytest.mark.parametrize("how", ["thread", "executor", "task"])
+@dataclass
+class Busy:
+    count: int = 0
+
+    async def __aenter__(self):
+        self._ticker = asyncio.create_task(self._tick())
+
+    async def _tick(self):
+        while True:
+            threading.Event().wait(0.001)  # lets the thread run within this step
+            await asyncio.sleep(0)
+
+    def _count(self):
+        for _ in range(50):
+            threading.Event().wait(0.001)
+            self.count += 1
+
+    async def count_in_thread(self) -> int:
+        await asyncio.to_thread(self._count)
+        return self.count
+
+
 @staged
-async def test_a_command_does_not_save_what_an_earlier_thread_changes(on, how, database):
-    """What its own thread changes is saved, also beside such a thread."""
-    on.note("database", database)
-    await on.worker(Eager)
-    ann, bob = (on.client.actor(key, Eager) for key in ("ann", "bob"))
-    await asyncio.gather(ann.add_later(how), bob.add_later(how))
-    assert await bob.add_in_thread() == 1
-    with pytest.raises(quorate.CallFailed, match="has changed a field meanwhile"):
-        await ann.linger()
-    assert await ann.add_in_thread() == 1
+async def test_no_task_is_blamed_for_the_changes_of_a_commands_thread(on):
+    """Although they happen during its steps."""
+    await on.worker(Busy)
+    assert await on.client.actor("a", Busy).count_in_thread() == 50

@@ -32,6 +32,11 @@ class Diary:
             self.lines.append(line)
             self._queue.task_done()
 
+    async def _poll(self):
+        await asyncio.sleep(0.5)
+        self.lines.append(self._queue.get_nowait())
+        self._queue.task_done()
+
     async def start(self, how: str) -> None:
         self._queue, loop = asyncio.Queue(), asyncio.get_running_loop()
         self._work = {
@@ -39,8 +44,10 @@ class Diary:
             "reader": lambda: loop.create_task(self._count(0)),
             "part": lambda: loop.create_task(append_later(self.lines)),
             "timer": lambda: loop.call_later(1, setattr, self, "lines", ["stray"]),
+            "poller": lambda: loop.create_task(self._poll()),
             "server": lambda: loop.create_task(self._serve()),
         }[how]()
+        stage().note("work", self._work)
 
     async def write(self, seconds: float) -> list[str]:
         async def branch(line):
@@ -48,6 +55,7 @@ class Diary:
             self.lines.append(line)
             await asyncio.sleep(seconds)
 
+        self.counts = defaultdict(int)
         await asyncio.gather(*map(branch, "ab"))
         return self.lines
 
@@ -57,8 +65,13 @@ class Diary:
         await self._queue.join()
         return self.lines
 
+    async def collect_late(self) -> list[str]:
+        await asyncio.sleep(2)
+        await self._work
+        return self.lines
+
     async def collect(self) -> list[str]:
-        await asyncio.wait_for(self._work, 100)
+        await asyncio.wait_for(stage().notes["work"][0], 100)
         return self.lines
 
 
@@ -87,11 +100,17 @@ async def test_a_task_that_only_reads_is_not_blamed(on):
 
 
 @pytest.mark.parametrize(
-    ("how", "method", "line"), [("server", "delegate", "given"), ("part", "collect", "stray")]
+    ("how", "method", "line"),
+    [
+        ("server", "delegate", "given"),
+        ("poller", "delegate", "given"),
+        ("part", "collect", "stray"),
+        ("part", "collect_late", "stray"),
+    ],
 )
 @staged
 async def test_a_task_that_a_command_uses_is_part_of_it(on, how, method, line):
-    """The command wakes it, or waits for it."""
+    """The command wakes it, waits for it, or shares an attribute with it."""
     diary = await started(on, how)
     assert await getattr(diary, method)() == [line]
     assert await diary.write(0) == [line, "a", "b"]
@@ -120,6 +139,7 @@ class Exporter:
         stage().note("tasks", asyncio.create_task(self._store_late()))
 
     async def write_unfenced(self) -> None:
+        stage().note("fences", quorate.this_call().fence)
         stage().note("tasks", asyncio.create_task(store("old", 0, 2)))
 
     async def write_twice(self, key: str) -> None:
@@ -132,7 +152,6 @@ class Exporter:
             await asyncio.wait_for(quorate.actor(call.key, Exporter).write("new", 0), 100)
 
         stage().note("tasks", asyncio.create_task(work(quorate.this_call())))
-        stage().note("fences", quorate.this_call().fence)
 
 
 @pytest.mark.parametrize(
