@@ -92,8 +92,8 @@ class Running:
             if run.job.is_query and not run.is_over:
                 raise UsageError(f"a query changes nothing, so it cannot call {stub.method.title}")
             self._refuse_if_undone()
-            if self.fenced_work is not None:  # that command might wait for this work in turn
-                self.fenced_work.release()
+            if self.fenced_work is not None:
+                self.fenced_work.release_caller()
         if run.is_over or not (run.is_open or is_awaited_by(self.task)):
             return stub.begin(self.caller, asked, then)
         return run.call_unjoined(callee, then)

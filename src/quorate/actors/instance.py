@@ -70,6 +70,7 @@ class Instance:
     """A user's object. An undo restores its fields, and keeps attributes named ``_*``."""
 
     _live: LiveObject
+    _fence = 0  # a copy, by whose identity ``FencedWork`` tells this actor's threads from others'
     _watch: Watch | None = None  # while a command runs that background work could disturb
     _spoilt: frozenset[str] = frozenset()  # attributes in which a query has left a part of its copy
 
@@ -285,6 +286,7 @@ class Instance:
         self, run: MethodRun, begin: Callable[[], Any], ended: Ended, *, suspends: bool
     ) -> Stop | None:
         kind = self._kind
+        run.fence = self._fence = self._fence or run.fence + 1 - 1
         context, running = kind.context.copy(), Running(run, kind)
         context.run(RUNNING.set, running)
         if kind.uses_fence:

@@ -135,16 +135,31 @@ class Exporter:
         await asyncio.sleep(2)
         await store("old", quorate.this_call().fence, 0)
 
-    async def write_late(self) -> None:
+    async def write_late(self, is_last: bool = False) -> None:
+        if is_last:
+            quorate.deactivate()
         stage().note("tasks", asyncio.create_task(self._store_late()))
 
     async def write_unfenced(self) -> None:
         stage().note("fences", quorate.this_call().fence)
         stage().note("tasks", asyncio.create_task(store("old", 0, 2)))
 
-    async def write_twice(self, key: str) -> None:
-        await quorate.actor(key, Exporter).write("old", 2)
+    async def write_twice(self, key: str, seconds: float = 2) -> None:
+        await quorate.actor(key, Exporter).write("old", seconds)
         await quorate.actor(key, Exporter).write("new", 0)
+
+    async def write_beside_a_caller(self) -> None:
+        async def update(row):
+            await store("old", row["token"], 2)
+
+        stage().note("tasks", asyncio.create_task(update({"token": quorate.this_call().fence})))
+        stage().note("tasks", asyncio.ensure_future(quorate.actor("b", Exporter).touch()))
+
+    async def touch(self) -> None: ...
+
+    async def __aexit__(self, *_):
+        for task in stage().notes["tasks"]:
+            task.cancel()
 
     async def write_and_report(self) -> None:
         async def work(call):
@@ -158,7 +173,9 @@ class Exporter:
     ("calls", "order", "fences"),
     [
         ([("write", "old", 2), ("write", "new", 0)], "old new", 1),
+        ([("write_late", True), ("write", "new", 0)], "new", 1),
         ([("write_late",), ("write", "new", 0)], "old new", 1),
+        ([("write_beside_a_caller",), ("write", "new", 0)], "old new", 1),
         ([("write_twice", "b")], "old new", 1),
         ([("write_and_report",)], "old new", 1),
         ([("write", "old", 20), ("write", "new", 0)], "new old", 2),
@@ -177,7 +194,7 @@ async def test_a_task_with_the_fence_ends_or_is_fenced_before_the_next_command(
     await asyncio.sleep(25)
     rows = dict(on.notes["rows"])
     assert (" ".join(rows), len(set(rows.values()))) == (order, fences)
-    assert rows["old"] <= rows["new"]
+    assert rows.get("old", 0) <= rows["new"]
 
 
 @staged
@@ -189,3 +206,36 @@ async def test_a_long_task_keeps_its_fence_while_no_command_waits(on):
         await asyncio.sleep(25)
     (_, first), (_, second) = on.notes["rows"]
     assert first == second
+
+
+@staged
+async def test_a_transaction_that_waits_too_long_for_its_own_task_fails(on):
+    """With a higher fence it would run again, and start that task again."""
+    await on.worker(Exporter)
+    with pytest.raises(quorate.CallFailed, match="write has left a thread or task"):
+        await on.client.actor("a", Exporter).write_twice("b", 100)
+
+
+@dataclass
+class Asker:
+    async def order(self, key: str) -> int:
+        async def work():
+            await asyncio.sleep(1)
+            await quorate.actor(key, Asker).ponder(20)
+
+        stage().note("tasks", asyncio.create_task(work()))
+        stage().note("tasks", asyncio.create_task(store("", quorate.this_call().fence, 3)))
+        return quorate.this_call().fence
+
+    async def ponder(self, seconds: float) -> int:
+        await asyncio.sleep(seconds)
+        return quorate.this_call().fence
+
+
+@staged
+async def test_another_actors_command_is_no_work_of_its_caller(on):
+    """Within one worker, its task is created in the caller's context."""
+    await on.worker(Asker, client=on.client)
+    ann, bob = (on.client.actor(key, Asker, timeout_ms=5_000) for key in ("ann", "bob"))
+    await bob.ponder(0)
+    assert await ann.order("bob") == await ann.ponder(0)

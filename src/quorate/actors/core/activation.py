@@ -116,7 +116,9 @@ class Activation:
     def is_idle(self) -> bool:
         """Whether the actor runs nothing, and no job waits for the end of a backoff."""
         is_deferred = self.backlog.resume_ms >= self._host.now_ms()
-        return not (self.is_working or self._queries.jobs or is_deferred or self._executor.left_by)
+        return not (
+            self.is_working or self._queries.jobs or is_deferred or self._executor.is_blocking
+        )
 
     def _start_fiber(self) -> None:
         if not self.is_working and not self._has_ended:
@@ -139,7 +141,7 @@ class Activation:
                 yield from self._load()
             elif joins.shares.must_reload and not record.is_writing:
                 joins.shares.must_reload, self._record = False, None
-            elif executor.is_outdated and not executor.must_exit:
+            elif executor.must_discard:
                 yield executor.exit
             elif self._queries.jobs and not all(self._queries.jobs.values()):
                 yield from self._admit_queries(record)

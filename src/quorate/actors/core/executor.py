@@ -90,10 +90,17 @@ class Executor:
         """Ask that the actor be deactivated before its next command."""
         self.must_exit = True
 
+    @property
+    def must_discard(self) -> bool:
+        """Whether the object must end now, although the activation stays."""
+        if self.must_exit:  # its ``__aexit__`` may cancel the work that keeps the activation
+            return bool(self.left_by) and self.instance is not None
+        return self.is_outdated
+
     def exit(self, then: Callable[[object], None]) -> None:
         """Discard the actor's object, if there is one; call ``then`` after its ``__aexit__``."""
-        instance, self.instance, self.must_exit = self.instance, None, False
-        self.is_outdated = False
+        instance, self.instance, self.is_outdated = self.instance, None, False
+        self.must_exit &= bool(self.left_by)
         if instance is None:
             then(None)
         else:
@@ -150,12 +157,21 @@ class Executor:
         if self._stop_renewal is None:
             self._stop_renewal = self._hold.host.later(THREADS_MS, self._renew)
 
+    @property
+    def is_blocking(self) -> bool:
+        """Whether work waits because of ``left_by``."""
+        return self._stop_renewal is not None
+
+    def describe_leftovers(self, consequence: str) -> str:
+        """The message for a wait that has lasted too long."""
+        return (
+            f"{self._actor}.{self.left_by} has left a thread or task that still runs, so "
+            f"{consequence}; give it a timeout, or assign it to a _ attribute"
+        )
+
     def _renew(self) -> None:
         if not self._hold.is_closing:
-            self._hold.host.report(
-                f"{self._actor}.{self.left_by} has left a thread or task that still runs; the "
-                "actor gets a higher fence. Give it a timeout, or assign it to a _ attribute"
-            )
+            self._hold.host.report(self.describe_leftovers("the actor gets a higher fence"))
             self._hold.renew()
 
     def forget_command(self) -> None:

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from quorate.actors.core import deadlocks
 from quorate.actors.core.backlog import Backlog
 from quorate.actors.core.deadlocks import Vertex
-from quorate.actors.core.executor import Executor
+from quorate.actors.core.executor import THREADS_MS, Executor
 from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
 from quorate.actors.core.method_run import MethodRun, Outcome, describe_cycle
@@ -316,12 +316,16 @@ class JoinedCalls:
         """Wait for the transaction's next call or its outcome; UNKNOWN if its caller is gone."""
         since_ms = polled_ms = self._host.now_ms()
         while self._ending is None:
-            for job in self.queue:
+            for job, waiting in self.queue.items():
                 if self.has_joined(job.joint):
                     self.is_blocked = bool(self._executor.left_by)
                     if not self.is_blocked:
                         return job
-                    self._executor.limit_wait()
+                    # A higher fence would undo the transaction, which would then do the same again.
+                    if self._host.now_ms() - waiting.since_ms >= THREADS_MS:
+                        del self.queue[job]
+                        job.fail(self._executor.describe_leftovers("this call cannot begin"))
+                    break
             if (left_ms := polled_ms + POLL_MS - self._host.now_ms()) > 0:
                 yield partial(self._sleep, span_ms=left_ms)
             elif (yield from is_lost(self._hold, last, since_ms)):
