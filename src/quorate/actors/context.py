@@ -50,11 +50,13 @@ class ThisCall(NamedTuple):
 
 
 def _read_fence(call: ThisCall) -> int:
+    """The fencing token."""
     if isinstance(running := RUNNING.get(), Running):
         running.note_fence()
     return call[2]
 
 
+# A method's bytecode does not show a read in code that it reaches through another object.
 ThisCall.fence = property(_read_fence)  # type: ignore[assignment]
 
 
