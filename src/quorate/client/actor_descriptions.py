@@ -57,7 +57,7 @@ class Program:
         """Whether its module still defines a class, which shares no code with a served one."""
         if (found := _imported(old)) is not None:
             return any(
-                not any(issubclass(it, own) or issubclass(own, it) for own in self._classes)
+                not any(own in it.__mro__ or it in own.__mro__ for own in self._classes)
                 for it in found
                 if dataclasses.is_dataclass(it)
             )
