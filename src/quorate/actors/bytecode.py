@@ -4,11 +4,28 @@ from __future__ import annotations
 
 import dis
 import inspect
+import re
 from collections.abc import Callable, Container, Iterator
+from functools import lru_cache
 from itertools import pairwise
 from types import CodeType, FunctionType
 from typing import Any, Final
 
+Path = tuple[str, ...]
+"""The attributes that lead from an argument, or from a variable of a closure, to a value."""
+
+MUTATORS: Final = frozenset(
+    {
+        *("append", "appendleft", "extend", "extendleft", "insert", "add", "update", "setdefault"),
+        *("pop", "popleft", "popitem", "remove", "discard", "clear", "subtract"),
+        *("sort", "reverse", "rotate", "move_to_end", "difference_update", "intersection_update"),
+    }
+)
+"""The methods that change a container."""
+
+_MAKES: Final = ("BUILD_", "BINARY_OP", "BINARY_SLICE", "END_FOR")
+_OPERANDS_MAX: Final = 4
+_VARIABLES: Final = re.compile("(LOAD|STORE)_(?:FAST|DEREF)")
 _SUSPENDS: Final = frozenset({"GET_AWAITABLE", "GET_ANEXT"})
 _ATTRIBUTES: Final = ("LOAD_ATTR", "LOAD_METHOD")
 _OPERATORS: Final = ("getitem", "iter", "len", "contains", "bool", "str", "call", "getattr")
@@ -90,3 +107,48 @@ def called_names(codes: list[CodeType]) -> frozenset[str]:
         else:
             names.add(each.argval)
     return frozenset(names)
+
+
+@lru_cache(maxsize=4096)
+def changed_paths(code: CodeType, mutators: frozenset[str]) -> frozenset[Path]:
+    """What some code evidently sets or mutates, other than globals and values that it makes.
+
+    ``self.rows[0].n = 1`` gives ``("rows", "n")``, and ``rows.append(1)`` gives ``()``. This
+    follows the stack and ignores jumps. A result has the path of its first operand.
+    """
+    arguments = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
+    variables: dict[str, Path] = dict.fromkeys((*arguments, *code.co_freevars), ())
+    changed, stack = set[Path | None](), list[Path | None]()
+    for each, following in pairwise(dis.get_instructions(code)):
+        name, value = each.opname, each.argval
+        stack[:0] = [None] * (_OPERANDS_MAX - len(stack))
+        top, size = stack[-1], len(stack) + dis.stack_effect(each.opcode, each.arg, jump=False)
+        if actions := _VARIABLES.findall(name):  # 3.13 has instructions for two at once
+            for action, it in zip(actions, value if type(value) is tuple else [value], strict=True):
+                if action == "LOAD":
+                    stack.append(variables.get(it))
+                elif (path := stack.pop()) is not None:
+                    variables[it] = path
+        elif name in ("STORE_ATTR", "DELETE_ATTR") and top is not None:
+            changed.add((*top, value))
+        elif name in ("STORE_SUBSCR", "DELETE_SUBSCR", "STORE_SLICE"):
+            changed.add(stack[-3 if name == "STORE_SLICE" else -2])
+        elif name in _ATTRIBUTES and top is not None:
+            changed.add(top if value in mutators else None)
+            stack[-1] = None if value.endswith("copy") else (*top, value)
+        elif name == "COPY" and value <= len(stack):
+            stack.append(stack[-value])
+        elif name == "SWAP" and value <= len(stack):
+            stack[-1], stack[-value] = stack[-value], top
+        filler = top if name in ("FOR_ITER", "UNPACK_SEQUENCE") else None
+        stack = (stack + [filler] * (size - len(stack)))[: max(size, 0)]
+        if name.startswith(_MAKES) and each.argrepr != "[]":  # which is a subscript in 3.14
+            stack[-1:] = [None]
+        if name == "BUILD_SLICE" and following.opname == "BINARY_SUBSCR":
+            stack[-2:] = [None, None]
+    return frozenset(path for path in changed if path is not None)
+
+
+def is_public(path: Path) -> bool:
+    """Whether a path leads through no ``_`` attribute."""
+    return not any(name.startswith("_") for name in path)

@@ -5,11 +5,21 @@ from __future__ import annotations
 import dataclasses
 import inspect
 from collections import deque
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from types import CodeType
-from typing import Any
+from typing import Any, Final
 
-from quorate.actors.bytecode import called_names, code_reached, is_getter, private_names, suspends
+from quorate.actors.bytecode import (
+    MUTATORS,
+    Path,
+    called_names,
+    changed_paths,
+    code_reached,
+    is_getter,
+    is_public,
+    private_names,
+    suspends,
+)
 from quorate.client.schedule import Schedule, schedule_of
 from quorate.errors import InvalidClass
 from quorate.objects.declare import PREVIOUS, version_of
@@ -21,6 +31,8 @@ from quorate.objects.values.leaves import LEAVES
 from quorate.objects.values.records import Record
 from quorate.objects.values.unknown_fields import fit, refers_to_root
 from quorate.protocol.actor_records import STATE_BYTES_MAX, Reminder, State
+
+_FENCE: Final = frozenset({"fence", "_fence"})
 
 
 class ActorClass:
@@ -64,8 +76,8 @@ class ActorClass:
             for name, each in interface.methods.items()
         }
         self.called = {name: called_names(each) for name, each in codes.items()}
-        self._names: dict[CodeType, frozenset[str]] = {}
-        self.uses_fence = any(self.names_fence(each.function) for each in self.methods.values())
+        self._codes: dict[CodeType, list[CodeType]] = {}
+        self.uses_fence = any(_FENCE & {*it.co_names} for each in codes.values() for it in each)
         self._private = {name.encode(): private_names(each) for name, each in codes.items()}
         if hasattr(self.cls, "upgrade") and self.version == 1:
             raise InvalidClass(
@@ -93,19 +105,38 @@ class ActorClass:
         """The ``_`` attributes that the method of the encoded call ``asked`` may use."""
         return self._private.get(asked[: asked.find(b" ")], frozenset())
 
-    def names_in(self, function: Any) -> frozenset[str]:
-        """The attributes and globals used by a function of the user's and those that it calls."""
+    def _code_of(self, function: Any) -> list[CodeType]:
+        """The code of a function of the user's, and of those that it calls."""
         function, modules = inspect.unwrap(function), self.layout.catalog.stems
         if not inspect.isfunction(function) or function.__module__ not in modules:
-            return frozenset()
-        if (code := function.__code__) not in self._names:
-            codes = code_reached(function, self.cls, modules)
-            self._names[code] = frozenset(name for each in codes for name in each.co_names)
-        return self._names[code]
+            return []
+        if (code := function.__code__) not in self._codes:
+            self._codes[code] = code_reached(function, self.cls, modules)
+        return self._codes[code]
+
+    def names_in(self, function: Any) -> frozenset[str]:
+        """The attributes and globals used by a function of the user's and those that it calls."""
+        return frozenset(name for each in self._code_of(function) for name in each.co_names)
+
+    def changes_in(self, function: Any) -> dict[CodeType, frozenset[Path]]:
+        """What such a function, and each that it calls, evidently changes."""
+        return {each: changed_paths(each, self._mutators) for each in self._code_of(function)}
+
+    @cached_property
+    def _mutators(self) -> frozenset[str]:
+        """The methods that change a value which a field may hold."""
+        return MUTATORS.union(
+            name
+            for cls in self.layout.catalog.by_class.keys() - {self.cls}
+            for name, each in vars(cls).items()
+            if inspect.isfunction(each)
+            and not name.startswith("__")
+            and any(map(is_public, changed_paths(each.__code__, MUTATORS)))
+        )
 
     def names_fence(self, function: Any) -> bool:
         """Whether such a function evidently uses a fence."""
-        return not self.names_in(function).isdisjoint(("fence", "_fence"))
+        return not self.names_in(function).isdisjoint(_FENCE)
 
     def state_of(self, it: Any, kept: dict[str, bytes], size_max: int = STATE_BYTES_MAX) -> State:
         """Encode an object's fields, and check them against their annotations. Raises Unfit."""

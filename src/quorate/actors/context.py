@@ -6,7 +6,6 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
-from threading import get_ident
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, ParamSpec, TypeVar, cast
 from zoneinfo import ZoneInfo
 
@@ -14,7 +13,7 @@ from quorate.actors.classes import calendar_of
 from quorate.actors.core.method_run import Callee, MethodRun
 from quorate.actors.fenced_work import FencedWork
 from quorate.actors.leaked_tasks import is_awaited_by
-from quorate.client.actor_handles import RUNNING, TIMEOUT_MS, Handle, Stub, message_of
+from quorate.client.actor_handles import RUNNING, TIMEOUT_MS, WORK, Handle, Stub, message_of
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.identity import Description
 from quorate.errors import CallFailed, UsageError
@@ -52,7 +51,7 @@ class ThisCall(NamedTuple):
 def _read_fence(call: ThisCall) -> int:
     """The fencing token."""
     if isinstance(running := RUNNING.get(), Running):
-        running.note_fence()
+        running.kind.uses_fence = True
     return call[2]
 
 
@@ -69,11 +68,11 @@ class Running:
     def __init__(self, run: MethodRun, kind: Kind) -> None:
         self.run, self.kind, self.caller = run, kind, run.caller
 
-    def note_fence(self) -> None:
-        """Begin to track the tasks and threads of a command, which may give them its fence."""
-        self.kind.uses_fence = True
-        if self.fenced_work is None and self.run.is_open and get_ident() == self.kind.thread:
-            self.fenced_work = FencedWork(self.kind, self.run.fence)
+    def track_work(self) -> FencedWork | None:
+        """What tracks the background work of a command, which is about to start some."""
+        if self.fenced_work is None and self.run.is_command and not self.run.is_over:
+            self.fenced_work = FencedWork(self.kind.loop, self.run.actor)
+        return self.fenced_work
 
     def future(self) -> Any:
         """Make a future with which a task of the method can await a reply."""
@@ -94,8 +93,8 @@ class Running:
             if run.job.is_query and not run.is_over:
                 raise UsageError(f"a query changes nothing, so it cannot call {stub.method.title}")
             self._refuse_if_undone()
-            if self.fenced_work is not None:
-                self.fenced_work.release_caller()
+            if (work := WORK.get()) is not None:
+                work.note_command()  # the callee may call this actor in turn
         if run.is_over or not (run.is_open or is_awaited_by(self.task)):
             return stub.begin(self.caller, asked, then)
         return run.call_unjoined(callee, then)

@@ -1,164 +1,177 @@
-"""Tracks the tasks and threads to which a command gives its fence, so that the next one can wait.
+"""Tracks the background work that a command starts, so that the next command can wait for it.
 
-All commands of an activation have one fence, so a database could not refuse their late writes.
-Other work does not count: it may run for ever, as the reader of a connection does.
+All commands of an activation have one fence and one object. So a database could not refuse a late
+write of such work, and a later command would save what a thread changes. Work that can do neither
+does not count: it may run for ever, as the reader of a connection does.
+
+``work_starts.py`` reports the work, and ``work_reach.py`` says what it can do.
 """
 
 from __future__ import annotations
 
 import asyncio
-import gc
-import threading
 import weakref
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from functools import partial
-from itertools import islice
-from types import CellType, CoroutineType, FunctionType, MethodType
+from contextvars import Context
 from typing import Any, Final
 
-from quorate.actors.classes import ActorClass
-from quorate.client.actor_handles import RUNNING
+from quorate.actors.work_reach import Reach
+from quorate.client.actor_handles import WORK, Target
 from quorate.client.executor_calls import ExecutorCalls
+from quorate.protocol.actor_layout import Actor
 
-_POLL_SECONDS: Final = 0.02
-_VALUES_MAX: Final = 256
-_ITEMS_MAX: Final = 32
-_CONTAINERS: Final = (tuple, list, dict)
-_THREAD: Final = threading.Thread  # the starter of a task that no task has started
-_WRAPPED: Final[weakref.WeakSet[asyncio.AbstractEventLoop]] = weakref.WeakSet()
+_POLL_SECONDS: Final = 1
+"""A timer does not report its cancellation."""
+_SWEEP_SIZE_MIN: Final = 64
+
+
+class Work:
+    """One task, timer, thread or call in a pool. Its methods may run in any thread.
+
+    Attributes:
+        handle: a weak reference to what its starter gets; a task's context refers back to this.
+        given: its function and its arguments, until it is judged.
+    """
+
+    is_thread = is_timer = is_over = False
+
+    def __init__(self, owner: FencedWork, starter: Work | None) -> None:
+        self.owner, self.starter = owner, starter
+        self.handle: Callable[[], object] = lambda: None
+        self.given: list[object] = []
+        # A timer that always sets another would have an endless lineage.
+        while starter and (older := starter.starter) and older.is_over and older.handle() is None:
+            starter.starter = older.starter
+
+    def run(self, function: Callable[..., object], /, *args: Any, **options: Any) -> Any:
+        """Call a function; this work is the starter of whatever that starts."""
+        token = WORK.set(self)
+        try:
+            return function(*args, **options)
+        finally:
+            WORK.reset(token)
+
+    def finish(self, function: Callable[..., object], /, *args: Any) -> None:
+        """Call the function of a thread or timer, and note its end."""
+        try:
+            self.run(function, *args)
+        finally:
+            self.end()
+
+    def end(self, _: object = None) -> None:
+        """Let no command wait for it any longer."""
+        self.is_over, self.given = True, []
+        self.owner.remove(self)
+
+    def note_command(self, target: Target | None = None) -> None:
+        """Stop waiting for it if it calls its own actor, which would wait for it in turn."""
+        actor = self.owner.actor
+        if target is None or (target.kind, target.key) == (actor.kind, actor.key):
+            for each in list(self.lineage()):
+                each.end()
+
+    def lineage(self) -> Iterator[Work]:
+        """It, its starter, and so on."""
+        work: Work | None = self
+        while work is not None:
+            yield work
+            work = work.starter
 
 
 class FencedWork:
-    """The work that gets the fence of one run of a command. Create it in that run's context."""
+    """The work of one run of a command. Only ``add`` and ``remove`` may run outside the loop."""
 
-    def __init__(self, kind: ActorClass, fence: int) -> None:
-        loop: Any = asyncio.get_running_loop()
-        self._loop, self._kind, self._fence = loop, kind, fence
-        self._calls = ExecutorCalls()  # wraps the loop first, as it skips an inner wrapper
-        self._pending: set[Any] = set()  # the tasks and executors' calls that have the fence
-        self._starters = weakref.WeakKeyDictionary[Any, object]()  # also of those that lack it
-        self._kept: dict[int, object] = {}  # by id
-        self._other_threads = set(threading.enumerate())
-        self._then: Callable[[], None] | None = None
-        if loop not in _WRAPPED:
-            _WRAPPED.add(loop)
-            loop.create_task = partial(_start, loop.create_task)
-            loop.run_in_executor = partial(_start, loop.run_in_executor)
+    _reach: Reach | None = None  # from the command's end
+    _calls: ExecutorCalls | None = None
+    _then: Callable[[], None] | None = None
+    _poll: asyncio.TimerHandle | None = None
 
-    def add(self, future: asyncio.Future[Any], given: Collection[object]) -> None:
-        """Note a new task or executor's call, with the arguments that have made it."""
-        if self._calls.is_open:
-            outside = _THREAD if self._then else None  # as by ``run_coroutine_threadsafe``
-            self._starters[future] = asyncio.current_task(self._loop) or outside
-            if not self._is_kept(future) and self._has_fence(given):
-                self._pending.add(future)
-                future.add_done_callback(self._on_done)
+    def __init__(self, loop: asyncio.AbstractEventLoop, actor: Actor) -> None:
+        self.loop, self.actor, self.is_open = loop, actor, True
+        self._new: dict[Work, Any] = {}  # not judged yet; with its handle
+        self._counted: dict[Work, Any] = {}
+        self._sweep_size = _SWEEP_SIZE_MIN
 
-    def close(self, attributes: Collection[object]) -> bool:
-        """Return whether work outlasts the command. What ``attributes`` keep does not count."""
-        if self._pending or self._threads():
-            self._kept = {id(it): it for each in attributes for it in _kept_by(each)}
-            self._pending = {it for it in self._pending if not (it.done() or self._is_kept(it))}
-            if self._pending or self._threads():
-                return True
-        self._end()
-        return False
+    def watch_calls(self) -> None:
+        """Before a task is created: also wait for the calls in threads that it abandons."""
+        self._calls = self._calls or ExecutorCalls()
+
+    def add(self, work: Work, handle: object) -> None:
+        """Note work that has started, or that is about to."""
+        with suppress(TypeError):  # as for a class with slots
+            work.handle = weakref.ref(handle)
+        self._new[work] = handle
+        if work.is_over or not self.is_open:
+            self.remove(work)
+        if len(self._new) > self._sweep_size:
+            _sweep(self._new)
+            self._sweep_size = _SWEEP_SIZE_MIN + 2 * len(self._new)
+
+    def remove(self, work: Work) -> None:
+        """Note the end of some work."""
+        self._new.pop(work, None)
+        if self._counted.pop(work, None) is not None and (self._poll or not self._counted):
+            with suppress(RuntimeError):  # the loop is closed
+                self.loop.call_soon_threadsafe(self._review, context=Context())
+
+    def close(self, reach: Reach) -> bool:
+        """Note the command's end; return whether work that counts outlasts it."""
+        self._reach = reach
+        if not (has_work := self._has_work()):
+            self._end()
+        return has_work
 
     def wait(self, then: Callable[[], None]) -> None:
-        """Call ``then`` when that work has ended, with the executors' calls that it abandons."""
+        """Call ``then`` when that work has ended."""
         self._then = then
         self._review()
 
-    def release_caller(self) -> None:
-        """Stop waiting for the work that now calls a command, which might wait for it in turn."""
-        lineage = list(self._lineage(asyncio.current_task(self._loop)))
-        if _THREAD in lineage:
-            self._pending.clear()  # any of them may be waiting for that thread
-        self._pending.difference_update(lineage)
-        self._review()
+    def _has_work(self) -> bool:
+        """Judge new work once no other counts. A thread may start more meanwhile."""
+        _sweep(self._counted)
+        while not self._counted:  # first, as a thread adds its successor before it ends
+            if not self._new:
+                return False
+            for work, handle in self._new.copy().items():
+                if self._counts(work):
+                    self._counted[work] = handle
+                self._new.pop(work, None)
+                work.given = []
+            _sweep(self._counted)
+        return True
 
-    def _end(self) -> None:
-        then, self._then, self._calls.is_open = self._then, None, False
-        self._starters.clear()
-        self._kept.clear()
-        if then is not None:
-            then()
-
-    def _on_done(self, future: object) -> None:
-        self._pending.discard(future)
-        self._review()
+    def _counts(self, work: Work) -> bool:
+        """What a ``_`` attribute holds is the activation's, with all that it starts."""
+        reach = self._reach
+        assert reach is not None
+        is_kept = any(reach.keeps(each.handle()) for each in work.lineage())
+        return not is_kept and reach.matters(work.given, is_thread=work.is_thread)
 
     def _review(self) -> None:
-        if self._then is None or self._pending:
+        if self._then is None:
             return
-        if self._threads():
-            self._loop.call_later(_POLL_SECONDS, self._review)
-        elif (ended := self._calls.end()) is not None:
+        if self._has_work():
+            if self._poll is None and any(each.is_timer for each in self._counted.copy()):
+                self._poll = self.loop.call_later(_POLL_SECONDS, self._on_poll)
+        elif self._calls is not None and (ended := self._calls.end()) is not None:
             ended.add_done_callback(lambda _: self._end())
         else:
             self._end()
 
-    def _is_kept(self, future: object) -> bool:
-        return bool(self._kept) and not self._kept.keys().isdisjoint(map(id, self._lineage(future)))
+    def _on_poll(self) -> None:
+        self._poll = None
+        self._review()
 
-    def _lineage(self, future: object) -> Iterator[object]:
-        while future is not None:
-            yield future
-            future = self._starters.get(future)
-
-    def _threads(self) -> list[threading.Thread]:
-        """Anybody may have started a new thread, so only the fence itself is evidence."""
-        new = [it for it in threading.enumerate() if it not in self._other_threads]
-        given = [it for it in new if self._has_fence([vars(it)], by_name=False)]
-        return [it for it in given if id(it) not in self._kept]
-
-    def _has_fence(self, values: Collection[object], *, by_name: bool = True) -> bool:
-        pending = list(values)
-        for value in islice(pending, _VALUES_MAX):  # grows meanwhile
-            if value is self._fence:
-                return True
-            if by_name and type(value) is FunctionType and self._kind.names_fence(value):
-                return True
-            if type(value) is not self._kind.cls:
-                pending += _given_with(value)
-        return False
+    def _end(self) -> None:
+        then, self._then, self._reach, self.is_open = self._then, None, None, False
+        if self._calls is not None:
+            self._calls.is_open = False
+        if then is not None:
+            then()
 
 
-def _start(plain: Callable[..., asyncio.Future[Any]], /, *args: Any, **options: Any) -> Any:
-    future = plain(*args, **options)
-    running, context = RUNNING.get(), options.get("context")
-    # The worker may create the task of another method while it is in this command's context.
-    is_own = context is None or context.get(RUNNING, running) is running
-    if is_own and (work := getattr(running, "fenced_work", None)) is not None:
-        work.add(future, [*args, *options.values()])
-    return future
-
-
-def _given_with(value: Any) -> list[object]:
-    """The arguments and items in a value. A method's own object, such as a connection, is none."""
-    kind = type(value)
-    if issubclass(kind, _CONTAINERS):
-        base: Any = next(it for it in _CONTAINERS if issubclass(kind, it))  # runs no user's code
-        items = base.values(value) if base is dict else base.__iter__(value)
-        return list(islice(items, _ITEMS_MAX))
-    if kind is CoroutineType:
-        found = [(type(it), it) for it in gc.get_referents(value)]
-        return [it for cls, it in found if cls in _CONTAINERS or not hasattr(cls, value.__name__)]
-    if kind is FunctionType:
-        return [value.__closure__, value.__defaults__]
-    if kind is MethodType:
-        return [value.__func__]
-    is_record = hasattr(kind, "__dataclass_fields__") or hasattr(kind, "model_fields")
-    if is_record or issubclass(kind, (partial, CellType)):
-        return gc.get_referents(value)
-    return []
-
-
-def _kept_by(value: object) -> list[object]:
-    """A value, with its own attributes, or the branches of a ``gather``."""
-    if issubclass(type(value), asyncio.Future):
-        return [value, *getattr(value, "_children", ())]
-    with suppress(Exception):  # a proxy may raise anything
-        return [value, *vars(value).values()]
-    return [value]
+def _sweep(handles: dict[Work, Any]) -> None:
+    for work, handle in handles.copy().items():
+        if work.is_over or (work.is_timer and handle.cancelled()):
+            handles.pop(work, None)

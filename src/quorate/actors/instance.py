@@ -10,7 +10,6 @@ from collections.abc import Callable, MutableMapping, MutableSequence, Sequence
 from contextvars import copy_context
 from copy import copy as shallow_copy
 from functools import partial
-from threading import get_ident
 from typing import Any, Final
 
 from quorate.actors.aliases import Aliases
@@ -20,7 +19,8 @@ from quorate.actors.core.method_run import Done, MethodRun, Outcome, failure
 from quorate.actors.leaked_tasks import TaskCounter
 from quorate.actors.live_object import LiveObject
 from quorate.actors.stray_writes import Watch, WatchedLoop
-from quorate.client.actor_handles import RUNNING
+from quorate.actors.work_reach import Reach
+from quorate.client.actor_handles import RUNNING, WORK
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
 from quorate.client.executor_calls import ExecutorCalls
@@ -57,9 +57,10 @@ class Kind(ActorClass):
 
     def open(self) -> None:
         """Adopt the event loop and the context variables of the task that opens the worker."""
-        self.thread, self.context = get_ident(), copy_context()
+        self.loop, self.context = get_running_loop(), copy_context()
         self.context.run(RUNNING.set, None)
-        self.watched_loop = WatchedLoop.of(get_running_loop())
+        self.context.run(WORK.set, None)
+        self.watched_loop = WatchedLoop.of(self.loop)
 
     def instance(self) -> Instance:
         """Make the ``Instance`` for a new activation; no user's code runs yet."""
@@ -70,7 +71,6 @@ class Instance:
     """A user's object. An undo restores its fields, and keeps attributes named ``_*``."""
 
     _live: LiveObject
-    _fence = 0  # a copy, by whose identity ``FencedWork`` tells this actor's threads from others'
     _watch: Watch | None = None  # while a command runs that background work could disturb
     _spoilt: frozenset[str] = frozenset()  # attributes in which a query has left a part of its copy
 
@@ -286,11 +286,8 @@ class Instance:
         self, run: MethodRun, begin: Callable[[], Any], ended: Ended, *, suspends: bool
     ) -> Stop | None:
         kind = self._kind
-        run.fence = self._fence = self._fence or run.fence + 1 - 1
         context, running = kind.context.copy(), Running(run, kind)
         context.run(RUNNING.set, running)
-        if kind.uses_fence:
-            context.run(running.note_fence)
         if suspends:
             kind.tasks.add(task := create_task(self._run_in_task(running, begin), context=context))
             on_done = partial(self._on_done, running, ended)
@@ -309,10 +306,10 @@ class Instance:
         return None
 
     def _note_fenced_work(self, running: Running) -> None:
-        """Make the next command wait for it. What a ``_`` attribute holds is the activation's."""
-        work, live = running.fenced_work, self._live
-        if work is not None and work.close(live.private_of(live.it).values()):
-            running.run.leftovers += (work.wait,)
+        """Make the next command wait for the background work that could harm it."""
+        work, run = running.fenced_work, running.run
+        if work is not None and work.close(Reach(self._kind, self._live, run.fence)):
+            run.leftovers += (work.wait,)
 
     async def _run_in_task(
         self, running: Running, begin: Callable[[], Any]

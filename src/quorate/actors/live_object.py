@@ -135,6 +135,15 @@ class LiveObject:
             self._parts and has_other_references(self._parts)
         )
 
+    @property
+    def names_of_state(self) -> set[str]:
+        """The fields, and the ``_`` attributes that lead into them."""
+        return {*self._kind.layout.record.fields, *self._aliases.indexes}
+
+    def has_part(self, ids: set[int]) -> bool:
+        """Whether the fields now hold a mutable value with one of these ids."""
+        return not ids.isdisjoint(map(id, self._parts_of(self.it)))
+
     def count_default_keys(self) -> tuple[int, int]:
         """How many keys its defaultdicts have, and how many of them a mere read may have added."""
         found = [each for each in self._parts_of(self.it) if type(each) is defaultdict]

@@ -11,7 +11,7 @@ either may poll that. In any doubt nobody is blamed.
 This relies on asyncio scheduling every step of a task with ``loop.call_soon``, which an instance
 attribute can override. That override exists only during a watch.
 
-Threads are not watched: they have no steps, and reading their frames can crash Python 3.11.
+Threads have no steps, so they are not watched; ``FencedWork`` waits for those of a command.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from typing import Any, Final, NamedTuple, cast
 from quorate.actors.classes import ActorClass
 from quorate.actors.core.method_run import MethodRun
 from quorate.actors.live_object import LiveObject
+from quorate.actors.work_starts import set_timer, wrap_starts
 from quorate.client.actor_handles import RUNNING
 from quorate.objects.values.format import SCALARS
 
@@ -100,6 +101,7 @@ class WatchedLoop:
         self._loop, self._watches = loop, dict[object, Watch]()
         self._origin: object = None  # of the step that is running
         self._rests_until_ms = 0
+        wrap_starts(loop)
         # A timer may be set long before a watch begins.
         loop.call_at = partial(self._set_timer, loop.call_at)
         loop.call_later = partial(self._set_timer, loop.call_later)
@@ -141,8 +143,9 @@ class WatchedLoop:
         return self._threadsafe(self._run_as, _THREAD, callback, *args, context=context)
 
     def _set_timer(self, plain: Any, /, *args: Any, **options: Any) -> Any:
-        if RUNNING.get() is not None and len(args) > 1 and _is_users(args[1]):
-            args = args[0], self._step, _origin_of(None), *args[1:]
+        if (origin := _origin_of(None)) is not None and len(args) > 1 and _is_users(args[1]):
+            step = partial(self._step, origin)
+            return set_timer(partial(plain, **options), args[0], step, *args[1:])
         return plain(*args, **options)
 
     def _step(self, origin: MethodRun, callback: Callable[..., object], *args: Any) -> None:

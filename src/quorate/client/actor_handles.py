@@ -61,6 +61,14 @@ class Running(Protocol):
         ...
 
 
+class Work(Protocol):
+    """A task or thread that a command has started, and for which its actor may be waiting."""
+
+    def note_command(self, target: Target | None = None) -> None:
+        """Note that it calls a command."""
+
+
+WORK: Final[ContextVar[Work | None]] = ContextVar("quorate's background work", default=None)
 RUNNING: Final[ContextVar[Running | None]] = ContextVar("quorate's running method", default=None)
 
 
@@ -162,6 +170,10 @@ class Stub:
         )
         return partial(caller.cancel, call)
 
+    def _tell_work(self) -> None:
+        if (work := WORK.get()) is not None and not self.method.is_query:
+            work.note_command(self.target)
+
     async def _call(self, asked: bytes) -> Any:
         scope, running = self.target.scope, RUNNING.get()
         if isinstance(scope, Scope):
@@ -172,6 +184,7 @@ class Stub:
         if running is not None and running.caller is caller:
             stop = running.call(self, asked, partial(_resolve, future))
         else:
+            self._tell_work()
             stop = self.begin(caller, asked, partial(_resolve, future))
         return self.method.read(await _answer(future, stop))
 
@@ -185,6 +198,7 @@ class BlockingStub(Stub):
         """Call the method, and wait for its result."""
         asked, scope = self.encode(args, kwargs), self.target.scope
         assert isinstance(scope, Scope)
+        self._tell_work()
 
         async def call(driver: Driver) -> bytes:
             future, caller = driver.future(), host_of(driver, scope.root).caller

@@ -140,6 +140,13 @@ class Exporter:
             quorate.deactivate()
         stage().note("tasks", asyncio.create_task(self._store_late()))
 
+    async def write_by_timer(self, is_cancelled: bool = False) -> None:
+        loop, row = asyncio.get_running_loop(), ("old", quorate.this_call().fence)
+        timer = loop.call_later(2, stage().note, "rows", row)
+        if is_cancelled:
+            loop.call_later(1, timer.cancel)
+            stage().note("rows", row)
+
     async def write_unfenced(self) -> None:
         stage().note("fences", quorate.this_call().fence)
         stage().note("tasks", asyncio.create_task(store("old", 0, 2)))
@@ -176,6 +183,8 @@ class Exporter:
         ([("write_late", True), ("write", "new", 0)], "new", 1),
         ([("write_late",), ("write", "new", 0)], "old new", 1),
         ([("write_beside_a_caller",), ("write", "new", 0)], "old new", 1),
+        ([("write_by_timer",), ("write", "new", 0)], "old new", 1),
+        ([("write_by_timer", True), ("write", "new", 0)], "old new", 1),
         ([("write_twice", "b")], "old new", 1),
         ([("write_and_report",)], "old new", 1),
         ([("write", "old", 20), ("write", "new", 0)], "new old", 2),

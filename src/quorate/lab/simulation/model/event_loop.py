@@ -40,7 +40,7 @@ class _RunIsOver(BaseException):
 class _Handle:
     """A scheduled call. Unlike asyncio's handle, it lets the call's exception end the run."""
 
-    __slots__ = ("call",)
+    __slots__ = ("__weakref__", "call")
 
     def __init__(self, call: Callable[..., object], args: Any, context: Context | None) -> None:
         context = copy_context() if context is None else context
@@ -48,6 +48,9 @@ class _Handle:
 
     def cancel(self) -> None:
         self.call = None
+
+    def cancelled(self) -> bool:
+        return self.call is None
 
 
 class VirtualLoop(asyncio.BaseEventLoop):
