@@ -52,6 +52,7 @@ def test_nodes_and_commands_answer_as_they_did(tmp_path_factory: pytest.TempPath
 KINDS = sorted(promised(NEWEST))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_name_that_is_gone_is_found(kind: str) -> None:
     """In each kind, and nothing else is reported; the changelog excuses events alone."""

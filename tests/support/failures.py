@@ -7,6 +7,7 @@ three runs later, and a machine that runs CI may keep only the checkout.
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import zlib
@@ -37,11 +38,12 @@ def pytest_configure(config: pytest.Config) -> None:
 @contextmanager
 def _noting_directories(request: pytest.FixtureRequest, name: str) -> Iterator[None]:
     base = request.getfixturevalue("tmp_path_factory").getbasetemp()
-    before = set(base.iterdir())
+    before = set(os.listdir(base))  # noqa: PTH208, as thousands of paths take long to make and hash
     try:
         yield
     finally:
-        made = {path for path in set(base.iterdir()) - before if not path.is_symlink()}
+        new = [base / each for each in set(os.listdir(base)) - before]  # noqa: PTH208
+        made = {path for path in new if not path.is_symlink()}
         request.config.stash[_DIRECTORIES][name] = made
 
 

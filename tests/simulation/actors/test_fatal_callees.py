@@ -36,6 +36,7 @@ def kill(worker):
     worker.abort()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("shared", list(product([False, True], repeat=5)), ids=str)
 @staged
 async def test_a_fatal_callee_ends_at_most_six_workers(on, shared):
