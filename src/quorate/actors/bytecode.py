@@ -57,7 +57,7 @@ def code_reached(
     found, pending = dict[CodeType, None](), list[Any]([function])
     pending += [vars(base).get(f"__{name}__") for base in cls.__mro__ for name in _OPERATORS]
     for each in pending:  # grows meanwhile
-        if isinstance(each, property):
+        if issubclass(type(each), property):
             pending.append(each.fget)
         elif hasattr(type(each), "__get__") and type(each) is not FunctionType:
             pending += [getattr(each, name, None) for name in ("func", "__wrapped__")]
@@ -117,7 +117,7 @@ def changed_paths(code: CodeType, mutators: frozenset[str]) -> frozenset[Path]:
     follows the stack and ignores jumps. A result has the path of its first operand.
     """
     arguments = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
-    variables: dict[str, Path] = dict.fromkeys((*arguments, *code.co_freevars), ())
+    variables: dict[str, Path | None] = dict.fromkeys((*arguments, *code.co_freevars), ())
     changed, stack = set[Path | None](), list[Path | None]()
     for each, following in pairwise(dis.get_instructions(code)):
         name, value = each.opname, each.argval
@@ -127,8 +127,8 @@ def changed_paths(code: CodeType, mutators: frozenset[str]) -> frozenset[Path]:
             for action, it in zip(actions, value if type(value) is tuple else [value], strict=True):
                 if action == "LOAD":
                     stack.append(variables.get(it))
-                elif (path := stack.pop()) is not None:
-                    variables[it] = path
+                else:
+                    variables[it] = stack.pop()
         elif name in ("STORE_ATTR", "DELETE_ATTR") and top is not None:
             changed.add((*top, value))
         elif name in ("STORE_SUBSCR", "DELETE_SUBSCR", "STORE_SLICE"):
@@ -146,6 +146,8 @@ def changed_paths(code: CodeType, mutators: frozenset[str]) -> frozenset[Path]:
             stack[-1:] = [None]
         if name == "BUILD_SLICE" and following.opname == "BINARY_SUBSCR":
             stack[-2:] = [None, None]
+        if following.argrepr in ("+=", "|=") and stack[-2:-1] == [()] and "LOAD_" not in name:
+            changed.add(())
     return frozenset(path for path in changed if path is not None)
 
 

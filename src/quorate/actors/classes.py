@@ -32,7 +32,7 @@ from quorate.objects.values.records import Record
 from quorate.objects.values.unknown_fields import fit, refers_to_root
 from quorate.protocol.actor_records import STATE_BYTES_MAX, Reminder, State
 
-_FENCE: Final = frozenset({"fence", "_fence"})
+_DEFERS: Final = frozenset({"call_soon", "call_soon_threadsafe", "run_coroutine_threadsafe"})
 
 
 class ActorClass:
@@ -44,7 +44,8 @@ class ActorClass:
         is_flat: its fields can hold only scalars.
         getters: the encoded calls of methods that only return fields, so answers can be cached.
         called: by method, the names that it uses which may be commands of other actors.
-        uses_fence: a method names the fence, or one has read it.
+        uses_fence: a method has read the fence.
+        deferring: the methods that may start work in the next iteration of the event loop.
         whole: reads and sets all attributes of an object, including the unsaved ones.
 
     Raises:
@@ -77,7 +78,8 @@ class ActorClass:
         }
         self.called = {name: called_names(each) for name, each in codes.items()}
         self._codes: dict[CodeType, list[CodeType]] = {}
-        self.uses_fence = any(_FENCE & {*it.co_names} for each in codes.values() for it in each)
+        self.uses_fence = False
+        self.deferring = {name for name, each in self.called.items() if each & _DEFERS}
         self._private = {name.encode(): private_names(each) for name, each in codes.items()}
         if hasattr(self.cls, "upgrade") and self.version == 1:
             raise InvalidClass(
@@ -133,10 +135,6 @@ class ActorClass:
             and not name.startswith("__")
             and any(map(is_public, changed_paths(each.__code__, MUTATORS)))
         )
-
-    def names_fence(self, function: Any) -> bool:
-        """Whether such a function evidently uses a fence."""
-        return not self.names_in(function).isdisjoint(_FENCE)
 
     def state_of(self, it: Any, kept: dict[str, bytes], size_max: int = STATE_BYTES_MAX) -> State:
         """Encode an object's fields, and check them against their annotations. Raises Unfit."""

@@ -6,6 +6,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, ParamSpec, TypeVar, cast
 from zoneinfo import ZoneInfo
 
@@ -28,6 +29,8 @@ A = TypeVar("A")
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MS: Final = timedelta(milliseconds=1)
 _SPAN_MS_MAX: Final = 1_000 * 365 * 86_400_000
+_CALL_MS: Final = 1_000
+"""A call of background work that takes so long may be waiting for the actor of that work."""
 
 
 class ThisCall(NamedTuple):
@@ -55,7 +58,7 @@ def _read_fence(call: ThisCall) -> int:
     return call[2]
 
 
-# A method's bytecode does not show a read in code that it reaches through another object.
+# Until a class has read its fence, no value that its work gets is taken for one.
 ThisCall.fence = property(_read_fence)  # type: ignore[assignment]
 
 
@@ -94,7 +97,8 @@ class Running:
                 raise UsageError(f"a query changes nothing, so it cannot call {stub.method.title}")
             self._refuse_if_undone()
             if (work := WORK.get()) is not None:
-                work.note_command()  # the callee may call this actor in turn
+                work.note_command(stub.target)
+                then = partial(_stop_before, run.host.later(_CALL_MS, work.note_command), then)
         if run.is_over or not (run.is_open or is_awaited_by(self.task)):
             return stub.begin(self.caller, asked, then)
         return run.call_unjoined(callee, then)
@@ -122,6 +126,11 @@ class Running:
     def _refuse_if_undone(self) -> None:
         if self.run.is_command and self.run.has_failed:
             raise UsageError(f"{self.run.job.method} has failed, so its tasks can change no actor")
+
+
+def _stop_before(stop: Stop, then: Callable[[Any], None], outcome: object) -> None:
+    stop()
+    then(outcome)
 
 
 def _running(what: str) -> Running:

@@ -65,10 +65,13 @@ class Work:
         self.owner.remove(self)
 
     def note_command(self, target: Target | None = None) -> None:
-        """Stop waiting for it if it calls its own actor, which would wait for it in turn."""
+        """Stop waiting for it if it calls its own actor, which would wait for it in turn.
+
+        Without ``target``, stop waiting whichever actor it calls.
+        """
         actor = self.owner.actor
         if target is None or (target.kind, target.key) == (actor.kind, actor.key):
-            for each in list(self.lineage()):
+            for each in self.lineage():
                 each.end()
 
     def lineage(self) -> Iterator[Work]:
@@ -97,6 +100,11 @@ class FencedWork:
         """Before a task is created: also wait for the calls in threads that it abandons."""
         self._calls = self._calls or ExecutorCalls()
 
+    def wait_one_iteration(self) -> None:
+        """Let the callbacks that are ready start their work before the next command."""
+        work = Work(self, None)
+        self._counted[work] = self.loop.call_soon(work.end, context=Context())
+
     def add(self, work: Work, handle: object) -> None:
         """Note work that has started, or that is about to."""
         with suppress(TypeError):  # as for a class with slots
@@ -111,7 +119,7 @@ class FencedWork:
     def remove(self, work: Work) -> None:
         """Note the end of some work."""
         self._new.pop(work, None)
-        if self._counted.pop(work, None) is not None and (self._poll or not self._counted):
+        if self._counted.pop(work, None) is not None and not self._counted:
             with suppress(RuntimeError):  # the loop is closed
                 self.loop.call_soon_threadsafe(self._review, context=Context())
 
@@ -146,7 +154,10 @@ class FencedWork:
         reach = self._reach
         assert reach is not None
         is_kept = any(reach.keeps(each.handle()) for each in work.lineage())
-        return not is_kept and reach.matters(work.given, is_thread=work.is_thread)
+        try:
+            return not is_kept and reach.matters(work.given, is_thread=work.is_thread)
+        except Exception:  # from an odd object of the user's; waiting is safe
+            return True
 
     def _review(self) -> None:
         if self._then is None:

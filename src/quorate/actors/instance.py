@@ -307,7 +307,9 @@ class Instance:
 
     def _note_fenced_work(self, running: Running) -> None:
         """Make the next command wait for the background work that could harm it."""
-        work, run = running.fenced_work, running.run
+        work, run, deferring = running.fenced_work, running.run, self._kind.deferring
+        if deferring and run.job.method in deferring and (work := running.track_work()):
+            work.wait_one_iteration()
         if work is not None and work.close(Reach(self._kind, self._live, run.fence)):
             run.leftovers += (work.wait,)
 

@@ -48,7 +48,7 @@ class LiveObject:
         self._parts: Sequence[Any] = ()  # the mutable values that the fields had with ``state``
         self.has_new_parts = False  # a command has added to these, perhaps a global
         self.it = kind.cls()
-        self._orphans = self._parts_of(self.it)  # made by the constructor, and then replaced
+        self._orphans = self.parts_of(self.it)  # made by the constructor, and then replaced
         self.restore(state)
         is_derived = hasattr(self.it, "__post_init__") and self._has_references()
         if self.is_detached or (is_derived and self._parts):
@@ -77,7 +77,7 @@ class LiveObject:
             made = self._kind.cls(**{name: given[name] for name in names})
         except Exception:  # it may accept less than commands store
             return
-        self.it, self._orphans = made, self._parts_of(made)
+        self.it, self._orphans = made, self.parts_of(made)
         for name, own in layout.record.state(made).items():  # take back what it has done to them
             if name in contents and type(own) is type(contents[name]):
                 own.clear()
@@ -94,11 +94,14 @@ class LiveObject:
     def save(self, old: State) -> State:
         """Encode the fields after a command on ``old``. Raises Unfit."""
         size_max = max(STATE_BYTES_MAX, len(old.base))  # an oversized state may still shrink
+        is_alike = self._kind.is_flat and self._fingerprint == old.base  # as scalars are encoded
+        # First, or a change that a thread makes during the encoding would pass for saved.
+        fingerprint = None if is_alike else self.fingerprint_of(self.it)
         state, before = self._kind.state_of(self.it, old.kept, size_max), self._parts
-        if self._kind.is_flat and self._fingerprint == old.base:  # scalars are encoded alike
+        if is_alike:
             self.state, self._fingerprint = state, state.base
         else:
-            self._note(state)
+            self._note(state, fingerprint)
             self.has_new_parts = not set(map(id, before)).issuperset(map(id, self._parts))
         return state
 
@@ -114,11 +117,12 @@ class LiveObject:
         layout.record.fill(it, saved.items())
         self._note(state)
 
-    def _note(self, state: State) -> None:
-        self.state, self._fingerprint = state, self.fingerprint_of(self.it)
-        self._parts, self.has_new_parts = self._parts_of(self.it), False
+    def _note(self, state: State, fingerprint: object = None) -> None:
+        self.state, self._fingerprint = state, fingerprint or self.fingerprint_of(self.it)
+        self._parts, self.has_new_parts = self.parts_of(self.it), False
 
-    def _parts_of(self, it: Any) -> Sequence[Any]:
+    def parts_of(self, it: Any) -> Sequence[Any]:
+        """The mutable values in the fields of the object, or of a copy."""
         if self._kind.is_flat:
             return ()
         return self._aliases.references_in(self._kind.layout.record.state(it).values())
@@ -140,13 +144,14 @@ class LiveObject:
         """The fields, and the ``_`` attributes that lead into them."""
         return {*self._kind.layout.record.fields, *self._aliases.indexes}
 
-    def has_part(self, ids: set[int]) -> bool:
-        """Whether the fields now hold a mutable value with one of these ids."""
-        return not ids.isdisjoint(map(id, self._parts_of(self.it)))
+    @property
+    def values(self) -> Collection[Any]:
+        """What the fields hold now."""
+        return self._kind.layout.record.state(self.it).values()
 
     def count_default_keys(self) -> tuple[int, int]:
         """How many keys its defaultdicts have, and how many of them a mere read may have added."""
-        found = [each for each in self._parts_of(self.it) if type(each) is defaultdict]
+        found = [each for each in self.parts_of(self.it) if type(each) is defaultdict]
         blanks = [countOf(it.values(), it.default_factory()) for it in found if it.default_factory]
         return sum(map(len, found)), sum(blanks)
 
@@ -179,7 +184,7 @@ class LiveObject:
         if SCALARS.issuperset(map(type, values)):
             return False
         it, more = (self.it, self._parts) if copy is None else (copy, [copy])
-        return self._leads_to(values, [*self._parts_of(it), *more], is_sampled=is_sampled)
+        return self._leads_to(values, [*self.parts_of(it), *more], is_sampled=is_sampled)
 
     def _leads_to(
         self, values: Collection[Any], parts: Sequence[Any], *, is_sampled: bool = False

@@ -33,6 +33,7 @@ from quorate.client.actor_handles import RUNNING
 from quorate.objects.values.format import SCALARS
 
 _THREAD: Final = object()
+_STARTERS: Final = ("create_task", "ensure_future", "run_in_executor")
 _REST_FACTOR: Final = 10
 _CREDIT_MS: Final = 500
 """Comparisons take at most a tenth of the loop's time, of which they can save up this much."""
@@ -194,5 +195,7 @@ def _is_users(callback: Any) -> bool:
     """The worker's own callbacks inherit contexts too, and they undo changes."""
     if isinstance(getattr(callback, "__self__", None), asyncio.Task):
         return True
-    module = getattr(getattr(callback, "func", callback), "__module__", None)
-    return not str(module).startswith(("quorate.", "asyncio."))
+    function = getattr(callback, "func", callback)
+    if str(getattr(function, "__name__", "")).endswith(_STARTERS):
+        return True
+    return not str(getattr(function, "__module__", None)).startswith(("quorate.", "asyncio."))

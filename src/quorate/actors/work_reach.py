@@ -1,6 +1,6 @@
 """Judges from its arguments and its bytecode whether background work can harm a later command.
 
-This runs no code of the user's, and reads no frame of another thread, which can crash Python 3.11.
+This reads no frame of another thread, which can crash Python 3.11.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import cached_property, partial
 from inspect import getattr_static
 from itertools import chain, islice
+from pathlib import PurePath
 from threading import Thread
 from types import BuiltinMethodType, CellType, CoroutineType, FunctionType, MethodType
 from typing import Any, Final
@@ -21,6 +22,7 @@ from typing import Any, Final
 from quorate.actors.bytecode import MUTATORS, Path, is_public
 from quorate.actors.classes import ActorClass
 from quorate.actors.live_object import LiveObject
+from quorate.objects.values.format import SCALARS
 
 _VALUES_MAX: Final = 256
 _ITEMS_MAX: Final = 32
@@ -30,7 +32,10 @@ _MACHINERY: Final = frozenset(
     {"builtins", "quorate", "asyncio", "uvloop", "anyio", "concurrent", "threading", "logging"}
 )
 """Packages whose objects lead to the values of other work."""
-_STARTS_THREAD: Final = frozenset({"to_thread", "run_in_executor", "submit", "Thread", "Timer"})
+_STARTS_THREAD: Final = frozenset(
+    {"to_thread", "run_in_executor", "submit", "Thread", "Timer"}
+    | {"run_sync", "run_in_threadpool", "sync_to_async", "SyncToAsync.__call__"}
+)
 
 
 class Reach:
@@ -51,17 +56,26 @@ class Reach:
     def matters(self, given: list[object], *, is_thread: bool) -> bool:
         """Whether work with these values has the fence, or may change a field in a thread."""
         kind = self._kind
-        values = values_in(given, self._in_object if is_thread else self._in_argument)
+        values = [] if is_thread else values_in(given, self._in_argument)
+        if is_thread := is_thread or any(map(_starts_thread, values)):
+            values = values_in(given, self._in_object)
         functions = [each for each in values if type(each) is FunctionType]
         if is_thread:
             self._add_methods(functions, values)
-        if any(map(kind.names_fence, functions)):
-            return True
-        if kind.uses_fence and any(map(self._is_fence, values)):
-            return True
         names = frozenset[str]().union(*map(kind.names_in, functions))
+        if self._has_fence(values, names):
+            return True
         uses_thread = is_thread or not names.isdisjoint(_STARTS_THREAD)
         return uses_thread and self._changes_field(values, functions, names)
+
+    def _has_fence(self, values: list[Any], names: frozenset[str]) -> bool:
+        """A ``ThisCall`` is often given only for its id, and "fence" may name anything."""
+        is_named = not names.isdisjoint(("fence", "_fence"))
+        if not self._kind.uses_fence:
+            return is_named and ("this_call" in names or any(map(_is_call, values)))
+        if is_named or any(map(self._is_fence, values)):
+            return True
+        return any(_is_call(each) and names.isdisjoint(each._fields) for each in values)
 
     def _add_methods(self, functions: list[FunctionType], values: list[object]) -> None:
         """Add the methods of these values that the functions may call; a command needs a handle."""
@@ -93,10 +107,16 @@ class Reach:
     def _is_fence(self, value: Any) -> bool:
         if type(value) is bytes:
             value = value[:_TEXT_MAX].decode("latin-1")
+        elif issubclass(type(value), PurePath):
+            value = str(value)
+        elif type(value) is int and value == self._fence:  # an undo copies the fence in a field
+            return value is self._fence or any(it is value for it in values_in(self._live.values))
         if type(value) is not str:
-            return value is self._fence
+            return False
         text, digits = value[:_TEXT_MAX], str(self._fence)
-        return digits in text and re.search(rf"(?<![\d.])0*{digits}(?!\.?\d)", text) is not None
+        return (
+            digits in text and re.search(rf"(?<!\d)(?<!\d\.)0*{digits}(?!\.?\d)", text) is not None
+        )
 
     def _changes_field(
         self, values: list[Any], functions: list[FunctionType], names: frozenset[str]
@@ -116,7 +136,11 @@ class Reach:
         changed = {id(each.__self__) for each in builtins if each.__name__ in MUTATORS}
         if writers or sets_any:
             changed |= given
-        return bool(changed) and live.has_part(changed)
+        return bool(changed) and not self._parts.keys().isdisjoint(changed)
+
+    @cached_property
+    def _parts(self) -> dict[int, object]:
+        return {id(each): each for each in self._live.parts_of(self._live.it)}
 
     def _is_field(self, path: Path, values: list[object]) -> bool:
         """The path may start at the actor, or at a helper that has the actor in an attribute."""
@@ -135,6 +159,8 @@ def values_in(
     found = {id(each): each for each in given}
     pending = list(found.values())
     for value in islice(pending, _VALUES_MAX):  # grows meanwhile
+        if type(value) in SCALARS:
+            continue
         with suppress(Exception):  # a thread may change a dict, and a metaclass raise anything
             for each in (*given_with(value), *look_into(value)):
                 if id(each) not in found:
@@ -146,7 +172,7 @@ def values_in(
 def given_with(value: Any) -> list[object]:
     """The arguments and items in a value."""
     cls = type(value)
-    if issubclass(cls, _CONTAINERS):
+    if issubclass(cls, _CONTAINERS) and not _is_call(value):
         base: Any = next(it for it in _CONTAINERS if issubclass(cls, it))
         return list(
             islice(base.values(value) if base is dict else base.__iter__(value), _ITEMS_MAX)
@@ -158,6 +184,15 @@ def given_with(value: Any) -> list[object]:
     if cls is MethodType:
         return [value.__func__]
     return gc.get_referents(value) if issubclass(cls, (partial, CellType)) else []
+
+
+def _is_call(value: object) -> bool:
+    return type(value).__qualname__ == "ThisCall"  # whose module imports this one
+
+
+def _starts_thread(value: object) -> bool:
+    name = value.__qualname__ if type(value) is FunctionType else ""
+    return name in _STARTS_THREAD or name.endswith("run_in_executor")
 
 
 def _bound(value: object, name: str) -> object:

@@ -11,9 +11,10 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor
+from contextlib import suppress
 from contextvars import Context, ContextVar
 from functools import cache, partial, wraps
-from types import MethodType
+from types import BuiltinMethodType, MethodType
 from typing import Any, Final, cast
 
 from quorate.actors.fenced_work import Work
@@ -27,7 +28,9 @@ def wrap_starts(loop: Any) -> None:
     """Call this once for each loop."""
     loop.create_task = partial(_create_task, loop.create_task)
     _wrap(threading.Thread, "start", _start_thread)
-    for pool in {ThreadPoolExecutor, ProcessPoolExecutor, *Executor.__subclasses__()}:
+    if "start" in vars(threading.Timer):  # OpenTelemetry's, which skips that of ``Thread``
+        _wrap(threading.Timer, "start", _start_thread)
+    for pool in list[type](Executor.__subclasses__()):
         _wrap(pool, "submit", _submit)
 
 
@@ -59,15 +62,24 @@ def _create_task(plain: Callable[..., asyncio.Task[Any]], /, coro: Any, **option
     if asyncio._get_running_loop() is work.owner.loop:  # noqa: SLF001
         work.owner.watch_calls()
     work.given = given_with(coro)  # the rest can wait, as most tasks end with their command
-    work.is_thread = any(each is asyncio.to_thread for each in work.given)
+    _name_in(context, work)
     work.owner.add(work, task := work.run(plain, coro, **options))
     task.add_done_callback(work.end, context=Context())
     return task
 
 
+def _name_in(context: object, work: Work) -> None:
+    """Work may bring its own copy of the command's context, as a call of ``to_thread`` does."""
+    if type(context) is Context and context.get(RUNNING) is not None:
+        with suppress(RuntimeError):  # it is no copy
+            context.run(WORK.set, work)
+
+
 def set_timer(plain: Callable[..., Any], when: float, *call: Any) -> Any:
     """Set a timer for a function of the user's with ``call_at`` or ``call_later``."""
-    if (work := _new_work()) is None:
+    # A cache that lets a key expire writes nothing, even if the fence is in that key.
+    is_expiry = any(type(it) is BuiltinMethodType and it.__name__ == "pop" for it in call)
+    if is_expiry or (work := _new_work()) is None:
         return plain(when, *call)
     work.given, work.is_timer = list(call), True
     work.owner.add(work, timer := plain(when, work.finish, *call))
@@ -83,8 +95,9 @@ def _start_thread(work: Work, plain: Any, thread: Any, /, *args: Any, **options:
         vars(thread).pop("run", None)
         work.finish(body)
 
+    method = MethodType(type(thread).run, thread)  # which a tracing library hides from ``body``
     attributes = {**vars(thread), "_name": None, "_stderr": None, "_invoke_excepthook": None}
-    work.given, work.is_thread = values_in([body, *attributes.values()]), True
+    work.given, work.is_thread = values_in([body, method, *attributes.values()]), True
     vars(thread)["run"] = MethodType(run, thread)  # tracing libraries expect a method
     work.owner.add(work, thread)
     try:
@@ -97,6 +110,9 @@ def _start_thread(work: Work, plain: Any, thread: Any, /, *args: Any, **options:
 def _submit(work: Work, plain: Any, pool: Executor, /, *call: Any, **options: Any) -> object:
     work.given = values_in([*call, *options.values()])
     work.is_thread = not isinstance(pool, ProcessPoolExecutor)
+    for each in work.given:
+        if type(each) is BuiltinMethodType:
+            _name_in(each.__self__, work)
     if type(pool) is ThreadPoolExecutor:  # others may pickle the call
         call = work.run, *call
     token = _IN_SUBMIT.set(True)

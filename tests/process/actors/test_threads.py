@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import product
+from pathlib import Path
 
 import pytest
 
@@ -117,6 +118,7 @@ class Eager:
         call = {
             "fence": (store, database, token),
             "text": (store, database, f"update rows set fence = {token}"),
+            "path": (store, database, Path(f"report.{token}.csv")),
             "object": (store, database, Helper(token)),
             "field": (self._set, database),
             "part": (extend, database, self.lines),
@@ -153,6 +155,8 @@ def start(how, function, *args):
         "pool": lambda: loop.run_in_executor(ThreadPoolExecutor(1), call),
         "call_later": lambda: loop.call_later(0.05, in_thread, call),
         "to_thread": lambda: loop.create_task(asyncio.to_thread(call)),
+        "wait_for": lambda: loop.create_task(asyncio.wait_for(asyncio.to_thread(call), 9)),
+        "later in pool": lambda: loop.call_later(0.05, loop.run_in_executor, None, call),
         "task": lambda: loop.create_task(in_task()),
         "timeout": lambda: loop.create_task(in_task()),
     }[how]()
@@ -169,7 +173,7 @@ def in_thread(call):
 
 WAYS = (
     *("thread", "timer", "own loop", "nested", "submit", "nested in pool", "executor", "pool"),
-    *("call_later", "to_thread", "task", "timeout"),
+    *("call_later", "to_thread", "wait_for", "later in pool", "task", "timeout"),
 )
 
 
@@ -177,7 +181,7 @@ WAYS = (
     ("how", "what"),
     [
         *product(WAYS, ["fence", "field"]),
-        *product(["thread"], ["text", "object", "part", "passed", "method", "helper"]),
+        *product(["thread"], ["text", "path", "object", "part", "passed", "method", "helper"]),
     ],
 )
 @staged
@@ -208,7 +212,7 @@ async def test_no_command_waits_for_a_thread_that_only_reads_or_is_kept(on, how,
 
 @dataclass
 class Reporter:
-    async def begin(self, is_blocking: bool) -> None:
+    async def begin(self, how: str, is_blocking: bool) -> None:
         on, loop, me = stage(), asyncio.get_running_loop(), quorate.actor("a", Reporter)
 
         def report(fence):
@@ -218,18 +222,19 @@ class Reporter:
             else:
                 on.note("same", asyncio.run_coroutine_threadsafe(me.has(fence), loop).result())
 
-        ThreadPoolExecutor(1).submit(report, quorate.this_call().fence)
+        on.note("work", start(how, report, quorate.this_call().fence))
 
     async def has(self, fence: int) -> bool:
         return fence == quorate.this_call().fence
 
 
+@pytest.mark.parametrize("how", ["submit", "to_thread", "task"])
 @pytest.mark.parametrize("is_blocking", [False, True])
 @staged
-async def test_a_thread_with_the_fence_can_call_its_own_actor(on, is_blocking):
+async def test_a_thread_with_the_fence_can_call_its_own_actor(on, how, is_blocking):
     """That command does not wait for its caller."""
     await on.worker(Reporter)
-    await on.client.actor("a", Reporter).begin(is_blocking)
+    await on.client.actor("a", Reporter).begin(how, is_blocking)
     assert await on.noted("same") == [True]
 
 

@@ -8,6 +8,7 @@ import pytest
 
 import quorate
 from process.actors.stage import stage
+from quorate.actors.classes import ActorClass
 from simulation.actors.stage import staged
 
 
@@ -147,6 +148,24 @@ class Exporter:
             loop.call_later(1, timer.cancel)
             stage().note("rows", row)
 
+    async def write_soon(self) -> None:
+        work = store("old", quorate.this_call().fence, 2)
+        asyncio.get_running_loop().call_soon(asyncio.create_task, work)
+
+    async def write_after_a_call(self) -> None:
+        async def work(fence):
+            await quorate.actor("b", Exporter).touch()
+            await store("old", fence, 2)
+
+        stage().note("tasks", asyncio.create_task(work(quorate.this_call().fence)))
+
+    async def write_with_id(self) -> None:
+        async def work(call):
+            await store("old", -len(call.id), 2)
+
+        stage().note("fences", quorate.this_call().fence)
+        stage().note("tasks", asyncio.create_task(work(quorate.this_call())))
+
     async def write_unfenced(self) -> None:
         stage().note("fences", quorate.this_call().fence)
         stage().note("tasks", asyncio.create_task(store("old", 0, 2)))
@@ -185,6 +204,9 @@ class Exporter:
         ([("write_beside_a_caller",), ("write", "new", 0)], "old new", 1),
         ([("write_by_timer",), ("write", "new", 0)], "old new", 1),
         ([("write_by_timer", True), ("write", "new", 0)], "old new", 1),
+        ([("write_soon",), ("write", "new", 0)], "old new", 1),
+        ([("write_after_a_call",), ("write", "new", 0)], "old new", 1),
+        ([("write_with_id",), ("write", "new", 0)], "new old", 2),
         ([("write_twice", "b")], "old new", 1),
         ([("write_and_report",)], "old new", 1),
         ([("write", "old", 20), ("write", "new", 0)], "new old", 2),
@@ -248,3 +270,19 @@ async def test_another_actors_command_is_no_work_of_its_caller(on):
     ann, bob = (on.client.actor(key, Asker, timeout_ms=5_000) for key in ("ann", "bob"))
     await bob.ponder(0)
     assert await ann.order("bob") == await ann.ponder(0)
+
+
+@staged
+async def test_a_change_during_the_encoding_is_not_saved_later(on, monkeypatch):
+    """A thread can make one at that moment."""
+    diary, plain = await started(on, "server"), ActorClass.state_of
+
+    def state_of(kind, it, *more):
+        state = plain(kind, it, *more)
+        it.lines.append("stray")
+        return state
+
+    with monkeypatch.context() as patch:
+        patch.setattr(ActorClass, "state_of", state_of)
+        await diary.write(0)
+    assert await diary.write(0) == ["a", "b", "a", "b"]

@@ -166,7 +166,7 @@ class Executor:
         """The message for a wait that has lasted too long."""
         return (
             f"{self._actor}.{self.left_by} has left a thread or task that still runs, so "
-            f"{consequence}; give it a timeout, or assign it to a _ attribute"
+            f"{consequence}; give it a timeout, or a _ attribute of its own"
         )
 
     def _renew(self) -> None:
