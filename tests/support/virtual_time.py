@@ -17,6 +17,7 @@ import asyncio
 import inspect
 from collections import Counter, deque
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from functools import partial, wraps
 
 import quorate
@@ -98,6 +99,7 @@ class SimulatedCluster:
 
     Args:
         nodes: in each group.
+        apart_ms: the round trip between any two groups. A client is beside the one that it enters.
         replica: fields of ``ReplicaSettings``.
         **service: fields of ``ServiceSettings``.
 
@@ -105,10 +107,11 @@ class SimulatedCluster:
         groups: each group's ``VirtualCluster`` by its number, for faults of disks and peer links.
     """
 
-    def __init__(self, *, nodes=1, groups=1, seed=0, replica=None, **service):
+    def __init__(self, *, nodes=1, groups=1, seed=0, apart_ms=0, replica=None, **service):
         self.world = World(seed)
         self.loop = _LoggingLoop(self.world, self.world.rng("loop"))
         self.sockets = _Sockets(self.world, {})
+        self.sockets.apart_ms = apart_ms
         self._replica, self._service = ReplicaSettings(**replica or {}), service
         self._clients = self._blocked_until_us = 0
         self.groups = {number: self._make_group(number, nodes) for number in range(1, groups + 1)}
@@ -242,6 +245,10 @@ class SimulatedCluster:
         self.world.run(round(seconds * 1e6))
         self._blocked_until_us = self.world.now_us
 
+    def limit_bandwidth(self, bytes_per_second):
+        """Limit what each connection carries to a group that is ``apart_ms`` away."""
+        self.sockets.bytes_per_second = bytes_per_second
+
     # ---- nodes ---------------------------------------------------------------------------------
 
     def nodes(self, group=1):
@@ -331,8 +338,21 @@ class _HeldSocket(Socket):
 
 
 class _Sockets(Sockets):
+    apart_ms = bytes_per_second = 0
+
     def dial(self, node, route, owner):
-        if not isinstance(owner, _ClientHost):
-            return super().dial(node, route, owner)
+        host, kind = self.hosts[node], _HeldSocket if isinstance(owner, _ClientHost) else Socket
+        is_far = self.apart_ms and vars(owner).setdefault("region", host.group) != host.group
+        if is_far:
+            route = replace(route, lag_us=500 * self.apart_ms, lag_until_us=1 << 60)
         self._count += 1
-        return _HeldSocket(self, self._count, self.hosts[node], route, owner)
+        socket = kind(self, self._count, host, route, owner)
+        if is_far:
+            socket._to_node = partial(self._send_far, socket, socket._to_node)
+        return socket
+
+    def _send_far(self, socket, to_node, arrive):
+        if self.bytes_per_second and isinstance(arrive, partial):
+            free_us = max(socket._to_node_us, self.world.now_us + 500 * self.apart_ms)
+            socket._to_node_us = free_us + len(arrive.args[0]) * 10**6 // self.bytes_per_second
+        to_node(arrive)

@@ -7,6 +7,7 @@ soft state, so they must not be numbered: a stored reply has to be the same on e
     end turn   long counted | int wait | int rest  ->  nothing
 
 A client can use a cut above its *floor*, or one that is younger than *max age*; -1: no floor yet.
+A client that is far from a group appends ``int wait`` to ``turn``, and so gets a longer turn.
 Durations are in milliseconds.
 """
 

@@ -29,7 +29,10 @@ from typing import Final, NamedTuple
 
 from quorate.protocol.jute import Reader
 
-WAIT_MS_MAX: Final = 100
+SHORT_WAIT_MS: Final = 100
+"""The longest commit wait below feature level 3, and unless a round trip was measured as longer."""
+
+WAIT_MS_MAX: Final = 1_000
 """The longest commit wait. More is BAD_ARGUMENTS; a single cluster takes any wait for 0."""
 
 GAP_FACTOR: Final = 10
@@ -60,6 +63,11 @@ class CutAnswer(NamedTuple):
     is_accepted: bool
     mark: int
     retry_ms: int
+
+
+def wait_to_cover(trip_ms: int) -> int:
+    """The commit wait for groups that take so long to answer, with room for drift and jitter."""
+    return trip_ms * 5 // 4 + 30
 
 
 def encode_cut(number: int, wait_ms: int) -> bytes:

@@ -19,6 +19,7 @@ connection as the client sent them; they are not re-encoded for the leader, the 
     RAN       kind u8 | epoch u64 | number u64 | length u32 | outcome (``objects/work.py``)
     SWITCH_3  as SWITCH_2 | behaviour u8
     BACKUP    kind u8 | cut i64
+    BACKUP_3  as BACKUP | commit wait in ms u16
 
     identities    count u8 | count * (scheme: length u16, UTF-8 | id: length u16, UTF-8)
 
@@ -43,6 +44,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from quorate.errors import RemoteProtocolError
 from quorate.objects.declare import LATEST_BEHAVIOUR
+from quorate.protocol.cuts import SHORT_WAIT_MS
 from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
@@ -61,6 +63,7 @@ FOUND: Final = 11
 RAN: Final = 12
 SWITCH_3: Final = 13
 BACKUP: Final = 128
+BACKUP_3: Final = 129
 
 DISCONNECT_ONLY: Final = -(1 << 60)
 
@@ -81,6 +84,7 @@ _AUDIT_HEAD: Final = Struct(">BBqII")
 _FOUND_HEAD: Final = Struct(">BBBB")
 _RAN_HEAD: Final = Struct(">BQQI")
 _BACKUP: Final = Struct(">Bq")
+_BACKUP_3: Final = Struct(">BqH")
 _PATH_LENGTH: Final = Struct(">I")
 _COUNT: Final = Struct(">B")
 _LENGTH: Final = Struct(">H")
@@ -169,9 +173,10 @@ class Found(NamedTuple):
 
 
 class BackupCut(NamedTuple):
-    """The cut of a backup of all groups."""
+    """The cut of a backup of all groups; any wait but the default needs feature level 3."""
 
     number: int
+    wait_ms: int = SHORT_WAIT_MS
 
 
 Run: TypeAlias = (
@@ -225,13 +230,19 @@ def encode_run(run: Run) -> bytes:
             return _WAKE_HEAD.pack(WAKE, len(path)) + path
         case Found(number, groups, namespace):
             return _FOUND_HEAD.pack(FOUND, number, groups, len(namespace)) + namespace
-        case BackupCut(number):
-            return _BACKUP.pack(BACKUP, number)
+        case BackupCut():
+            return _encode_backup(run)
         case Reap(paths):
             parts = [_REAP_HEAD.pack(REAP, len(paths))]
             for path in paths:
                 parts += (_PATH_LENGTH.pack(len(path)), path)
             return b"".join(parts)
+
+
+def _encode_backup(run: BackupCut) -> bytes:
+    if run.wait_ms == SHORT_WAIT_MS:
+        return _BACKUP.pack(BACKUP, run.number)
+    return _BACKUP_3.pack(BACKUP_3, run.number, run.wait_ms)
 
 
 def read_run(payload: bytes, position: int) -> tuple[Run, int]:
@@ -397,8 +408,14 @@ def _read_backup(payload: bytes, position: int) -> tuple[Run, int]:
     return BackupCut(_BACKUP.unpack_from(payload, position)[1]), position + _BACKUP.size
 
 
+def _read_backup_3(payload: bytes, position: int) -> tuple[Run, int]:
+    _, number, wait_ms = _BACKUP_3.unpack_from(payload, position)
+    return BackupCut(number, wait_ms), position + _BACKUP_3.size
+
+
 _READERS: Final = {
     BACKUP: _read_backup,
+    BACKUP_3: _read_backup_3,
     FRAMES: _read_frames,
     OPEN: _read_open,
     ATTACH: _read_attach,

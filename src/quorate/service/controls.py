@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
+from quorate.protocol.cuts import SHORT_WAIT_MS
 from quorate.protocol.members_text import ServerLine
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.controls import ReplicaControl
@@ -101,6 +102,7 @@ class BackupStep(NamedTuple):
 
     number: int
     is_cut: bool
+    wait_ms: int = SHORT_WAIT_MS
 
 
 Control: TypeAlias = (

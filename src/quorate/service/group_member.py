@@ -12,7 +12,6 @@ from __future__ import annotations
 from hashlib import sha256
 from typing import Final
 
-from quorate.protocol.cuts import WAIT_MS_MAX
 from quorate.protocol.directory import Directory, from_settings
 from quorate.protocol.shards import LAYOUT_EVENT, ROOT_GROUP, Layout, encode_layout
 from quorate.protocol.zookeeper import encode_event
@@ -110,10 +109,10 @@ class GroupMember:
         elif is_new:
             self.tell_layout(None, 0)
 
-    def cut_for_backup(self, number: int, date_ms: int) -> None:
+    def cut_for_backup(self, number: int, wait_ms: int, date_ms: int) -> None:
         """Apply the cut of a backup, however recent the last one is."""
         state = self._tree.state
-        is_accepted = cut(state, number, WAIT_MS_MAX, date_ms)
+        is_accepted = cut(state, number, wait_ms, date_ms)
         armed = state.group.armed if state.group is not None else None
         if armed is not None and armed.number == number and not armed.is_cut:
             armed.is_cut = is_accepted

@@ -378,7 +378,7 @@ class CoordinationServer:
                     self._are_members_due = True
             case BackupStep():
                 if event.is_cut:
-                    service.submissions.add_run(BackupCut(event.number))
+                    service.submissions.add_run(BackupCut(event.number, event.wait_ms))
                 elif self._state.group is not None:
                     self._state.group.armed = Armed(event.number)
             case ReconfigLines():

@@ -193,7 +193,7 @@ class TreeStateMachine:
             case Found():
                 self._member.found(run)
             case BackupCut():
-                self._member.cut_for_backup(run.number, context.date_ms)
+                self._member.cut_for_backup(run.number, run.wait_ms, context.date_ms)
             case Reap(paths):
                 for path in paths:
                     self._tree.reap(path, context.time_ms)

@@ -13,10 +13,17 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.cuts import GAP_FACTOR, GAP_MS_MIN, WAIT_MS_MAX, CutAnswer, encode_answer
+from quorate.protocol.cuts import (
+    GAP_FACTOR,
+    GAP_MS_MIN,
+    SHORT_WAIT_MS,
+    WAIT_MS_MAX,
+    CutAnswer,
+    encode_answer,
+)
 from quorate.protocol.jute import LONG, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_GROUPS
+from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_LONG_CUTS
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Owner
 from quorate.tree.state import State, Transaction
@@ -25,6 +32,11 @@ from quorate.tree.views import View
 _MARKS_AT_FIRST: Final = 1 << 48
 _MARKS_PER_MS: Final = 1 << 16
 _MARK_MAX: Final = 1 << 61
+
+
+def wait_ms_max(level: int) -> int:
+    """The longest commit wait at this feature level."""
+    return WAIT_MS_MAX if level >= LEVEL_WITH_LONG_CUTS else SHORT_WAIT_MS
 
 
 def apply_cut(
@@ -38,7 +50,7 @@ def apply_cut(
         number, wait_ms = reader.int64(), reader.int32()
     except RemoteProtocolError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
-    if number < 1 or not 0 <= wait_ms <= WAIT_MS_MAX:
+    if number < 1 or not 0 <= wait_ms <= wait_ms_max(state.level):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     retry_ms = _rest_ms(state)
     is_accepted = not retry_ms and cut(state, number, wait_ms, txn.time_ms, txn.session.owner, xid)
@@ -50,7 +62,7 @@ def apply_cut(
 def _rest_ms(state: State) -> int:
     """Until the next cut. After a restore, the log's time may be far from the stored one."""
     rest_ms = state.cut_due_ms - state.time_ms
-    return rest_ms if 0 < rest_ms <= GAP_FACTOR * WAIT_MS_MAX else 0
+    return rest_ms if 0 < rest_ms <= GAP_FACTOR * wait_ms_max(state.level) else 0
 
 
 def cut(
@@ -61,6 +73,8 @@ def cut(
         return False
     state.mark, group = number, state.group
     wait_ms = 0 if group is None else wait_ms
+    earlier_ms = state.long_wait_ms if _rest_ms(state) else 0  # a backup does not await the rest
+    state.long_wait_ms = max(earlier_ms, wait_ms if wait_ms > SHORT_WAIT_MS else 0)
     state.cut_due_ms = state.time_ms + max(GAP_MS_MIN, GAP_FACTOR * wait_ms)
     state.views.add(View(number, None if group is None else group.shards, state.time_ms, date_ms))
     state.listen(state.views)
@@ -72,7 +86,7 @@ def carry_mark(state: State, mark: int, date_ms: int) -> None:
     """Take on a transaction's mark, so that no view has what follows it here, and lacks it."""
     state.mark = max(state.mark, min(mark, _mark_max(date_ms)))
     if mark > state.mark:  # a cut that the home has accepted must now be too late to count
-        state.cut_due_ms = state.time_ms + max(_rest_ms(state), 2 * WAIT_MS_MAX)
+        state.cut_due_ms = state.time_ms + max(_rest_ms(state), 2 * wait_ms_max(state.level))
     if state.group is not None and state.group.armed is not None:
         state.group.armed.note_mark(mark)
 
@@ -94,16 +108,18 @@ def sweep_views(state: State, now_ms: int) -> None:
 
 def encode_cuts(state: State) -> bytes:
     """What is replicated, for snapshots and the digest; empty before the first cut."""
-    return LONG.pack(state.mark) + LONG.pack(state.cut_due_ms) if state.mark else b""
+    wait = LONG.pack(state.long_wait_ms) if state.long_wait_ms else b""
+    return LONG.pack(state.mark) + LONG.pack(state.cut_due_ms) + wait if state.mark else b""
 
 
 def read_cuts(state: State, reader: Reader) -> None:
     """Inverse of ``encode_cuts``; raises ``RemoteProtocolError`` if it is malformed."""
     state.mark, state.cut_due_ms = reader.int64(), reader.int64()
+    state.long_wait_ms = reader.int64() if reader.at < reader.end else 0
     state.views.loaded_mark = state.mark
 
 
 def wait_after_loading(state: State) -> None:
     """A snapshot may hold a cut whose wait is not over, and writes that followed it."""
     if state.mark and state.group is not None:
-        state.commit_wait.begin(WAIT_MS_MAX)
+        state.commit_wait.begin(max(state.long_wait_ms, SHORT_WAIT_MS))

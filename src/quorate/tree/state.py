@@ -97,6 +97,7 @@ class State:
         group: ``None`` on a single cluster.
         is_trying, is_finishing: a transaction across groups is being prepared, or finished.
         mark, cut_due_ms: the highest cut, and when the next may come (``cuts.py``).
+        long_wait_ms: the commit wait that may still last, if it is not a short one; else 0.
         views, commit_wait: what cuts leave on this node; not state.
         host: this node's classes; not state.
         acls: one object for equal ACLs; a cache, not state.
@@ -151,7 +152,7 @@ class State:
         assert self.capture is None
         self.listeners: list[ChangeListener] = []
         self.is_observed = False
-        self.mark = self.cut_due_ms = 0
+        self.mark = self.cut_due_ms = self.long_wait_ms = 0
         self.views = Views(self.host)
         self.zxid = self.size_bytes = self.guessed_bytes = 0
         self.guesses: dict[bytes, int] = {}

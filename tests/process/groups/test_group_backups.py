@@ -156,7 +156,7 @@ def test_objects_acls_quotas_and_ephemerals_are_restored_without_a_removed_group
 def test_a_run_does_not_take_the_cut_of_another_for_its_own(tmp_path, monkeypatch):
     """While it arms group 1, another run cuts group 2, and a client writes to both in turn."""
     step, file = sources.Node.step, tmp_path / "backup"
-    monkeypatch.setattr(save_groups, "_WINDOW_SECONDS", 1.0)
+    monkeypatch.setattr(save_groups, "wait_to_cover", lambda _: 1_000)
     with Groups(tmp_path / "groups") as groups:
         groups.start()
         with quorate.connect_sync(groups.servers) as client:
@@ -182,6 +182,25 @@ def test_a_run_does_not_take_the_cut_of_another_for_its_own(tmp_path, monkeypatc
     with bundle.read_group(file, 2) as (_, chunks):
         tree.restore(split_header(chunks)[2])
     assert tree.znodes[b"/b"].data == b"earlier"
+
+
+@pytest.mark.parametrize("level", [3, 2])
+def test_the_cut_of_a_backup_waits_as_long_as_the_groups_are_far(tmp_path, monkeypatch, level):
+    """Groups that an earlier release may still serve are asked for no long wait."""
+    step, file = sources.Node.step, tmp_path / "backup"
+    monkeypatch.setattr(sources.Node, "step", lambda *given: time.sleep(0.3) or step(*given))
+    with Groups(tmp_path / "groups", options=["--feature-level-max", str(level)]) as groups:
+        groups.start()
+        nodes = sources.find_nodes(Cluster(admin_of(groups.nodes)))
+        if level == 3:
+            save_groups.save_groups(nodes, file, datetime.now(UTC), PATIENCE, stale=False)
+            assert all(node.status()["commit_wait_ms"] > 330 for node in groups.nodes)
+            return
+        monkeypatch.setattr(save_groups, "_TRIES", 1)
+        with pytest.raises(quorate.DidNotHappen, match="may take 90 below feature level 3"):
+            save_groups.save_groups(nodes, file, datetime.now(UTC), PATIENCE, stale=False)
+        with pytest.raises(quorate.DidNotHappen, match="wait must be"):
+            step(nodes[0], "cut", 1 << 30, 101)
 
 
 def test_slow_connecting_does_not_count_against_the_cut(tmp_path, monkeypatch):

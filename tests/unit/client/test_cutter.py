@@ -65,6 +65,13 @@ def test_a_turn_ends_with_its_report_or_by_time():
     assert turns.ask(1, 1, 0, 1_320) == Turn(1, 0, 0, 40, 5)
 
 
+def test_the_turn_of_a_far_client_covers_its_round_trips():
+    """Or another client's cut would cross its own, and neither would count."""
+    turns = CutTurns()
+    turns.ask(0, NO_FLOOR, 0, 0, 400)
+    assert [bool(turns.ask(0, NO_FLOOR, 0, ms).pause_ms) for ms in (1_899, 1_900)] == [True, False]
+
+
 def test_a_cut_is_shared_by_its_number_or_by_its_age_under_one_leader():
     """Log time stands still while a whole group is down."""
     turns = CutTurns()
@@ -80,4 +87,4 @@ def test_a_report_with_absurd_numbers_stops_no_snapshot_for_long():
     """A cut that the root has not seen is not shared."""
     turns = CutTurns()
     turns.end(1, 2**62, 2**31 - 1, 2**31 - 1, 0)
-    assert turns.ask(1, 0, 2**31 - 1, 2_000) == Turn(1, 0, 0, 0, 100)
+    assert turns.ask(1, 0, 2**31 - 1, 11_000) == Turn(1, 0, 0, 0, 100)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import secrets
 import shutil
 import tempfile
@@ -20,8 +21,9 @@ from quorate.cli.snapshot import bundle, files
 from quorate.cli.snapshot.sources import Node, Replaced
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import DidNotHappen, UsageError
-from quorate.protocol.cuts import GAP_FACTOR, WAIT_MS_MAX
+from quorate.protocol.cuts import GAP_FACTOR, SHORT_WAIT_MS, WAIT_MS_MAX, wait_to_cover
 from quorate.storage.backup import FRESH, STALE, BackupHead, write_backup
+from quorate.tree.cuts import wait_ms_max
 
 _TRIES = 20
 _HEADROOM = 1_000
@@ -30,25 +32,60 @@ _HEADROOM = 1_000
 _SPREAD = 1 << 16
 """Added at random: runs that overlap with one number would take each other's cuts for their own."""
 
-_WINDOW_SECONDS = WAIT_MS_MAX / 1.1 / 1000
+
+class _Window:
+    """Takes cuts whose commit wait covers the round trips that it has measured."""
+
+    def __init__(self) -> None:
+        self.wait_ms = self._longest_ms = SHORT_WAIT_MS
+        self._took_ms = 0
+
+    def cut(self, pool: ThreadPoolExecutor, nodes: list[Node], number: int) -> list[dict[str, Any]]:
+        """Arm the nodes, and then cut all at once; return their answers."""
+        before_ms = min(self._took_ms, 2 * self.wait_ms)  # a stall says little of the next cut
+        self._step(pool, nodes, "arm", number)
+        self._longest_ms = wait_ms_max(min(node.status["feature_level"] for node in nodes))
+        wanted_ms = wait_to_cover(max(self._took_ms, before_ms))
+        self.wait_ms = min(max(wanted_ms, SHORT_WAIT_MS), self._longest_ms)
+        return self._step(pool, nodes, "cut", number, self.wait_ms)
+
+    def _step(
+        self, pool: ThreadPoolExecutor, nodes: list[Node], name: str, *numbers: int
+    ) -> list[dict[str, Any]]:
+        list(pool.map(Node.dial, nodes))  # lookups and TLS handshakes would use up the window
+        since = time.monotonic()
+        answers = list(pool.map(lambda node: node.step(name, *numbers), nodes))
+        self._took_ms = math.ceil(1000 * (time.monotonic() - since))
+        return answers
+
+    def require_met(self) -> None:
+        """Raise unless all groups had the last cut before the wait of any was over."""
+        allowed_ms = self.wait_ms * 10 // 11
+        if self._took_ms > allowed_ms:
+            level = " below feature level 3" if self._longest_ms < WAIT_MS_MAX else ""
+            raise Replaced(
+                f"the cut took {self._took_ms} ms, and may take {allowed_ms}{level}. "
+                "Run this nearer to the nodes, or pass --stale"
+            )
 
 
 def save_groups(
     nodes: list[Node], target: Path, began: datetime, wait_seconds: float, *, stale: bool
 ) -> tuple[Path, BackupHead, list[Node]]:
     """Save all groups; return the file, the head by which ``prune`` knows it, and the sources."""
-    deadline, failure = time.monotonic() + wait_seconds, ""
+    deadline, failure, window = time.monotonic() + wait_seconds, "", _Window()
     for _ in range(_TRIES):
         try:
             chosen = _choose(nodes)
-            return (*_attempt(chosen, target, began, deadline, stale=stale), [*chosen.values()])
+            saved = _attempt(chosen, target, began, deadline, window, stale=stale)
+            return (*saved, [*chosen.values()])
         except Replaced as error:
             failure = str(error)
         if time.monotonic() > deadline:
             break
         click.echo(f"trying again: {failure}", err=True)
         # Each cut has paused the clients; and runs that have met must not meet again.
-        time.sleep((GAP_FACTOR * WAIT_MS_MAX + secrets.randbelow(500)) / 1000)
+        time.sleep((GAP_FACTOR * window.wait_ms + secrets.randbelow(500)) / 1000)
         for node in nodes:
             node.look()
     raise DidNotHappen(f"nothing is saved: {failure}")
@@ -82,23 +119,22 @@ def number_above(nodes: list[Node]) -> int:
 
 
 def _attempt(
-    chosen: dict[int, Node], target: Path, began: datetime, deadline: float, *, stale: bool
+    chosen: dict[int, Node],
+    target: Path,
+    began: datetime,
+    deadline: float,
+    window: _Window,
+    *,
+    stale: bool,
 ) -> tuple[Path, BackupHead]:
     nodes, taken_at = list(chosen.values()), began.isoformat(timespec="seconds")
     number = number_above(nodes)
     freshness = STALE if stale else FRESH
     with ThreadPoolExecutor(len(nodes)) as pool, ExitStack() as stack:
-        list(pool.map(lambda node: node.step("arm", number), nodes))
-        list(pool.map(Node.dial, nodes))  # lookups and TLS handshakes would use up the window
-        since = time.monotonic()
-        cuts = list(pool.map(lambda node: node.step("cut", number), nodes))
-        taken = time.monotonic() - since
+        cuts = window.cut(pool, nodes, number)
         pages = [node.wait_for(c["index"], deadline) for node, c in zip(nodes, cuts, strict=True)]
-        if taken > _WINDOW_SECONDS and not stale:
-            raise Replaced(
-                f"the cut took {taken * 1000:.0f} ms, and may take {_WINDOW_SECONDS * 1000:.0f}. "
-                "Run this nearer to the nodes, or pass --stale"
-            )
+        if not stale:
+            window.require_met()
         if any(set(cut["groups"]) - chosen.keys() for cut in cuts):
             raise Replaced("a group was added meanwhile")
 

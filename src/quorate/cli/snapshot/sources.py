@@ -20,6 +20,7 @@ from quorate.cli.cluster.api import Cluster
 from quorate.cluster.addresses import Address, parse_address
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import DidNotHappen, NoQuorum, UsageError
+from quorate.protocol.cuts import SHORT_WAIT_MS
 from quorate.storage.snapshot_file import decompress
 
 _STATUS_SECONDS = 5.0
@@ -78,11 +79,12 @@ class Node:
         with suppress(NotSent):  # the request tries again, and says why it fails
             self._dialed = dial(self.address, _STATUS_SECONDS, self._cluster.context)
 
-    def step(self, name: str, number: int) -> dict[str, Any]:
+    def step(self, name: str, number: int, wait_ms: int = SHORT_WAIT_MS) -> dict[str, Any]:
         """Take a step of a backup of all groups; after a failure of the node, another is used."""
         self._takes_reports = True
+        wait = "" if wait_ms == SHORT_WAIT_MS else f"&wait={wait_ms}"  # earlier releases know none
         try:
-            return read_page(self._ask("POST", f"/snapshot?{name}={number}"))
+            return read_page(self._ask("POST", f"/snapshot?{name}={number}{wait}"))
         except Replaced:
             raise
         except DidNotHappen as error:

@@ -9,7 +9,7 @@ from quorate.client.core.requests import Kind, Request
 from quorate.client.errors import TimedOutBefore, Unsupported
 from quorate.protocol.cut_turns import ASK, END, NO_FLOOR, TURN, Turn
 from quorate.protocol.cuts import VIEW_IDLE_MS, CutAnswer, encode_cut, encode_in_view, read_answer
-from quorate.protocol.jute import Reader
+from quorate.protocol.jute import INT, Reader
 from quorate.protocol.shards import ShardMap, first_map, read_map
 from quorate.protocol.zookeeper import OpCode
 
@@ -69,9 +69,10 @@ def map_at(number: int) -> Request[ShardMap]:
     return Request(NAME, "", part, _reading(read_map))
 
 
-def turn(floor: int, max_age_ms: int) -> Request[Turn]:
+def turn(floor: int, max_age_ms: int, long_wait_ms: int = 0) -> Request[Turn]:
     """Ask the root group for the turn to make a cut, or for a usable cut by another client."""
-    part = (OpCode.TURN, ASK.pack(floor, max_age_ms))  # sent as a read: it must not be numbered
+    body = ASK.pack(floor, max_age_ms) + (INT.pack(long_wait_ms) if long_wait_ms else b"")
+    part = (OpCode.TURN, body)  # sent as a read: it must not be numbered
     return Request(NAME, "", part, lambda frame, at: Turn._make(TURN.unpack_from(frame, at)))
 
 

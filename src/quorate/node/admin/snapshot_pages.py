@@ -6,6 +6,7 @@
     GET /snapshot?index=N&epoch=N&offset=N          up to 1 MiB of its payload, as it is stored
     POST /snapshot?saved=1                          a fresh backup is complete, for the metrics
     POST /snapshot?arm=N, then ?cut=N               in a group: a snapshot at this cut, or 410
+    POST /snapshot?cut=N&wait=MS                    with a long commit wait, at feature level 3
 
 ``quorate snapshot save`` asks for them in this order. A backup holds everything, whatever its ACL;
 ``access.py`` decides who may ask.
@@ -22,15 +23,17 @@ from urllib.parse import parse_qs
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import CorruptData, DiskFull
 from quorate.node.admin.request import AdminRequest, Answer, json_answer
+from quorate.protocol.cuts import SHORT_WAIT_MS
 from quorate.service.controls import BackupStep
 from quorate.service.server import CoordinationServer
 from quorate.storage.store import Store
+from quorate.tree.cuts import wait_ms_max
 
 CHUNK_BYTES = 1 << 20
 BARRIER_SECONDS = 5.0
 _POLL_SECONDS = 0.01
 _CUT_POLL_SECONDS = 0.001
-_STEP = re.compile(r"(arm|cut)=([1-9][0-9]{0,17})")
+_STEP = re.compile(r"(arm|cut)=([1-9][0-9]{0,17})(?:&wait=([0-9]{1,5}))?")
 
 
 class SnapshotPages:
@@ -92,7 +95,8 @@ class SnapshotPages:
             return json_answer(200, {})
         if step := _STEP.fullmatch(query):
             try:
-                return await self._step(int(step[2]), is_cut=step[1] == "cut")
+                wait_ms = int(step[3] or SHORT_WAIT_MS)
+                return await self._step(int(step[2]), wait_ms, is_cut=step[1] == "cut")
             except DiskFull as error:
                 return 507, "text/plain", f"{error}\n".encode()
         is_fresh = query == "fresh=1"
@@ -108,13 +112,16 @@ class SnapshotPages:
         except DiskFull as error:
             return 507, "text/plain", f"{error}\n".encode()
 
-    async def _step(self, number: int, *, is_cut: bool) -> Answer:
+    async def _step(self, number: int, wait_ms: int, *, is_cut: bool) -> Answer:
         """A step of the backup of all groups. A cut is answered once its snapshot has begun."""
         state = self._server.service.tree.state
         group = state.group
         if group is None or self._server.service.group.awaits_adding:
             return 409, "text/plain", b"this node is in no group that serves clients\n"
-        self._server.control(BackupStep(number, is_cut))
+        longest_ms = wait_ms_max(self._server.replica.log_state.level)
+        if not SHORT_WAIT_MS <= wait_ms <= longest_ms:
+            return 400, "text/plain", b"wait must be %d to %d ms\n" % (SHORT_WAIT_MS, longest_ms)
+        self._server.control(BackupStep(number, is_cut, wait_ms))
         self._wake()
         if not is_cut:
             return json_answer(200, {})

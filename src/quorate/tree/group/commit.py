@@ -300,7 +300,9 @@ def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> t
 
 
 def _turn(state: State, group: Group, _txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
-    turn = group.cut_turns.ask(state.mark, reader.int64(), reader.int32(), state.time_ms)
+    floor, max_age_ms = reader.int64(), reader.int32()
+    long_wait_ms = reader.int32() if reader.at < reader.end else 0
+    turn = group.cut_turns.ask(state.mark, floor, max_age_ms, state.time_ms, long_wait_ms)
     return False, TURN.pack(*turn)
 
 

@@ -11,12 +11,15 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.protocol.cut_turns import AGE_UNKNOWN_MS, NO_FLOOR, Turn
-from quorate.protocol.cuts import GAP_FACTOR, WAIT_MS_MAX
+from quorate.protocol.cuts import GAP_FACTOR, SHORT_WAIT_MS, WAIT_MS_MAX
 
 TURN_MS: Final = 300
 """A client that dies or is paused in its turn holds up the others this long."""
 
-REST_MS_MAX: Final = 2 * GAP_FACTOR * WAIT_MS_MAX
+_TRIPS_IN_TURN: Final = 4
+"""A turn is longer by so many of its client's long waits, each of which covers a round trip."""
+
+REST_MS_MAX: Final = GAP_FACTOR * (WAIT_MS_MAX + SHORT_WAIT_MS)
 _POLL_MS_MIN: Final = 5
 
 
@@ -34,7 +37,9 @@ class CutTurns:
         self._granted = (-1, 0, 0)  # the mark, the epoch and the time at the last grant
         self._counted_at = (-1, 0)  # the last two of these for the counted cut
 
-    def ask(self, mark: int, floor: int, max_age_ms: int, now_ms: int) -> Turn:
+    def ask(
+        self, mark: int, floor: int, max_age_ms: int, now_ms: int, long_wait_ms: int = 0
+    ) -> Turn:
         """Share a cut, or else grant a turn, or else say when to ask again."""
         epoch, since_ms = self._counted_at
         age_ms = (now_ms - since_ms + 2) * 5 // 4  # rounded up, and by a slow and slewed clock
@@ -45,7 +50,8 @@ class CutTurns:
             return Turn(mark, self._counted, age_ms, 0, self._wait_ms)
         pause_ms = self._free_ms - now_ms
         if pause_ms <= 0:
-            self._free_ms, self._is_taken = now_ms + TURN_MS, True
+            turn_ms = TURN_MS + _TRIPS_IN_TURN * min(max(long_wait_ms, 0), WAIT_MS_MAX)
+            self._free_ms, self._is_taken = now_ms + turn_ms, True
             self._granted = (mark, self.epoch, now_ms)
         elif self._is_taken:  # its cut may count at any moment
             pause_ms = min(pause_ms, max(self._wait_ms, _POLL_MS_MIN))
@@ -54,7 +60,7 @@ class CutTurns:
     def end(self, mark: int, counted: int, wait_ms: int, rest_ms: int, now_ms: int) -> None:
         """End a turn, whose cut has this number if it has counted."""
         self._free_ms, self._is_taken = now_ms + min(rest_ms, REST_MS_MAX), False
-        self._wait_ms = min(max(wait_ms, 0), WAIT_MS_MAX)
+        self._wait_ms = min(max(wait_ms, 0), SHORT_WAIT_MS)  # all groups accept that
         granted_mark, epoch, since_ms = self._granted
         if self._counted < counted <= mark:
             self._counted = counted

@@ -15,6 +15,7 @@ from quorate.client.core.routing import messages
 from quorate.client.core.routing.commit import end_ms_of
 from quorate.client.core.routing.procedure import Await, Context, Procedure, Signal
 from quorate.client.errors import ClientClosed, Conflict, ExpiredBefore, shown_path
+from quorate.protocol.groups import TRANSACTION_AGE_MS_MAX
 from quorate.protocol.shards import ShardMap
 from quorate.protocol.zookeeper import OpCode
 
@@ -56,6 +57,10 @@ class CommitQueue:
         self._latest: dict[QueueKey, Signal] = {}
         self._usual_ms = 0  # a moving average of the duration of commits
 
+    @property
+    def _turn_ms(self) -> int:
+        return max(TURN_MS, 4 * self._usual_ms)
+
     def run_in_order(self, multi: Multi, commit: Procedure[T]) -> Procedure[T]:
         """Run ``commit`` after this client's earlier commits that lock any of the same paths."""
         context, latest, turn, done = self._context, self._latest, Signal(), Signal()
@@ -69,7 +74,8 @@ class CommitQueue:
             yield from self._wait(multi, earlier)
             began_ms = context.now_ms
             result = yield from commit
-            self._usual_ms += (min(context.now_ms - began_ms, TURN_MS) - self._usual_ms + 3) // 4
+            took_ms = min(context.now_ms - began_ms, self._turn_ms, TRANSACTION_AGE_MS_MAX)
+            self._usual_ms += (took_ms - self._usual_ms + 3) // 4
             return result
         finally:
             done.set()
@@ -100,7 +106,7 @@ class CommitQueue:
         """Set ``turn`` once the earlier turns have ended and this commit is done or too slow."""
         for signal in earlier:
             yield Await(signal, None)
-        yield Await(done, self._context.now_ms + max(TURN_MS, 4 * self._usual_ms))
+        yield Await(done, self._context.now_ms + self._turn_ms)
         for key in keys:
             if self._latest.get(key) is turn:
                 del self._latest[key]

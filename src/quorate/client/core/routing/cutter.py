@@ -3,6 +3,9 @@
 One procedure serves all callers of a client. It asks the root group for a turn, and either takes a
 cut or is given another client's. Turns only avoid collisions; safety does not depend on them.
 
+The root recommends a short commit wait. A client that is too far from a group for that measures its
+round trip, and asks for a *long wait* that covers it.
+
 Invariants:
     * a cut counts only if every group of its own map has accepted it within the window
     * a caller gets a cut that the root accepted after the call began, or one as young as it asks
@@ -17,6 +20,7 @@ from typing import Any, Final, TypeVar
 from quorate.client.core import cuts
 from quorate.client.core.cuts import NAME, Cut
 from quorate.client.core.requests import Request
+from quorate.client.core.routing import messages
 from quorate.client.core.routing.commit import end_ms_of
 from quorate.client.core.routing.procedure import (
     Await,
@@ -37,14 +41,21 @@ from quorate.client.errors import (
 )
 from quorate.errors import QuorateError, Refused, UsageError
 from quorate.protocol.cut_turns import AGE_UNKNOWN_MS, NO_FLOOR, Turn
-from quorate.protocol.cuts import GAP_FACTOR, GAP_MS_MIN, WAIT_MS_MAX, CutAnswer
+from quorate.protocol.cuts import (
+    GAP_FACTOR,
+    GAP_MS_MIN,
+    SHORT_WAIT_MS,
+    WAIT_MS_MAX,
+    CutAnswer,
+    wait_to_cover,
+)
 from quorate.protocol.shards import ROOT_GROUP, ShardMap
 
 T = TypeVar("T")
 
 FIRST_WAIT_MS: Final = 10
 
-_STEP_MS: Final = 1_000  # the timeout of one request; then the attempt starts again
+_STEP_MS: Final = 1_000  # the timeout of a request to near groups; then the attempt starts again
 _RETRY_MS: Final = 50
 _TICK_POLL_MS: Final = 5
 
@@ -56,7 +67,7 @@ def is_in_window(took_ms: int, wait_ms: int) -> bool:
 
 def next_wait_ms(took_ms: int, wait_ms: int) -> int:
     """Return the next cut's commit wait: twice ``took_ms``, limited to a range near ``wait_ms``."""
-    return min(max(2 * (took_ms + 1), wait_ms * 3 // 4), 4 * wait_ms, WAIT_MS_MAX)
+    return min(max(2 * (took_ms + 1), wait_ms * 3 // 4), 4 * wait_ms, SHORT_WAIT_MS)
 
 
 class _Waiter:
@@ -97,6 +108,8 @@ class Cutter:
         self._offered = (0, 0, 0)  # the last cut that the root has shared, its age, and when asked
         self._lost = 0  # the newest cut whose view was missing
         self._mark = 0  # the highest cut number that a group has reported
+        self._sessions: dict[int, int] = {}  # by group, as of the present attempt
+        self._trip_ms = 0  # to the slowest group, if a short wait was too short
         self._awaited: list[Send] | SessionIn = []
         self._awaited_ms = 0
         self._failure = ""  # why the last attempt has failed
@@ -134,7 +147,8 @@ class Cutter:
             silent = [awaited.group]
         else:
             silent = [send.group for send in awaited if not send.request.is_settled]
-        if silent and (self._context.now_ms - self._awaited_ms > WAIT_MS_MAX or not self._failure):
+        is_overdue = self._context.now_ms - self._awaited_ms > SHORT_WAIT_MS + 2 * self._trip_ms
+        if silent and (is_overdue or not self._failure):
             return f"group {', '.join(map(str, silent))} has not answered, and all groups must"
         return self._failure or "the groups rest between cuts, and other clients had the turn"
 
@@ -163,8 +177,9 @@ class Cutter:
         for group in groups:  # a handshake must delay neither a cut nor another client's turn
             self._awaited = SessionIn(group, context.now_ms + _STEP_MS)
             self._awaited_ms = context.now_ms
-            if isinstance(error := (yield self._awaited), QuorateError):
-                raise error
+            if isinstance(session := (yield self._awaited), QuorateError):
+                raise session
+            self._sessions[group] = session
         asked_ms = context.now_ms
         turn = yield from self._ask_for_turn()
         if turn.shared:
@@ -181,7 +196,9 @@ class Cutter:
         ages_ms = [now_ms - each.oldest_ms for each in waiters if each.oldest_ms is not None]
         if self._lost:  # the root does not know that this cut is unreadable
             floors, ages_ms = [max(floor, self._lost) for floor in floors], []
-        request = cuts.turn(min(floors, default=NO_FLOOR), max(ages_ms, default=0))
+        request = cuts.turn(
+            min(floors, default=NO_FLOOR), max(ages_ms, default=0), self._long_wait_ms
+        )
         turn = yield from self._ask_root(Role.COMMIT, request)
         if turn.mark < self._lost:  # the groups were restored from a backup
             self._lost = 0
@@ -206,18 +223,23 @@ class Cutter:
         else:
             yield Pause(_TICK_POLL_MS)
 
-    def _take_turn(self, groups: list[int], number: int, wait_ms: int) -> Procedure[None]:
-        context = self._context
-        begun_ms, counted, advice_ms, rest_ms = context.now_ms, 0, wait_ms, 0
+    def _take_turn(self, groups: list[int], number: int, advice_ms: int) -> Procedure[None]:
+        wait_ms = advice_ms and (self._long_wait_ms or advice_ms)
+        begun_ms, counted, rest_ms = self._context.now_ms, 0, 0
         waiters = list(self._waiters)
         try:
             answers, took_ms = yield from self._cut_all(groups, number, wait_ms)
             self._mark = max(answer.mark for answer in answers)
             rest_ms = max(answer.retry_ms for answer in answers)
             slowest = max(groups, key=took_ms.__getitem__)
-            advice_ms = next_wait_ms(took_ms[slowest], wait_ms)
+            if wait_ms:
+                yield from self._measure(groups, took_ms[slowest], wait_ms)
+            if not self._long_wait_ms:  # else the advice is for nearer clients
+                advice_ms = next_wait_ms(took_ms[slowest], wait_ms)
             if not all(answer.is_accepted for answer in answers):
                 self._failure = "the cuts of other clients were in the way"
+                if not any(answer.is_accepted for answer in answers):  # it caused no long rest
+                    wait_ms = min(wait_ms, SHORT_WAIT_MS)
             elif wait_ms and not is_in_window(took_ms[slowest], wait_ms):
                 self._failure = (
                     f"group {slowest} is slow: it took {took_ms[slowest]} ms to accept a cut, and "
@@ -249,14 +271,42 @@ class Cutter:
         sends = [Send(group, Role.COMMIT, cuts.cut(number, wait_ms)) for group in groups]
         for group, _, request in sends:
             request.decode = partial(timed, group, request.decode)
-        return (yield from self._send(sends)), took_ms
+        try:
+            return (yield from self._send(sends)), took_ms
+        except UsageError:
+            if wait_ms <= SHORT_WAIT_MS:
+                raise
+            trip_ms, self._trip_ms = self._trip_ms, 0
+            older = ", ".join(str(group) for group in groups if group not in took_ms)
+            raise Unreachable(
+                f"a group is slow: it takes {trip_ms} ms to accept a cut, and group {older} cannot "
+                "wait so long below feature level 3; finish its upgrade"
+            ) from None
+
+    @property
+    def _long_wait_ms(self) -> int:
+        """The wait that covers this client's round trips; 0 if a short one does, or none."""
+        wait_ms = min(wait_to_cover(self._trip_ms), WAIT_MS_MAX)
+        return wait_ms if wait_ms > SHORT_WAIT_MS and is_in_window(self._trip_ms, wait_ms) else 0
+
+    def _measure(self, groups: list[int], took_ms: int, wait_ms: int) -> Procedure[None]:
+        """Learn the round trip from a cut. An empty write tells a far group from a single stall."""
+        if is_in_window(took_ms, max(wait_ms, SHORT_WAIT_MS)):
+            is_long = wait_ms > SHORT_WAIT_MS
+            self._trip_ms = min(self._trip_ms, (self._trip_ms + took_ms) // 2) if is_long else 0
+            return
+        begun_ms = self._context.now_ms
+        yield from self._send(
+            [Send(g, Role.COMMIT, messages.forget(self._sessions[g], [], None)) for g in groups]
+        )
+        self._trip_ms = min(took_ms, max(self._context.now_ms - begun_ms, self._trip_ms * 3 // 2))
 
     def _end_turn(
         self, counted: int, advice_ms: int, wait_ms: int, rest_ms: int
     ) -> Procedure[None]:
         gap_ms = max(rest_ms, GAP_FACTOR * wait_ms, GAP_MS_MIN)
         # A snapshot's requests cost writers as much again as its wait. A clock may be 10 % slow.
-        rest_ms = 2 * gap_ms if counted else gap_ms * 11 // 10
+        rest_ms = gap_ms + (min(gap_ms, GAP_FACTOR * SHORT_WAIT_MS) if counted else gap_ms // 10)
         yield from self._ask_root(Role.COMMIT, cuts.end_turn(counted, advice_ms, rest_ms))
 
     def _map_at(self, number: int) -> Procedure[ShardMap]:
@@ -279,7 +329,7 @@ class Cutter:
     def _send(self, sends: list[Send]) -> Procedure[list[Any]]:
         self._awaited, self._awaited_ms = sends, self._context.now_ms
         for send in sends:
-            send.request.due_ms = self._awaited_ms + _STEP_MS
+            send.request.due_ms = self._awaited_ms + _STEP_MS + 3 * self._trip_ms
         answers: list[Any] = yield sends
         for answer in answers:
             if isinstance(answer, QuorateError):

@@ -1,0 +1,109 @@
+"""Snapshots, commits and moves between groups that are far apart."""
+
+import asyncio
+
+import pytest
+
+import quorate
+from quorate.tree.tree import Tree
+from support.virtual_time import in_virtual_time
+
+far_apart = pytest.mark.parametrize("apart_ms", [150, 300])
+
+
+def now():
+    return asyncio.get_running_loop().time()
+
+
+def waited_ms(cluster):
+    return cluster.tree().state.commit_wait.total_ms
+
+
+async def read_both(client, **options):
+    async with client.snapshot(**options) as then:
+        return [int((await then.get(path)).data or 0) for path in ("/a", "/b")]
+
+
+async def place_both(client):
+    await client.create("/a")
+    await client.place("/b", group=2)
+
+
+@pytest.mark.long
+@far_apart
+@in_virtual_time(groups=3, nodes=3)
+async def test_snapshots_from_all_regions_show_writes_in_their_order(cluster, apart_ms):
+    """Each comes within the default timeout, and the groups wait a tenth of the time at most."""
+    cluster.sockets.apart_ms, written = apart_ms, 0
+
+    async def take(group):
+        async with cluster.connect(cluster.hosts(group)) as reader:
+            for _ in range(4):
+                before = written
+                a, b = await read_both(reader)
+                assert before <= b <= a <= b + 1
+
+    async with cluster.connect() as near_a, cluster.connect(cluster.hosts(2)) as near_b:
+        await place_both(near_a)
+        readers = asyncio.gather(*map(take, [1, 2, 3, 1, 2]))
+        while not readers.done():
+            await near_a.set("/a", b"%d" % (written + 1))
+            await near_b.set("/b", b"%d" % (written + 1))
+            written += 1
+            await asyncio.sleep(0.05)
+        await readers
+    assert waited_ms(cluster) < 100 * now()
+
+
+@in_virtual_time(groups=2, apart_ms=150)
+async def test_a_cut_waits_little_longer_than_the_round_trip(cluster, client):
+    """A node that loads a snapshot file meanwhile waits as long."""
+    await place_both(client)
+    await read_both(client, timeout_ms=2_000)
+    assert 165 < waited_ms(cluster) < 250
+    loaded = Tree()
+    loaded.restore(list(cluster.tree().snapshot()))
+    assert 165 < loaded.state.commit_wait.take_timer() < 250
+    assert loaded.digest() == cluster.tree().digest()
+
+
+@in_virtual_time(groups=2)
+async def test_one_stall_is_not_taken_for_distance(cluster, client):
+    """The next cut would stop all groups for as long."""
+    await place_both(client)
+    await read_both(client)
+    await asyncio.sleep(1)
+    asyncio.get_running_loop().call_later(0.5, cluster.pause(cluster.leader(2)).end)
+    await read_both(client)
+    assert waited_ms(cluster) < 100
+
+
+@in_virtual_time(groups=2, apart_ms=150, replica={"level_max": 2})
+async def test_far_groups_give_no_snapshot_until_they_are_upgraded(cluster, client):
+    """Nodes of earlier releases refuse a long wait."""
+    await place_both(client)
+    with pytest.raises(quorate.TimedOutBefore, match="below feature level 3"):
+        await read_both(client, timeout_ms=2_000)
+    assert not cluster.tree().state.long_wait_ms
+
+
+@pytest.mark.long
+@far_apart
+@in_virtual_time(groups=3, nodes=3)
+async def test_commits_between_regions_are_not_taken_for_abandoned(cluster, apart_ms):
+    """Not even a new client's first, which has to open its sessions, nor many in a queue."""
+    cluster.sockets.apart_ms = apart_ms
+
+    async def commit(client, number):
+        async with client.transaction() as change:
+            for path in ("/a", "/b", "/c"):
+                change.create(f"{path}/{number}")
+
+    async with cluster.connect() as client:
+        await place_both(client)
+        await client.place("/c", group=3)
+    async with cluster.connect() as client:
+        for number in range(5):
+            await commit(client, number)
+        await asyncio.gather(*(commit(client, number) for number in range(5, 20)))
+    assert [cluster.tree(group).state.group.aborts for group in cluster.groups] == [0, 0, 0]
