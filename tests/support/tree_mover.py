@@ -8,7 +8,7 @@ from typing import Any
 
 from quorate.client.core.requests import Kind
 from quorate.client.core.routing.mover import Mover
-from quorate.client.core.routing.procedure import Pause, Procedure, SessionIn
+from quorate.client.core.routing.procedure import Await, Pause, Procedure, SessionIn
 from quorate.client.errors import error_of
 from quorate.protocol.shards import ShardMap
 from quorate.protocol.zookeeper import REPLY_HEADER
@@ -29,6 +29,11 @@ class TreeMover:
         self._supervisors, self._source = supervisors, source
         self.rng, self.now_ms, self.result = random.Random(1), 0, None
         self.mover = Mover(self, source, slice_bytes)
+        self._spawned: list[Procedure[Any]] = []
+
+    def spawn(self, work: Procedure[None]) -> None:
+        """It runs to its end before the mover's next step."""
+        self._spawned.append(work)
 
     @property
     def shards(self) -> ShardMap:
@@ -36,14 +41,21 @@ class TreeMover:
 
     def steps(self, work: Procedure[str]) -> Iterator[tuple[int, Part]]:
         """Yield the group and the request before each is sent; ``result`` is set at the end."""
+        self.result = yield from self._run(work)
+
+    def _run(self, work: Procedure[Any]) -> Iterator[tuple[int, Part]]:
         answer: Any = None
         while True:
             try:
                 step = work.send(answer)
             except StopIteration as end:
-                self.result = end.value
-                return
-            if isinstance(step, Pause):
+                return end.value
+            spawned, self._spawned = self._spawned, []
+            for each in spawned:
+                yield from self._run(each)
+            if isinstance(step, Await):
+                answer = None
+            elif isinstance(step, Pause):
                 self.now_ms, answer = self.now_ms + 50 * step.duration_ms, None
             elif isinstance(step, SessionIn):
                 answer = self._supervisors[step.group].id

@@ -1,11 +1,14 @@
 """Snapshots, commits and moves between groups that are far apart."""
 
 import asyncio
+from itertools import cycle, islice
 
 import pytest
 
 import quorate
+from quorate.client.core.routing import mover
 from quorate.tree.tree import Tree
+from support.mutants import catches
 from support.virtual_time import in_virtual_time
 
 far_apart = pytest.mark.parametrize("apart_ms", [150, 300])
@@ -107,3 +110,72 @@ async def test_commits_between_regions_are_not_taken_for_abandoned(cluster, apar
             await commit(client, number)
         await asyncio.gather(*(commit(client, number) for number in range(5, 20)))
     assert [cluster.tree(group).state.group.aborts for group in cluster.groups] == [0, 0, 0]
+
+
+# ---- moves ---------------------------------------------------------------------------------------
+
+
+async def move_under_writes(cluster, count, each_tenth):
+    """Move znodes of 8 kB while they are rewritten; return the error, the pause and the time.
+
+    No write may be lost, nor a hold in either region, with a session of 4 s.
+    """
+    async with (
+        cluster.connect() as writer,
+        cluster.connect(session_timeout_ms=4_000) as near,
+        cluster.connect(cluster.hosts(2), session_timeout_ms=4_000) as far,
+    ):
+        paths = [f"/shop/data/{number}" for number in range(count)]
+        await writer.ensure("/shop/data")
+        await asyncio.gather(*(writer.create(path, bytes(8_000)) for path in paths))
+        holds = [await near.lock("/shop/near").acquire(), await far.lock("/shop/far").acquire()]
+        move, began = asyncio.create_task(far.move("/shop", group=2)), now()
+        turns, pause, written = cycle(paths), 0, 0
+        while not move.done():
+            since, written = now(), written + each_tenth
+            await asyncio.gather(*(writer.set(p, bytes(8_000)) for p in islice(turns, each_tenth)))
+            pause = max(pause, now() - since)
+            await asyncio.sleep(since + 0.1 - now())
+        seconds = now() - began
+        await asyncio.sleep(5)
+        assert [hold.lost for hold in holds if not hold.is_sure] == []
+        stats = await asyncio.gather(*map(writer.exists, paths))
+        assert sum(stat.version for stat in stats) == written
+        return move.exception(), pause, seconds
+
+
+@pytest.mark.long
+@far_apart
+@in_virtual_time(groups=3)
+async def test_a_busy_shard_moves_with_one_pause_of_a_few_round_trips(cluster, apart_ms):
+    """12 MB under 1.6 MB/s. Most of the pause is the writer's first connection to the target."""
+    cluster.sockets.apart_ms = apart_ms
+    error, pause, seconds = await move_under_writes(cluster, 1_500, 20)
+    assert (error, cluster.tree().state.group.aborts) == (None, 0)
+    assert pause < 8 * apart_ms / 1_000
+    assert seconds < 50 * apart_ms / 1_000
+
+
+def seals_without_a_limit(patches):
+    patches.put(mover, "TAIL_MS", 60_000)
+
+
+@pytest.mark.long
+@catches(seals_without_a_limit)
+@in_virtual_time(groups=2, apart_ms=150)
+async def test_writers_that_outrun_the_link_are_slowed_by_short_pauses(cluster):
+    """They write 0.8 MB/s, and the link carries 0.7."""
+    cluster.limit_bandwidth(700_000)
+    error, pause, _ = await move_under_writes(cluster, 400, 10)
+    assert (error, pause < 2.5) == (None, True)
+
+
+@pytest.mark.long
+@in_virtual_time(groups=2, apart_ms=150)
+async def test_a_move_that_cannot_gain_on_its_writers_is_given_up(cluster):
+    """Its caller is told why, and the target drops its copy."""
+    cluster.limit_bandwidth(300_000)
+    error, pause, _ = await move_under_writes(cluster, 200, 20)
+    assert (type(error), pause < 1) == (quorate.Refused, True)
+    assert "written faster than it can be copied" in str(error)
+    assert b"/shop" not in cluster.tree(2).znodes
