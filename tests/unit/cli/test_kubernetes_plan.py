@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from quorate.cli.kubernetes.api import ApiError, describe_nodes
+from quorate.cli.kubernetes import machines
+from quorate.cli.kubernetes.api import ApiError, admin_port, describe_nodes, uses_tls
 from quorate.cli.kubernetes.plan import REPLICAS_ANNOTATION, Nodes, Pod, next_step
 from quorate.cli.main import cli
 from quorate.errors import UsageError
@@ -191,3 +192,94 @@ def test_the_command_refuses_outside_a_pod() -> None:
     """It never guesses an API server."""
     done = CliRunner(env={"KUBERNETES_SERVICE_HOST": None}).invoke(cli, ["cluster", "control", "q"])
     assert isinstance(done.exception, UsageError)
+
+
+@pytest.mark.parametrize("is_tls", [True, False])
+def test_a_mesh_does_not_hide_how_a_node_is_asked(is_tls: bool) -> None:
+    """Its proxy stands first, has an admin port too, and may take over the node's probes."""
+
+    def container(name: str, scheme: str, port: int) -> dict[str, Any]:
+        ports = [{"name": "admin", "containerPort": port}]
+        return {"name": name, "ports": ports, "readinessProbe": {"httpGet": {"scheme": scheme}}}
+
+    node = container("quorate", "HTTP", 2480)
+    node["env"] = [{"name": "QUORATE_ADMIN_TLS", "value": "on"}] * is_tls
+    pod = {"spec": {"containers": [container("proxy", "HTTP" if is_tls else "HTTPS", 4191), node]}}
+    assert (uses_tls(pod), admin_port(pod)) == (is_tls, 2480)
+
+
+def status(states: str = "leads up up", **more: Any) -> dict[str, Any]:
+    """A machine's page: group 1 is whole, and group 2 has these replicas, from pod 0 on."""
+
+    def group(number: int, words: str) -> dict[str, Any]:
+        replicas = [{"machine": f"q-{n}", "state": word} for n, word in enumerate(words.split())]
+        return {
+            "group": number,
+            "wanted": 3,
+            "has_majority": "leads" in words,
+            "replicas": replicas,
+        }
+
+    groups = [group(1, "leads up up"), group(2, states)]
+    return {"coordinator": "q-2", "machines": [], "groups": groups, **more}
+
+
+def test_no_running_machine_is_stopped_while_another_is_down() -> None:
+    """In every state of three pods, even if no machine has noticed anything yet."""
+    names = ["missing", *STATES, *(f"old-{state}" for state in STATES)]
+    for states in itertools.product(names, repeat=3):
+        found = nodes(" ".join(states))
+        step = machines.next_step(found, status(), {1: page(3), 2: page(3)})
+        if step.pod is not None and step.pod.is_running:
+            assert sum(pod.is_ready for pod in found.pods if pod != step.pod) == 2, states
+            assert (step.action, step.hold_seconds, step.pod.is_current) == ("evict", 5, False)
+
+
+@pytest.mark.parametrize(
+    ("seen", "leader", "said"),
+    [
+        (status(), page(3), "replacing q-1"),
+        (status("up up up"), page(3), "group 2 has no leader"),
+        (status("leads up up down"), page(3), "group 2 on q-3 is down"),
+        (status("leads up joining"), page(3), "group 2 on q-2 is joining"),
+        (status(), page(3, weaknesses=weakness(11, 13)), "group 2: no link"),
+        (status(), page(2), "group 2: node 11"),
+        (status(), "no answer", "group 2: no answer"),
+        ("no status", page(3), "no status"),
+    ],
+)
+def test_a_rollout_of_machines_needs_every_group_whole(seen: Any, leader: Any, said: str) -> None:
+    """Ready pods are not enough. The coordinator goes last."""
+    step = machines.next_step(nodes("old-ready " * 3), seen, {1: page(3), 2: leader})
+    assert said in step.message
+
+
+def test_a_sick_machine_is_replaced_only_if_no_group_needs_it() -> None:
+    """A pod that is unready for one group may hold up the majority of another."""
+    found, seen = nodes("old-ready old-ready old-unready"), status("leads up down")
+    leaders = {1: page(3), 2: page(3, silent=(13,))}
+    assert machines.next_step(found, seen, leaders).pod == found.pods[2]
+    assert machines.next_step(found, seen, leaders | {1: page(3, silent=(12,))}).action == "none"
+
+
+@pytest.mark.parametrize(
+    ("state", "groups", "action"),
+    [
+        ("up", [2], "none"),
+        ("up", [], "none"),
+        ("draining", [2], "none"),
+        ("gone", [2], "none"),
+        ("gone", [], "scale"),
+        ("drained", [], "scale"),
+    ],
+)
+def test_replicas_leave_before_their_pods(state: str, groups: list[int], action: str) -> None:
+    """An empty machine that is not drained may get a replica at any moment."""
+    seen = status(machines=[{"name": "q-3", "state": state, "groups": groups}])
+    assert machines.next_step(nodes("ready " * 5, 3), seen, {}).action == action
+
+
+def test_machines_grow_whatever_their_state() -> None:
+    """The new pod may be the place that a rebuild waits for."""
+    found = nodes("old-ready old-ready unready", 4)
+    assert machines.next_step(found, status("leads up down"), {}).replicas == 4

@@ -13,6 +13,8 @@ from quorate.cli.ask import read_page
 from quorate.cli.kubernetes.plan import REPLICAS_ANNOTATION, SIZES, Nodes, Pod
 from quorate.errors import QuorateError, UsageError
 
+ADMIN_PORT = 2381
+"""A node's by default; in a machine, that of group 1."""
 _ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _TIMEOUT_SECONDS = 10
 _ANSWER_BYTES_MAX = 8 << 20
@@ -113,8 +115,23 @@ def describe_nodes(stateful: Object, pods: Mapping[int, Object]) -> Nodes:
 
 def uses_tls(pod: Object) -> bool:
     """Whether a pod's admin port speaks TLS. Pods differ while a rollout turns it on."""
-    probe = pod["spec"]["containers"][0].get("readinessProbe", {})
-    return bool(probe.get("httpGet", {}).get("scheme") == "HTTPS")
+    container = _container(pod)
+    # The setting counts too, since a mesh such as Istio points probes at its proxy, over HTTP.
+    environ = {each["name"]: each.get("value") for each in container.get("env", ())}
+    probe = container.get("readinessProbe", {}).get("httpGet", {})
+    return environ.get("QUORATE_ADMIN_TLS") in ("on", "mutual") or probe.get("scheme") == "HTTPS"
+
+
+def admin_port(pod: Object) -> int:
+    """The admin port of a pod's node or machine."""
+    ports = {each.get("name"): each["containerPort"] for each in _container(pod).get("ports", ())}
+    return int(ports.get("admin", ADMIN_PORT))
+
+
+def _container(pod: Object) -> Object:
+    """That of the node; sidecars may stand before it."""
+    containers: list[Object] = pod["spec"]["containers"]
+    return next((each for each in containers if each["name"] == "quorate"), containers[0])
 
 
 def _pod(ordinal: int, pod: Object, revision: str) -> Pod:
@@ -122,11 +139,12 @@ def _pod(ordinal: int, pod: Object, revision: str) -> Pod:
     is_terminating = "deletionTimestamp" in metadata
     conditions = {each["type"]: each["status"] for each in status.get("conditions", ())}
     states = {each["name"]: each["state"] for each in status.get("containerStatuses", ())}
+    state = states.get(_container(pod)["name"], {})
     return Pod(
         ordinal=ordinal,
         uid=metadata["uid"],
         is_current=metadata.get("labels", {}).get("controller-revision-hash") == revision,
-        is_running=conditions.get("Ready") == "True" or "running" in states.get("quorate", {}),
+        is_running=conditions.get("Ready") == "True" or "running" in state,
         is_ready=conditions.get("Ready") == "True" and not is_terminating,
         is_terminating=is_terminating,
     )

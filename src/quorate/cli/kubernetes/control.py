@@ -7,18 +7,22 @@ import os
 import secrets
 import signal
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from time import monotonic, sleep
 
 import click
 
+from quorate.cli.ask import read_page
 from quorate.cli.cluster.api import Cluster
 from quorate.cli.cluster.view import Page, report_age_seconds
+from quorate.cli.kubernetes import machines
 from quorate.cli.kubernetes.api import (
+    ADMIN_PORT,
     ApiError,
     Kubernetes,
     Object,
+    admin_port,
     describe_nodes,
     read_pods,
     uses_tls,
@@ -27,14 +31,16 @@ from quorate.cli.kubernetes.plan import Nodes, Step, next_step, waiting
 from quorate.cli.options import FILE
 from quorate.cli.tls_options import TlsFiles
 from quorate.errors import NoQuorum, QuorateError
+from quorate.machines.records import GROUP_PORTS
 from quorate.node.admin.tokens import read_tokens
 
 _POLL_SECONDS = 1.0
-_ADMIN_PORT = 2381
+_ASK_SECONDS = 5.0
 
 
 @click.command("control", short_help="Roll out and scale pods; the Helm chart runs this.")
 @click.argument("name", metavar="STATEFULSET")
+@click.option("--machines", "has_machines", is_flag=True, help="The pods run `quorate machine`.")
 @click.option(
     "--make-token",
     metavar="SECRET",
@@ -55,15 +61,21 @@ _ADMIN_PORT = 2381
     help="Trust these CA certificates for pods that use TLS (QUORATE_TLS_CA).",
 )
 def control(
-    name: str, make_token: str | None, admin_token_file: Path | None, tls_ca: Path | None
+    name: str,
+    has_machines: bool,
+    make_token: str | None,
+    admin_token_file: Path | None,
+    tls_ca: Path | None,
 ) -> None:
     """Keep the pods of a StatefulSet current, and their number as asked, until SIGTERM.
 
     Replaces one outdated pod at a time, and only while all others are in step. Scales to the
-    annotation quorate/replicas, and removes members before their pods. Runs in a pod of the Helm
-    chart, and prints each step and what it is waiting for.
+    annotation quorate/replicas, and removes members before their pods; a machine's pod stays until
+    it is drained. Runs in a pod of the Helm chart, and prints each step and what it is waiting for.
     """
-    controller = Controller(Kubernetes(os.environ), name, admin_token_file, tls_ca)
+    controller = Controller(
+        Kubernetes(os.environ), name, admin_token_file, tls_ca, has_machines=has_machines
+    )
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # PID 1 ignores it by default
     while True:
         try:
@@ -79,9 +91,15 @@ class Controller:
     """Takes the steps of ``plan.py``. The files are read at each look, since Secrets change."""
 
     def __init__(
-        self, api: Kubernetes, name: str, token_file: Path | None, ca_file: Path | None
+        self,
+        api: Kubernetes,
+        name: str,
+        token_file: Path | None,
+        ca_file: Path | None,
+        *,
+        has_machines: bool = False,
     ) -> None:
-        self._api, self._name = api, name
+        self._api, self._name, self._has_machines = api, name, has_machines
         self._token_file, self._ca_file = token_file, ca_file
         self._step, self._step_since = waiting(""), 0.0
         self._printed = ""
@@ -106,9 +124,15 @@ class Controller:
             raise ApiError(f"there is no StatefulSet {self._name}")
         pods = read_pods(self._api, stateful)
         nodes = describe_nodes(stateful, pods)
-        cluster, leader = self._ask_leader(nodes, pods)
-        step = next_step(nodes, leader)
-        if not self.propose(step, 0.0 if isinstance(leader, str) else report_age_seconds(leader)):
+        if self._has_machines:
+            status, leaders = self._ask_machines(nodes, pods)
+            cluster, pages = None, list(leaders.values())
+            step = machines.next_step(nodes, status, leaders)
+        else:
+            cluster, leader = self._ask(nodes, pods, Cluster.page)
+            step, pages = next_step(nodes, leader), [leader]
+        ages = [report_age_seconds(page) for page in pages if not isinstance(page, str)]
+        if not self.propose(step, max(ages, default=0.0)):
             return
         if step.pod is not None:
             self._stop(pods[step.pod.ordinal], is_eviction=step.action == "evict")
@@ -144,13 +168,33 @@ class Controller:
         else:
             self._api.call("DELETE", f"pods/{name}", options)
 
-    def _ask_leader(
+    def _ask_machines(
         self, nodes: Nodes, pods: Mapping[int, Object]
+    ) -> tuple[Page | str, machines.Leaders]:
+        """A machine's status and, during a rollout, the pages of the groups' leaders."""
+        _, status = self._ask(nodes, pods, _machine_status)
+        leaders: dict[int, Page | str] = {}
+        if isinstance(status, str) or all(pod.is_current for pod in nodes.pods):
+            return status, leaders
+        ready = [pod.ordinal for pod in nodes.pods if pod.is_ready]
+        for group in status["groups"]:
+            number, names = group["group"], [each["machine"] for each in group["replicas"]]
+            if holders := {n: pods[n] for n in ready if nodes.pod_name(n) in names}:
+                port = ADMIN_PORT + (number - 1) % GROUP_PORTS
+                _, leaders[number] = self._ask(nodes, holders, Cluster.page, port)
+        return status, leaders
+
+    def _ask(
+        self,
+        nodes: Nodes,
+        pods: Mapping[int, Object],
+        read: Callable[[Cluster], Page],
+        port: int | None = None,
     ) -> tuple[Cluster | None, Page | str]:
-        """The first ready pod that answers, and the leader's page; or why there is none."""
+        """The first of these pods that is ready and answers, and its page; or why there is none."""
         reason = "no pod is ready"
-        for ordinal in (pod.ordinal for pod in nodes.pods if pod.is_ready):
-            cluster = Cluster(f"{nodes.host(ordinal)}:{_ADMIN_PORT}")
+        for ordinal in (pod.ordinal for pod in nodes.pods if pod.is_ready and pod.ordinal in pods):
+            cluster = Cluster(f"{nodes.host(ordinal)}:{port or admin_port(pods[ordinal])}")
             if self._token_file is not None:
                 tokens = read_tokens(self._token_file, is_secret=False)
                 cluster.token = tokens[0][1] if tokens else ""
@@ -160,7 +204,7 @@ class Controller:
                     continue
                 cluster.context = TlsFiles(self._ca_file).context(checks_hostname=False)
             try:
-                return cluster, cluster.page()
+                return cluster, read(cluster)
             except NoQuorum as error:
                 reason = str(error)
         return None, reason
@@ -169,6 +213,19 @@ class Controller:
         if message != self._printed:
             self._printed = message
             click.echo(message)
+
+
+def _machine_status(machine: Cluster) -> Page:
+    [address] = machine.addresses
+    try:
+        _, body = machine.request(address, "GET", "/status", _ASK_SECONDS)
+    except OSError as error:
+        raise NoQuorum(f"{address}: {error}") from None
+    page = read_page(body)
+    if "machines" not in page or not page["is_current"]:
+        reason = page.get("words") or page.get("why_not_ready") or "no machine answers there"
+        raise NoQuorum(f"{address}: {reason}")
+    return page
 
 
 def _version(found: Object) -> Object:

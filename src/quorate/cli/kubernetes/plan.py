@@ -13,7 +13,7 @@ Invariants:
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
@@ -61,6 +61,10 @@ class Nodes:
     settle_seconds: int
     pods: Sequence[Pod]
 
+    def pod_name(self, ordinal: int) -> str:
+        """The name of a pod, and of its machine."""
+        return f"{self.name}-{ordinal}"
+
     def host(self, ordinal: int) -> str:
         """The name by which members know a pod."""
         return f"{self.name}-{ordinal}.{self.service}"
@@ -105,6 +109,24 @@ def next_step(nodes: Nodes, leader: Page | str) -> Step:
         nodes: as Kubernetes reports them.
         leader: the page ``/cluster``, or why there is none.
     """
+    if step := first_step(nodes):
+        return step
+    is_current = all(pod.is_current for pod in nodes.pods)
+    if isinstance(leader, str):
+        if nodes.replicas >= nodes.wanted:
+            return waiting(leader)
+        # The missing pods may be the members that a quorum lacks. An election is no such sign.
+        return scale(nodes, nodes.wanted, 0 if is_current else nodes.settle_seconds)
+    steps = [step for rule in (_revive, _shrink, _roll, _rejoin) if (step := rule(nodes, leader))]
+    if nodes.replicas < nodes.wanted and is_current:
+        steps.append(scale(nodes, nodes.wanted))
+    if steps:
+        return next((step for step in steps if step.action != "none"), steps[0])
+    return at_rest(nodes, _obstacle(nodes, leader))
+
+
+def first_step(nodes: Nodes) -> Step | None:
+    """What follows from the StatefulSet and its pods alone."""
     if nodes.replicas == 0:
         return waiting("the StatefulSet is scaled to 0")
     if nodes.wanted not in SIZES:
@@ -112,23 +134,18 @@ def next_step(nodes: Nodes, leader: Page | str) -> Step:
     for pod in nodes.pods:
         if not (pod.is_current or pod.is_running or pod.is_terminating):
             return Step("delete", f"replacing {nodes.name}-{pod.ordinal}, which does not run", pod)
-    is_current = all(pod.is_current for pod in nodes.pods)
-    if isinstance(leader, str):
-        if nodes.replicas >= nodes.wanted:
-            return waiting(leader)
-        # The missing pods may be the members that a quorum lacks. An election is no such sign.
-        return _scale(nodes, nodes.wanted, 0 if is_current else nodes.settle_seconds)
-    steps = [step for rule in (_revive, _shrink, _roll, _rejoin) if (step := rule(nodes, leader))]
-    if nodes.replicas < nodes.wanted and is_current:
-        steps.append(_scale(nodes, nodes.wanted))
-    if steps:
-        return next((step for step in steps if step.action != "none"), steps[0])
-    if obstacle := _obstacle(nodes, leader):
+    return None
+
+
+def at_rest(nodes: Nodes, obstacle: str) -> Step:
+    """What is said when there is nothing to do."""
+    if obstacle:
         return waiting(obstacle)
     return Step("none", f"{nodes.replicas} pods are current and in step")
 
 
-def _scale(nodes: Nodes, replicas: int, hold_seconds: int = 0) -> Step:
+def scale(nodes: Nodes, replicas: int, hold_seconds: int = 0) -> Step:
+    """Change the number of pods."""
     message = f"scaling from {nodes.replicas} to {replicas} pods"
     return Step("scale", message, hold_seconds=hold_seconds, replicas=replicas)
 
@@ -137,14 +154,14 @@ def _revive(nodes: Nodes, leader: Page) -> Step | None:
     """Bring back the pods of members that a direct change of ``spec.replicas`` has stopped."""
     members = {nodes.ordinal(member) for member in describe(leader).members}
     stopped = [ordinal for ordinal in range(nodes.replicas, nodes.wanted) if ordinal in members]
-    return _scale(nodes, stopped[-1] + 1) if stopped else None
+    return scale(nodes, stopped[-1] + 1) if stopped else None
 
 
 def _shrink(nodes: Nodes, leader: Page) -> Step | None:
     surplus = range(nodes.wanted, SIZES.stop)
     leaving = tuple(m.node_id for m in describe(leader).members if nodes.ordinal(m) in surplus)
     if not leaving:
-        return _scale(nodes, nodes.wanted) if nodes.replicas > nodes.wanted else None
+        return scale(nodes, nodes.wanted) if nodes.replicas > nodes.wanted else None
     if obstacle := _obstacle(nodes, leader, surplus):
         return waiting(obstacle)
     message = f"removing nodes {', '.join(map(str, leaving))}, to leave {nodes.wanted} pods"
@@ -152,15 +169,27 @@ def _shrink(nodes: Nodes, leader: Page) -> Step | None:
 
 
 def _roll(nodes: Nodes, leader: Page) -> Step | None:
+    leads = [nodes.ordinal(m) for m in describe(leader).members if m.node_id == leader["leader"]]
+    return roll(nodes, leads, lambda ignored: _obstacle(nodes, leader, ignored))
+
+
+def roll(
+    nodes: Nodes, leads: Collection[int | None], obstacle: Callable[[Collection[int]], str]
+) -> Step | None:
+    """Replace the next outdated pod, if there is one.
+
+    Args:
+        nodes: as Kubernetes reports them.
+        leads: the ordinal of the leader or coordinator. It goes last, so that its role moves once.
+        obstacle: why the cluster is not whole, apart from the pods with the given ordinals.
+    """
     outdated = [pod for pod in nodes.pods if not pod.is_current and not pod.is_terminating]
     if not outdated:
         return None
-    leads = [nodes.ordinal(m) for m in describe(leader).members if m.node_id == leader["leader"]]
-    # First the pod that is down anyway, which the new template may cure. The leader goes last,
-    # so that leadership moves once.
+    # First the pod that is down anyway, which the new template may cure.
     pod = min(outdated, key=lambda pod: (pod.is_ready, pod.ordinal in leads, -pod.ordinal))
-    if obstacle := _obstacle(nodes, leader, () if pod.is_ready else (pod.ordinal,)):
-        return waiting(obstacle)
+    if reason := obstacle(() if pod.is_ready else (pod.ordinal,)):
+        return waiting(reason)
     message = f"replacing {nodes.name}-{pod.ordinal}, which is outdated"
     return Step("evict", message, pod, hold_seconds=nodes.settle_seconds)
 
@@ -186,6 +215,14 @@ def _obstacle(nodes: Nodes, leader: Page, ignored: Collection[int] = ()) -> str:
         if ordinal not in ignored and ordinal not in ready & members:
             lack = "a member" if ordinal in ready else "ready"
             return f"{nodes.name}-{ordinal} is not {lack}"
+    if reason := weakness_of(nodes, leader, ignored):
+        return reason
+    return view.verdict if not ignored and view.failures_tolerated == 0 else ""
+
+
+def weakness_of(nodes: Nodes, leader: Page, ignored: Collection[int]) -> str:
+    """What a leader finds wrong, apart from the pods with these ordinals; empty if nothing."""
+    view = describe(leader)
     if view.change:
         return f"a change is in progress: {view.change}"
     ignored_ids = {member.node_id for member in view.members if nodes.ordinal(member) in ignored}
@@ -196,6 +233,4 @@ def _obstacle(nodes: Nodes, leader: Page, ignored: Collection[int] = ()) -> str:
         counts = member.node_id not in ignored_ids and member.role != "learner"
         if counts and member.state not in ("leads", "in step"):
             return f"node {member.node_id} at {member.address}: {member.description}"
-    if not ignored and view.failures_tolerated == 0:
-        return view.verdict
     return ""
