@@ -183,6 +183,7 @@ spec:
       labels:
         app.kubernetes.io/name: quorate
       annotations:
+        kubectl.kubernetes.io/default-container: quorate
         prometheus.io/path: /metrics
         prometheus.io/port: "2381"
         prometheus.io/scheme: http

@@ -19,6 +19,16 @@ _RARELY_RUN = re.compile(
 )
 
 
+def extract(commit: str, path: str, place: Path) -> Path:
+    """Put a directory of this release below ``place``; skips the test without history."""
+    command = ["git", "archive", commit, path]
+    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"the history of this checkout lacks {commit}")
+    subprocess.run(["tar", "-x", "--no-same-owner"], cwd=place, input=archive.stdout, check=True)
+    return place / path
+
+
 def release_environ(commit: str) -> dict[str, str]:
     """The variables with which a process runs this release; skips the test without history.
 
@@ -26,13 +36,9 @@ def release_environ(commit: str) -> dict[str, str]:
     ``PYTHONDONTWRITEBYTECODE`` each process would compile the sources again.
     """
     if not (_KEPT / commit).exists():
-        command = ["git", "archive", commit, "src"]
-        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
-        if archive.returncode:
-            pytest.skip(f"the history of this checkout lacks {commit}")
         _KEPT.mkdir(parents=True, exist_ok=True)
         with TemporaryDirectory(dir=_KEPT) as place:
-            subprocess.run(["tar", "-x"], cwd=place, input=archive.stdout, check=True)
+            extract(commit, "src", Path(place))
             compileall.compile_dir(place, rx=_RARELY_RUN, quiet=1)
             with suppress(OSError):  # another worker was faster
                 Path(place, "src").rename(_KEPT / commit)

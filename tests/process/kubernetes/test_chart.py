@@ -6,11 +6,16 @@ A control plane is slow to start, so each test is a story, and each chapter make
 from __future__ import annotations
 
 import contextlib
+import os
+import signal
 import socket
 import ssl
 import time
 from pathlib import Path
+from secrets import token_hex
 
+import dns.message
+import dns.query
 from kubernetes_manifest import CHART, MANIFESTS
 
 from quorate.cli.ask import four_letter_word
@@ -21,11 +26,14 @@ from support.harness import PATIENCE, run_quorate
 from support.kubernetes.isolation import isolated
 from support.kubernetes.kubelet import fetch
 from support.kubernetes.site import HOSTS, Site, running_site
+from support.releases import extract, release_environ
 
 RELEASED = Path(__file__).with_name("released.yaml")
 """deploy/kubernetes/quorate.yaml of release 7f81bcd."""
 QUIET_SECONDS = 4
 """Twice what the controller needs for a step with minReadySeconds=1."""
+MACHINES = "machines.enabled=true,machines.groups=2,minReadySeconds=1"
+DNS = "settings.dns_listen=0.0.0.0:8053,settings.dns_names=nodes"
 
 
 @isolated
@@ -81,28 +89,50 @@ def test_the_manifest_over_the_released_one(tmp_path: Path) -> None:
 
 @isolated
 def test_the_chart_with_machines(tmp_path: Path) -> None:
-    """A rollout, a lost volume, a pod more and less, and a backup; a client stays connected."""
+    """Failures, rollouts and changes of size lose no quorum; a client stays connected."""
     with running_site(tmp_path) as site:
-
-        def change(count: int, *values: str) -> None:
-            site.helm(f"replicas={count}", *values)
-            site.wait(lambda: site.has_current(count), f"{count} machines")
-
-        change(3, "machines.enabled=true,machines.groups=2,minReadySeconds=1,backup.enabled=true")
+        site.kubectl("create", "secret", "generic", "mine", f"--from-literal=secret={token_hex()}")
+        credentials = "machines.existingSecret=mine,admin.tokenFrom=controller"
+        site.helm(MACHINES, DNS, credentials, "backup.enabled=true")
+        site.wait_in_step(3)
+        a_group_that_is_down_stops_evictions_and_no_other_group(site)
         names = sorted(map(str, range(20)))
         with connect(2181, client_context(site)) as client:
             client.spread("/orders")
             for name in names:
                 client.create(f"/orders/{name}", ephemeral=True)
-            change(3, "settings.sessions_max=1000000")
-            assert sorted(site.kubelet.stops) == [(f"quorate-{n}", []) for n in range(3)]
+            a_rollout_waits_for_a_pod_that_fails_meanwhile(site)
+            a_bad_template_stops_one_pod_and_can_be_taken_back(site)
             site.lose_volume(1)
-            change(4)
-            site.execute("groups", "drain", "quorate-3")
-            change(3)
+            site.helm("replicas=4")
+            site.wait_in_step(4)
+            a_machine_stays_until_it_is_drained(site)
             assert sorted(client.children("/orders")) == names
+        a_later_group_answers_dns(site)
         assert "quorate-2" in site.execute("groups", "show")
         assert len(site.back_up("first")) == 1
+
+
+@isolated
+def test_machines_of_the_released_chart_are_upgraded(tmp_path: Path) -> None:
+    """With its values, the first rollout is already the controller's; sessions stay."""
+    released = extract("d4f4c14a", "deploy/helm/quorate", tmp_path)
+    with running_site(tmp_path) as site:
+        site.kubelet.images["quorate:released"] = release_environ("d4f4c14a")
+        site.helm(MACHINES, "replicas=4,image.tag=released", chart=released)
+        site.wait(lambda: site.has_current(4), "the released machines")
+        with connect(2181, client_context(site)) as client:
+            client.place("/orders", group=2)
+            client.create("/orders/alive", ephemeral=True)
+            site.kubelet.held.add("quorate-0")
+            site.helm("image.tag=new")
+            site.wait_controller_logs("quorate-0 is not ready")
+            time.sleep(QUIET_SECONDS)
+            assert site.kubelet.stops == []
+            site.kubelet.held.clear()
+            site.wait_in_step(4)
+            assert client.exists("/orders/alive")
+        assert sorted(site.kubelet.stops) == [(f"quorate-{n}", []) for n in (1, 2, 3)]
 
 
 def connect(port: int, context: ssl.SSLContext | None, *hosts: str) -> sync.Client:
@@ -175,7 +205,7 @@ def a_bad_template_stops_one_pod_and_can_be_taken_back(site: Site) -> None:
     site.wait(lambda: any(2 in pod.exit_codes for pod in site.kubelet.nodes().values()), "a crash")
     time.sleep(QUIET_SECONDS)
     site.helm("settings.sessions_max=1000000")
-    site.wait_whole(3)
+    site.wait_in_step(3)
     assert len(site.kubelet.stops) == 1
 
 
@@ -245,3 +275,64 @@ def helm_takes_over_and_begins_to_turn_tls_on(site: Site) -> None:
     for port, context in ((2181, None), (2182, client_context(site))):
         with connect(port, context) as client:
             assert client.get("/orders").data == b"17"
+
+
+def a_group_that_is_down_stops_evictions_and_no_other_group(site: Site) -> None:
+    with connect(2181, client_context(site)) as client:
+        for group in (1, 2):
+            client.place(f"/of-{group}", group=group)
+    pods = list(site.kubelet.nodes().values())
+    for down, serving in ((2, 1), (1, 2)):
+        site.wait(lambda: site.may_evict(0), "a budget")
+        replicas = [pid for pod in pods for pid in pod.sandbox.children(f"--group={down}")]
+        assert len(replicas) == 3
+        for pid in replicas:
+            os.kill(pid, signal.SIGSTOP)
+        site.wait_controller_logs("no pod is ready")
+        time.sleep(QUIET_SECONDS)
+        assert not any(map(site.may_evict, range(3)))
+        assert site.kubelet.published("quorate") == {pod.sandbox.address for pod in pods}
+        servers = "quorate.shop.svc:2181,quorate.shop.svc:2182"
+        with sync.connect(servers, tls=client_context(site)) as client:
+            client.create(f"/of-{serving}/serves")
+        for pid in replicas:
+            os.kill(pid, signal.SIGCONT)
+        site.wait_in_step(3)
+
+
+def a_rollout_waits_for_a_pod_that_fails_meanwhile(site: Site) -> None:
+    """It is the one that is already new, so the outdated ones are all that is left."""
+    before = site.uids()
+    site.helm("settings.sessions_max=1000000")
+    [(first, _)] = site.wait(lambda: site.kubelet.stops, "the first stop")
+
+    def is_back() -> bool:
+        pod = site.kubelet.nodes().get(first)
+        return pod is not None and pod.uid != before[first] and pod.is_ready
+
+    site.wait(is_back, "the first new pod")
+    site.kubelet.held.add(first)
+    site.wait(lambda: not is_back(), "its failure")
+    time.sleep(3 * QUIET_SECONDS)
+    assert len(site.kubelet.stops) == 1
+    site.kubelet.held.clear()
+    site.wait_in_step(3)
+    assert sorted(site.kubelet.stops) == [(f"quorate-{n}", []) for n in range(3)]
+
+
+def a_machine_stays_until_it_is_drained(site: Site) -> None:
+    site.helm("replicas=3")
+    site.wait_controller_logs("quorate groups drain quorate-3")
+    assert len(site.uids()) == 4
+    site.execute("groups", "drain", "quorate-3")
+    site.wait_in_step(3)
+
+
+def a_later_group_answers_dns(site: Site) -> None:
+    site.execute("groups", "add")
+    site.wait_in_step(3)
+    address = min(site.kubelet.published("quorate-dns"))
+    query = dns.message.make_query("zookeeper.quorate.", "SRV")
+    for ask in (dns.query.udp, dns.query.tcp):
+        [records] = site.wait(lambda ask=ask: ask(query, address, PATIENCE, 8055).answer, "DNS")
+        assert {record.port for record in records} == {2183}

@@ -14,6 +14,8 @@ from kubernetes_manifest import CHART, MANIFESTS, files, find_program, render
 
 from quorate import __version__
 from quorate.cli.kubernetes.plan import SIZES
+from quorate.machines.records import GROUP_PORTS
+from quorate.node.machine.settings import ADMIN_OFFSET, DEFAULT_PORT, PEER_OFFSET
 from quorate.node.security.identity import certificate_error
 from quorate.node.settings.node_settings import SETTINGS, NodeSettings
 from quorate.node.settings.sources import load_settings
@@ -109,9 +111,15 @@ def test_selectors_match_the_nodes_and_no_other_pods(release: str) -> None:
     assert settings(objects, f"{name}-0").cluster[1].host == f"{name}-0.{name}-peers"
 
 
-def sources(policy: Any, port: int) -> list[Any]:
+def sources(policy: Any, port: int, protocol: str = "TCP") -> list[Any]:
     """Whom a network policy admits to a port."""
-    rules = [rule for rule in policy["ingress"] if {"port": port} in rule["ports"]]
+    rules = [
+        rule
+        for rule in policy["ingress"]
+        for each in rule["ports"]
+        if each["port"] <= port <= each.get("endPort", each["port"])
+        and each.get("protocol", "TCP") == protocol
+    ]
     return [source for rule in rules for source in rule.get("from") or ["anywhere"]]
 
 
@@ -126,6 +134,63 @@ def test_the_network_policy_admits_whom_it_is_told() -> None:
     opened = plain()["NetworkPolicy", "quorate"]["spec"]
     assert "anywhere" in sources(opened, 2181)
     assert sources(default, 2281) == sources(opened, 2281) == [nodes]
+
+
+@needs_helm
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    "values",
+    [
+        "settings.dns_listen={0.0.0.0:8053,[::]:8053,[::]:9053},settings.listen=0.0.0.0:2181",
+        "tls.plaintextClients=true,settings.dns_listen=none",
+        "tls.enabled=false,settings.listen={0.0.0.0:3181,127.0.0.1:4181}",
+        "settings.client-tls-listen=0.0.0.0:3182,settings.listen=127.0.0.1:2181",
+        "settings.admin_listen=0.0.0.0:8080,settings.peer_listen=0.0.0.0:2888",
+        "extraEnv[0].name=QUORATE_DNS_LISTEN,extraEnv[0].value=0.0.0.0:8053",
+    ],
+)
+def test_every_listener_of_a_node_is_reachable(values: str) -> None:
+    """Unless it is on loopback, the container, a Service and the network policy have its port."""
+    objects = chart(OWN_CERTIFICATES, "settings.dns_names=nodes", values)
+    [container] = pod(objects)["spec"]["containers"]
+    assert settings(objects).cluster[1].port == settings(objects).peer_listen.port
+    environ = {each["name"]: each.get("value") for each in container["env"]}
+    callers = {
+        "peer_listen": {"podSelector": {"matchLabels": pod(objects)["metadata"]["labels"]}},
+        "admin_listen": {"namespaceSelector": {}},
+    }
+    listening = {
+        (int(address.rpartition(":")[2]), protocol): callers.get(each.key, {"podSelector": {}})
+        for each in SETTINGS
+        if each.key.endswith("listen")
+        for address in environ.get(each.variable, "none").split(",")
+        if not address.startswith(("none", "127."))
+        for protocol in (("TCP", "UDP") if each.key == "dns_listen" else ("TCP",))
+    }
+    services = [each["spec"] for (kind, _), each in objects.items() if kind == "Service"]
+    served = [port for service in services for port in service["ports"]]
+    for key, ports in (("containerPort", container["ports"]), ("port", served)):
+        found = [(each[key], each.get("protocol", "TCP")) for each in ports]
+        assert sorted(found) == sorted(listening)
+    for port, caller in listening.items():
+        assert sources(objects["NetworkPolicy", "quorate"]["spec"], *port)[-1] == caller
+
+
+@needs_helm
+def test_every_listener_of_every_group_is_reachable() -> None:
+    """The Services give the addresses of all machines, and so each port that the policy admits."""
+    objects = chart(OWN_CERTIFICATES, "machines.enabled=true,settings.dns_listen=0.0.0.0:8053")
+    for name in ("quorate", "quorate-dns", "quorate-peers"):
+        spec = objects["Service", name]["spec"]
+        assert (spec["clusterIP"], spec["publishNotReadyAddresses"]) == ("None", True)
+    policy = objects["NetworkPolicy", "quorate"]["spec"]
+    nodes = {"podSelector": policy["podSelector"]}
+    for at in range(GROUP_PORTS):
+        for first, protocol in ((DEFAULT_PORT, "TCP"), (8053, "TCP"), (8053, "UDP")):
+            assert sources(policy, first + at, protocol) == [nodes, {"podSelector": {}}]
+    for at in range(GROUP_PORTS + 1):  # with the machine's own
+        assert sources(policy, DEFAULT_PORT + PEER_OFFSET - 1 + at) == [nodes]
+        assert {"namespaceSelector": {}} in sources(policy, DEFAULT_PORT + ADMIN_OFFSET + at)
 
 
 @needs_helm
@@ -197,6 +262,8 @@ def test_a_setting_that_is_null_is_not_given() -> None:
     [
         ("replicas=2", "replicas"),
         ("settings.tls.ca=file", "settings.tls is a map"),
+        ("settings.admin_listen=none", "admin_listen"),
+        ("machines.enabled=true,admin.tokenFrom=controller", "machines.existingSecret"),
         ("replicaCount=5", "replicaCount"),
         ("admin.public={metrics}", "public"),
         ("tls.issuerRef.name=ca", "choose one"),

@@ -45,7 +45,10 @@ def test_every_pod_of_the_chart_is_a_machine(pod, tls, tmp_path, monkeypatch):
     text = render("--set=machines.enabled=true,replicas=5,backup.enabled=true", f"--set={tls}")
     objects = {each["kind"]: each for each in yaml.safe_load_all(text) if each}
     assert {"PodDisruptionBudget", "Secret", "CronJob"} <= objects.keys()
-    assert "Deployment" not in objects
+    assert objects["StatefulSet"]["spec"]["updateStrategy"] == {"type": "OnDelete"}
+    assert (
+        "--machines" in objects["Deployment"]["spec"]["template"]["spec"]["containers"][0]["args"]
+    )
     (container,) = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"]
     environ = {
         each["name"]: each.get("value", "").replace("$(POD_NAME)", pod) for each in container["env"]

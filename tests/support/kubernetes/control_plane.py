@@ -18,7 +18,9 @@ from support.kubernetes.isolation import check_is_isolated
 
 HOST, PORT = "127.0.0.1", 6443
 NAMESPACE = "shop"
-_CONTROLLERS = "statefulset,disruption,deployment,replicaset,job,serviceaccount,pvc-protection"
+_CONTROLLERS = (
+    "statefulset,disruption,deployment,replicaset,job,serviceaccount,pvc-protection,endpoint"
+)
 
 
 class ControlPlane:

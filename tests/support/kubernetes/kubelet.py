@@ -72,11 +72,12 @@ class Pod:
         [container] = self.found["spec"]["containers"]
         return container
 
-    @property
-    def names(self) -> str:
-        """Its own, and that of the clients' Service while it is ready."""
+    def names(self, published: set[str]) -> str:
+        """Its own, and that of the clients' Service if that has its address."""
         own, domain = f"{self.name}.{self.found['spec']['subdomain']}", f".{NAMESPACE}.svc"
-        return f"{own} {own}{domain}" + (f" quorate{domain}" if self.is_ready else "")
+        return f"{own} {own}{domain}" + (
+            f" quorate{domain}" if self.sandbox.address in published else ""
+        )
 
     def passes(self, probe_name: str) -> bool:
         if probe_name not in self.container:
@@ -94,6 +95,7 @@ class Kubelet(threading.Thread):
         pods: those that exist, by name.
         history: all that ever existed.
         held: names of pods whose container is killed and not started, as on a broken machine.
+        images: the variables that make an image run other sources than these.
         stops: for each ready node that was told to stop, its name and the other nodes not ready.
     """
 
@@ -104,6 +106,7 @@ class Kubelet(threading.Thread):
         self.pods: dict[str, Pod] = {}
         self.history: list[Pod] = []
         self.held: set[str] = set()
+        self.images: dict[str, dict[str, str]] = {}
         self.stops: list[tuple[str, list[str]]] = []
 
     def run(self) -> None:
@@ -125,6 +128,11 @@ class Kubelet(threading.Thread):
         pods = dict(self.pods)
         return {name: pod for name, pod in pods.items() if "subdomain" in pod.found["spec"]}
 
+    def published(self, service: str) -> set[str]:
+        """The addresses that Kubernetes gives to the clients of a Service."""
+        subsets = (self._plane.get(f"endpoints/{service}") or {}).get("subsets", ())
+        return {each["ip"] for subset in subsets for each in subset.get("addresses", ())}
+
     def claim_directory(self, name: str) -> Path | None:
         """The volume of a claim. A new claim of the same name has a new, empty one."""
         claim = self._plane.get(f"persistentvolumeclaims/{name}")
@@ -144,7 +152,8 @@ class Kubelet(threading.Thread):
             if name not in self.pods:
                 self._admit(found)
             self.pods[name].found = found
-        self._machine.publish({pod.names: pod.sandbox.address for pod in self.nodes().values()})
+        published, nodes = self.published("quorate"), self.nodes().values()
+        self._machine.publish({pod.names(published): pod.sandbox.address for pod in nodes})
         for pod in list(self.pods.values()):
             self._tend(pod)
 
@@ -219,7 +228,9 @@ class Kubelet(threading.Thread):
             else:
                 own[each["name"]] = expand(each.get("value", ""))
         api = {"KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": str(PORT)}
-        pod.sandbox.environ |= _IMAGE_ENVIRON | api | own
+        pod.sandbox.environ |= (
+            _IMAGE_ENVIRON | self.images.get(pod.container["image"], {}) | api | own
+        )
         pod.sandbox.start([*map(expand, pod.container["command"] + pod.container["args"])])
 
     def _volumes(self, pod: Pod) -> list[Any]:
@@ -283,6 +294,7 @@ class Kubelet(threading.Thread):
         container |= {"state": state, "ready": pod.is_ready, "restartCount": len(pod.exit_codes)}
         ready = {"type": "Ready", "status": str(pod.is_ready), "lastTransitionTime": now}
         status = {"phase": phase, "conditions": [ready], "containerStatuses": [container]}
+        status |= {"podIP": pod.sandbox.address, "podIPs": [{"ip": pod.sandbox.address}]}
         patch = {"metadata": {"uid": pod.uid}, "status": status}
         if self._plane.call("PATCH", f"pods/{pod.name}/status", patch)[0] == 200:
             pod.reported = phase, state, pod.is_ready

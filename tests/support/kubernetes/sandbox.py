@@ -21,6 +21,10 @@ def _shell(script: str) -> None:
     subprocess.run(["sh", "-ec", script], check=True)
 
 
+def _children(pid: int) -> list[int]:
+    return [*map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split())]
+
+
 class Machine:
     """The bridge, the names and the "image" that all pods share."""
 
@@ -100,10 +104,16 @@ class Sandbox:
     def signal(self, number: int) -> None:
         """Send a signal to the container's PID 1, if it runs."""
         if self.process is not None and self.process.poll() is None:
-            pid = self.process.pid
             with contextlib.suppress(OSError):
-                for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
-                    os.kill(int(child), number)
+                for child in _children(self.process.pid):
+                    os.kill(child, number)
+
+    def children(self, argument: str) -> list[int]:
+        """The processes that the container's PID 1 has started with this argument."""
+        assert self.process is not None
+        [first] = _children(self.process.pid)
+        lines = {pid: Path(f"/proc/{pid}/cmdline").read_text() for pid in _children(first)}
+        return [pid for pid, line in lines.items() if argument in line.split("\0")]
 
     def _wrap(self, command: Sequence[str]) -> list[str]:
         root = self.directory / "root"

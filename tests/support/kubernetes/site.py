@@ -26,10 +26,10 @@ class Site:
         self.plane, self.kubelet = plane, kubelet
         self._started_at = time.monotonic()
 
-    def helm(self, *values: str) -> None:
+    def helm(self, *values: str, chart: Path = CHART) -> None:
         """Install the chart, or change these values."""
         options = [word for value in values for word in ("--set", value)]
-        self.plane.run("helm", "upgrade", "--install", "--reuse-values", "quorate", CHART, *options)
+        self.plane.run("helm", "upgrade", "--install", "--reuse-values", "quorate", chart, *options)
 
     def kubectl(self, *arguments: object) -> str:
         return self.plane.run("kubectl", *arguments)
@@ -53,12 +53,16 @@ class Site:
 
     def wait_whole(self, count: int) -> None:
         """Wait for so many current pods, which are all the members."""
+        self.wait_in_step(count)
+        assert sorted(self.members()) == HOSTS[:count]
+
+    def wait_in_step(self, count: int) -> None:
+        """Wait for so many current pods, with which the controller is content."""
         said = [f"{count} pods are current and in step"]
         self.wait(
             lambda: self.has_current(count) and self.controller_log()[-1:] == said,
             f"{count} current pods",
         )
-        assert sorted(self.members()) == HOSTS[:count]
 
     def wait_controller_logs(self, text: str) -> None:
         self.wait(lambda: text in "".join(self.controller_log()[-1:]), f"controller: {text}")
@@ -96,6 +100,14 @@ class Site:
         for key, value in self.plane.get(f"secrets/{name}")["data"].items():
             (directory / key).write_bytes(base64.b64decode(value))
         return directory
+
+    def may_evict(self, ordinal: int) -> bool:
+        """Whether the disruption budget would let a drain take this pod."""
+        name = f"quorate-{ordinal}"
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+        code, _ = self.plane.call("POST", f"pods/{name}/eviction?dryRun=All", eviction)
+        assert code in (201, 409, 429)
+        return code == 201
 
     def lose_volume(self, ordinal: int) -> None:
         """What an operator does when a pod's disk is gone."""

@@ -41,7 +41,7 @@ spec:
               args: [snapshot, save, /backups, --keep, "{{ int .Values.backup.keep }}"]
               env:
                 - name: QUORATE_ADMIN
-                  {{- $port := ternary ":2480" ":2381" .Values.machines.enabled }}
+                  {{- $port := print ":" (first (include "quorate.ports" . | fromJson).admin) }}
                   value: "{{ include "quorate.hosts" (list . .Values.replicas) | fromJsonArray | join (print $port ",") }}{{ $port }}"
                 {{- include "quorate.callerEnv" . | nindent 16 }}
               resources: {{- toYaml .Values.backup.resources | nindent 16 }}

@@ -1,4 +1,3 @@
-{{- if not .Values.machines.enabled -}}
 {{- $name := include "quorate.name" . -}}
 {{- $makesToken := and (eq .Values.admin.tokenFrom "controller") (not .Values.admin.existingSecret) -}}
 {{- $pods := list -}}
@@ -68,7 +67,8 @@ spec:
       containers:
         - name: controller
           {{- include "quorate.container" . | nindent 10 }}
-          args: [cluster, control, {{ $name }}{{ if $makesToken }}, --make-token, {{ $name }}-admin{{ end }}]
+          {{- /* An image that would take machines for nodes refuses the option. */}}
+          args: [cluster, control, {{ $name }}{{ if .Values.machines.enabled }}, --machines{{ end }}{{ if $makesToken }}, --make-token, {{ $name }}-admin{{ end }}]
           env: {{- include "quorate.callerEnv" . | nindent 12 }}
           resources: {{- toYaml .Values.controller.resources | nindent 12 }}
           volumeMounts: {{- include "quorate.secretMounts" . | nindent 12 }}
@@ -78,4 +78,3 @@ spec:
             optional: true
         {{- end }}
         {{- if .Values.tls.enabled }}{{ include "quorate.caVolume" . | nindent 8 }}{{ end }}
-{{- end }}

@@ -1,6 +1,6 @@
 {{- if .Values.machines.enabled -}}
-{{- if eq .Values.admin.tokenFrom "controller" -}}
-{{- fail "machines have no controller to make the token: set admin.tokenFrom=helm" -}}
+{{- if and (eq .Values.admin.tokenFrom "controller") (not .Values.machines.existingSecret) -}}
+{{- fail "the controller does not make the groups' secret: set machines.existingSecret, or admin.tokenFrom=helm" -}}
 {{- end -}}
 {{- if and .Values.tls.enabled .Values.tls.plaintextClients -}}
 {{- fail "a machine has one client port for each group: choose tls.enabled or tls.plaintextClients" -}}

@@ -1,12 +1,16 @@
 {{- $name := include "quorate.name" . -}}
-{{- $hosts := include "quorate.hosts" (list . 9) | fromJsonArray -}}
+{{- $ports := include "quorate.ports" . | fromJson -}}
+{{- $peerPort := first $ports.peers -}}
+{{- $adminPort := first $ports.admin -}}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled -}}
+{{- $peers := list -}}
+{{- range include "quorate.hosts" (list . 9) | fromJsonArray }}{{ $peers = append $peers (print . ":" $peerPort) }}{{ end -}}
 
 {{- /* No setting depends on the number of pods, so scaling restarts none. */ -}}
 {{- $settings := dict
   "data" "/data/node"
-  "cluster" (printf "1=%s:2281,2=%s:2281,3=%s:2281" (index $hosts 0) (index $hosts 1) (index $hosts 2))
-  "other_members" (printf "%s:2281" (join ":2281," (slice $hosts 3)))
+  "cluster" (printf "1=%s,2=%s,3=%s" (index $peers 0) (index $peers 1) (index $peers 2))
+  "other_members" (join "," (slice $peers 3))
   "listen" (ternary "0.0.0.0:2181" "none" (not (empty (include "quorate.hasPlaintextClients" .))))
   "peer_listen" "0.0.0.0:2281"
   "admin_listen" "0.0.0.0:2381"
@@ -15,7 +19,6 @@
   "log_format" "json"
 -}}
 {{- $machines := .Values.machines.enabled -}}
-{{- $adminPort := ternary 2480 2381 $machines -}}
 {{- /* Clients learn the machines' addresses, so these must resolve in other namespaces too. */ -}}
 {{- $domain := printf "%s-peers.%s.svc" $name .Release.Namespace -}}
 {{- if $machines -}}
@@ -50,10 +53,12 @@
 {{- /* Helm leaves the number of running pods as it is: members must leave before their pods. */ -}}
 {{- $replicas := int .Values.replicas -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
-{{- if ne $machines (has "machine" (first .spec.template.spec.containers).args) -}}
+{{- range .spec.template.spec.containers -}}
+{{- if and (eq .name "quorate") (ne $machines (has "machine" .args)) -}}
 {{- fail "machines.enabled cannot change after the installation: install a new release" -}}
 {{- end -}}
-{{- if not $machines }}{{ $replicas = int .spec.replicas }}{{ end -}}
+{{- end -}}
+{{- $replicas = int .spec.replicas -}}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -68,20 +73,16 @@ spec:
   replicas: {{ $replicas }}
   # A cold cluster needs a majority before any node is ready: start all at once.
   podManagementPolicy: Parallel
-  {{- if $machines }}
-  updateStrategy: {type: RollingUpdate}
-  {{- else }}
   # RollingUpdate would stop a pod while another is down. {{ $name }}-controller replaces the pods.
   updateStrategy: {type: OnDelete}
-  {{- end }}
   minReadySeconds: {{ .Values.minReadySeconds }}
   selector:
     matchLabels: {app.kubernetes.io/name: {{ $name }}}
   template:
     metadata:
       labels: {{- merge (dict "app.kubernetes.io/name" $name) .Values.podLabels | toYaml | nindent 8 }}
-      {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" (toString $adminPort) "prometheus.io/path" "/metrics" "prometheus.io/scheme" (lower $scheme) }}
-      annotations: {{- mergeOverwrite $scrape .Values.podAnnotations | toYaml | nindent 8 }}
+      {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" $adminPort "prometheus.io/path" "/metrics" "prometheus.io/scheme" (lower $scheme) }}
+      annotations: {{- mergeOverwrite (dict "kubectl.kubernetes.io/default-container" "quorate") $scrape .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
       # More than drain_timeout: leadership is handed over before the process ends.
       terminationGracePeriodSeconds: 30
@@ -122,7 +123,7 @@ spec:
             - name: QUORATE_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             {{- else }}
-            - {name: QUORATE_PEER_ADDRESS, value: "$(POD_NAME).{{ $name }}-peers:2281"}
+            - {name: QUORATE_PEER_ADDRESS, value: "$(POD_NAME).{{ $name }}-peers:{{ $peerPort }}"}
             # A removed node joins again only in a new pod.
             - name: QUORATE_REJOIN_TICKET
               valueFrom: {fieldRef: {fieldPath: metadata.uid}}
@@ -135,27 +136,14 @@ spec:
             - {name: QUORATE_ADMIN, value: "$(POD_NAME).{{ $domain }}:2480"}
             - {name: QUORATE_SERVERS, value: "{{ $name }}.{{ .Release.Namespace }}.svc:2181"}
             {{- else if .Values.tls.enabled }}
-            - {name: QUORATE_ADMIN, value: "$(POD_NAME).{{ $name }}-peers:2381"}
-            - {name: QUORATE_SERVERS, value: "$(POD_NAME).{{ $name }}-peers:2182"}
+            - {name: QUORATE_ADMIN, value: "$(POD_NAME).{{ $name }}-peers:{{ $adminPort }}"}
+            - {name: QUORATE_SERVERS, value: "$(POD_NAME).{{ $name }}-peers:{{ get $ports "clients-tls" | first | default 2182 }}"}
             {{- else }}
-            - {name: QUORATE_ADMIN, value: "127.0.0.1:2381"}
-            - {name: QUORATE_SERVERS, value: "127.0.0.1:2181"}
+            - {name: QUORATE_ADMIN, value: "127.0.0.1:{{ $adminPort }}"}
+            - {name: QUORATE_SERVERS, value: "127.0.0.1:{{ first $ports.clients | default 2181 }}"}
             {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
-          ports:
-            {{- if $machines }}
-            - {name: clients, containerPort: 2181}
-            - {name: peers, containerPort: 2280}
-            {{- else }}
-            {{- if include "quorate.hasPlaintextClients" . }}
-            - {name: clients, containerPort: 2181}
-            {{- end }}
-            {{- if .Values.tls.enabled }}
-            - {name: clients-tls, containerPort: 2182}
-            {{- end }}
-            - {name: peers, containerPort: 2281}
-            {{- end }}
-            - {name: admin, containerPort: {{ $adminPort }}}
+          ports: {{- include "quorate.portLines" (list . "container" "clients" "clients-tls" "dns" "peers" "admin") | trim | nindent 12 }}
           startupProbe:
             httpGet: {path: /live, port: admin, scheme: {{ $scheme }}}
             periodSeconds: 2

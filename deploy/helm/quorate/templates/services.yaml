@@ -9,25 +9,24 @@ spec:
   # Nodes that are not ready must find each other, or none of them ever becomes ready.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: {{ $name }}}
-  ports:
-    - {name: peers, port: {{ ternary 2280 2281 .Values.machines.enabled }}, targetPort: peers}
-    - {name: admin, port: {{ ternary 2480 2381 .Values.machines.enabled }}, targetPort: admin}
+  ports: {{- include "quorate.portLines" (list . "service" "peers" "admin") | trim | nindent 4 }}
+{{- /* DNS has its own: a patch of Helm 3 or kubectl cannot add one port with two protocols. */}}
+{{- range $suffix, $kinds := dict "" (list "clients" "clients-tls") "-dns" (list "dns") }}
+{{- with include "quorate.portLines" (concat (list $ "service") $kinds) }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}
+  name: {{ $name }}{{ $suffix }}
   labels: {app.kubernetes.io/name: {{ $name }}}
 spec:
-  {{- if .Values.machines.enabled }}
-  # Only the machines with a replica of group 1 answer, so clients need every address.
+  {{- if $.Values.machines.enabled }}
+  # Each group answers at its own port, and only on some machines, so clients need every address.
   clusterIP: None
+  # A machine is unready while one of its groups is, which holds evictions back. The others serve.
+  publishNotReadyAddresses: true
   {{- end }}
   selector: {app.kubernetes.io/name: {{ $name }}}
-  ports:
-    {{- if or .Values.machines.enabled (include "quorate.hasPlaintextClients" .) }}
-    - {name: clients, port: 2181, targetPort: clients}
-    {{- end }}
-    {{- if and .Values.tls.enabled (not .Values.machines.enabled) }}
-    - {name: clients-tls, port: 2182, targetPort: clients-tls}
-    {{- end }}
+  ports: {{- trim . | nindent 4 }}
+{{- end }}
+{{- end }}
