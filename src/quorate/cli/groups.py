@@ -178,6 +178,7 @@ def _report(groups: list[_Group]) -> dict[str, Any]:
             {"path": path.decode(errors="replace"), "group": to or None}
             for group in groups
             for path, to in group.reshards.items()
+            if to >= 0  # an amendment moves nothing
         ],
         "moves": [
             {
@@ -188,6 +189,7 @@ def _report(groups: list[_Group]) -> dict[str, Any]:
             }
             for group in groups
             for each in group.moves
+            if each.group != group.number  # else it was cancelled
         ],
         "transactions": sorted(transactions, key=lambda each: -each["age_ms"]),
     }

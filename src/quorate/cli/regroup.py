@@ -30,7 +30,7 @@ from quorate.errors import DidNotHappen, Refused
 from quorate.node.settings.group_settings import GroupsSecret
 from quorate.printable import printable
 from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME
-from quorate.protocol.moves import Progress
+from quorate.protocol.moves import Progress, outcome_of
 from quorate.protocol.shards import RANGES
 
 SINGLE: Final = "this is a single cluster, which has no groups; `quorate up --groups 4` starts some"
@@ -83,6 +83,8 @@ def describe(source: int, progress: Progress) -> str:
     copied = f"{progress.znodes:,} znodes and {progress.size_bytes / 2**20:,.1f} MiB copied"
     detail = progress.reason or copied
     path = progress.path.decode(errors="replace")
+    if progress.group < SPREAD:
+        return f"{path} is to be {outcome_of(progress.group)}, once all groups serve"
     return f"{path} from group {source} to {target}: {progress.phase}, {detail}"
 
 
@@ -142,8 +144,8 @@ def _reshard(name: str, path: str, group: int, ranges: bytes = b"", **options: A
 def spread(path: str, as_json: bool, **options: Any) -> None:
     """Share the children of PATH evenly among all groups, by a hash of their names.
 
-    PATH is created if it is missing, and stays spread for good. Run this again after `add`; it
-    moves as few ranges as it can. All groups must serve.
+    PATH is created if it is missing. Run this again after `add`; it moves as few ranges as it can.
+    All groups must serve. To undo it, `move` the ranges 0-255 to the group that owns PATH.
     """
     groups = _reshard("spread", path, SPREAD, **options)
     count = len(groups.servers)
@@ -157,10 +159,13 @@ def spread(path: str, as_json: bool, **options: Any) -> None:
 def place(path: str, group: int, as_json: bool, **options: Any) -> None:
     """Give PATH, and all that is below it, to group N.
 
-    PATH is created if it is missing. All groups must serve. To delete it later, first place it back
-    in the group of its parent.
+    PATH is created if it is missing, and stays in group N when its parent is spread or moved. If
+    PATH has to move, all groups must serve. To undo it, `move` PATH to the group of its parent.
     """
-    _finish(_reshard("place", path, group, **options), as_json, f"{path} is in group {group}")
+    groups, text = _reshard("place", path, group, **options), f"{path} is in group {group}"
+    if path in groups.spread:
+        text += f"; its children stay spread until you move --ranges 0-{RANGES - 1} there"
+    _finish(groups, as_json, text)
 
 
 @click.command("move", short_help="Move PATH, or ranges of its children, to a group.")
@@ -174,6 +179,7 @@ def move(path: str, group: int, ranges: bytes, as_json: bool, **options: Any) ->
 
     Placed paths below PATH, and the children of a spread path, stay where they are; --ranges moves
     the latter. All groups must serve. To cancel a move, move PATH to the group that still has it.
+    Moving the ranges 0-255 to the group that owns PATH ends its spread.
     """
     what = f"{len(ranges)} ranges of {path} are" if ranges else f"{path} is"
     _finish(_reshard("move", path, group, ranges, **options), as_json, f"{what} in group {group}")

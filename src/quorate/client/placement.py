@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.client.core.session import SessionCore
-from quorate.client.errors import shown_path
-from quorate.errors import UsageError
 from quorate.protocol.directory import NOWHERE
 from quorate.protocol.shards import ROOT_GROUP, is_within
 
@@ -62,15 +61,13 @@ def within_shard(router: Router, ancestors: list[str]) -> list[str]:
     return ancestors
 
 
-def require_no_shard(router: Router, wire_path: bytes, path: str) -> None:
-    """Refuse a recursive delete that would stop halfway, at a placed or spread path."""
-    for top in [*router.shards.placed, *router.shards.spread]:
-        if is_within(top, wire_path):
-            below = shown_path(path.rstrip("/") + top[len(wire_path.rstrip(b"/")) :].decode())
-            raise UsageError(
-                f"delete {shown_path(path)}: {below} is placed or spread, and cannot be deleted; "
-                "nothing was deleted (docs/groups.md#limits)"
-            )
+def in_turns(router: Router | None, wire_paths: list[bytes]) -> list[slice]:
+    """Divide deletes into pipelines; that of a placed or spread path takes several requests."""
+    ends = {0, len(wire_paths)}
+    for at, wire_path in enumerate(wire_paths):
+        if router is not None and router.shards.is_shared(wire_path):
+            ends |= {at, at + 1}
+    return [slice(*pair) for pair in pairwise(sorted(ends))]
 
 
 def core_of(front: SessionCore | Router, wire_path: bytes) -> SessionCore:

@@ -2,7 +2,7 @@
 
 A client's, to the *source*, which owns the path or the ranges:
 
-    reshard    string path | request                        -> nothing
+    reshard    string path | request                        -> after STOP, boolean cancelled
     moves      nothing                                      -> int count | progress ...
 
 A supervisor's. ``export`` and ``strays`` are reads, and only one node can continue each walk:
@@ -18,22 +18,42 @@ A supervisor's. ``export`` and ``strays`` are reads, and only one node can conti
     request    buffer ranges | boolean force | int group
     move       string path | int source | long number | int target | buffer ranges
 
+A negative group or target is an amendment (``tree/group/amendments.py``), or ``STOP``.
+
 BAD_VERSION says that the move or the walk is not the present one, and CONFLICT that it must wait.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from quorate.protocol.groups import SPREAD
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
-from quorate.protocol.shards import ShardMap
+from quorate.protocol.shards import SHARDS_MAX, ShardMap
+from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, OpCode
 
 WAITING: Final = "waiting"
 COPYING: Final = "copying"
 CATCHING_UP: Final = "catching up"
 WITHDRAWN: Final = "withdrawn"
 """The phases of a request. One that is done is no longer listed."""
+
+CANCELLED: Final = "another call has cancelled or undone it"
+TOO_MANY: Final = f"at most {SHARDS_MAX:,} paths can be spread or placed; spread a common parent"
+TOO_OLD: Final = "not all groups are at feature level 3; repeat it after the upgrade"
+"""Reasons to withdraw a request."""
+
+PIN: Final = -1
+"""Place a path in the group that has it."""
+UNPIN: Final = -2
+"""Let it move with its parent again; unless forced, only if it has been deleted."""
+UNSPREAD: Final = -3
+"""Make a spread path ordinary, once its owner has all ranges; it includes ``COLLECT``."""
+COLLECT: Final = -4
+"""Give a spread path's owner the counters of the copies without ranges."""
+STOP: Final = -5
+"""Cancel the request for a path; with ranges, only one that may move any of them."""
 
 OPEN: Final = 0
 PIECE: Final = 1
@@ -42,11 +62,17 @@ CANCEL: Final = 3
 """In ``stage``. A slice comes in pieces, since one znode may be larger than a request."""
 
 
+def outcome_of(target: int) -> str:
+    """In words, what a path is after a move with this target or amendment."""
+    words = ("spread", "pinned", "unpinned", "no longer spread", "counted by its owner")
+    return words[-target] if COLLECT <= target <= SPREAD else f"placed with group {target}"
+
+
 class Reshard(NamedTuple):
     """What a client has asked for a path.
 
     Attributes:
-        group: the target, or ``SPREAD``.
+        group: the target, ``SPREAD``, an amendment or ``STOP``.
         ranges: a byte for each range of its children that moves; empty: the subtree moves.
         is_forced: ephemerals move even if their clients cannot follow.
     """
@@ -74,6 +100,7 @@ class Move(NamedTuple):
     Attributes:
         number: rises with each attempt of its source.
         target: ``SPREAD`` shares out the ranges of a path without children, and copies nothing.
+        amendment: what happens in place of that, if anything; the target is then ``SPREAD``.
     """
 
     path: bytes
@@ -81,10 +108,13 @@ class Move(NamedTuple):
     number: int
     target: int
     ranges: bytes
+    amendment: int = 0
 
 
 def map_after(shards: ShardMap, move: Move) -> ShardMap:
     """The map that this move leads to."""
+    if move.amendment:
+        return _amended(shards, move)
     if move.target == SPREAD:
         return shards.spreading(move.path)
     if move.ranges:
@@ -92,15 +122,41 @@ def map_after(shards: ShardMap, move: Move) -> ShardMap:
     return shards.placing(move.path, move.target)
 
 
+def _amended(shards: ShardMap, move: Move) -> ShardMap:
+    placed, spread = dict(shards.placed), dict(shards.spread)
+    if move.amendment == PIN:
+        placed[move.path] = move.source
+    elif move.amendment == UNPIN:
+        placed.pop(move.path, None)
+    elif move.amendment == UNSPREAD:
+        spread.pop(move.path, None)
+    return shards.with_shards(placed, spread)
+
+
+def encode_counters(cversion: int, sequence: int) -> bytes:
+    """The results of a prepare that gives up counters; they stand where a created path would."""
+    text = encode_buffer(b"%d %d" % (cversion, sequence))
+    return MULTI_HEADER.pack(OpCode.CREATE, False, 0) + text + MULTI_END
+
+
+def summed_counters(results: Iterable[object]) -> bytes:
+    """What the ``decide`` appends to its top, from the results of all prepares; mostly nothing."""
+    given = [each.split() for each in results if isinstance(each, str)]
+    sums = [sum([int(each[at]) for each in given]) for at in range(2 if given else 0)]
+    return b"".join([LONG.pack(min(each, (1 << 63) - 1)) for each in sums])
+
+
 def encode_move(move: Move) -> bytes:
     """Encode a move."""
-    numbers = INT.pack(move.source) + LONG.pack(move.number) + INT.pack(move.target)
+    target = move.amendment or move.target
+    numbers = INT.pack(move.source) + LONG.pack(move.number) + INT.pack(target)
     return encode_buffer(move.path) + numbers + encode_buffer(move.ranges)
 
 
 def read_move(reader: Reader) -> Move:
     """Decode a move."""
-    return Move(reader.string(), reader.int32(), reader.int64(), reader.int32(), reader.string())
+    path, source, number, target = reader.string(), reader.int32(), reader.int64(), reader.int32()
+    return Move(path, source, number, max(target, SPREAD), reader.string(), min(target, 0))
 
 
 class Progress(NamedTuple):

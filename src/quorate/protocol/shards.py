@@ -10,6 +10,9 @@ below it. The root group owns ``/``. Each group has a ``/zookeeper`` of its own.
 A node of a group appends its layout to the reply to ``negotiate``. When that changes, it sends
 each connection that has negotiated an event of type ``LAYOUT_EVENT`` with the layout for a path,
 before any reply that depends on the change. So a client never has to ask for the map.
+
+In a layout, the row of a pin has neither a group nor ranges. Clients of earlier releases pass over
+it: they route alike without it, and would refuse to delete a path that they know to be placed.
 """
 
 from __future__ import annotations
@@ -64,7 +67,7 @@ class ShardMap:
 
     Attributes:
         version: rises by one with each change.
-        placed: the owner of each subtree that is not with its parent, by its top.
+        placed: the owner of each subtree that does not move with its parent, by its top.
         spread: for each spread path, a byte per range: the owner of the children in it.
         groups: the numbers of all groups, in ascending order; removed groups leave gaps.
         last_group: the highest number that a group has ever had.
@@ -124,6 +127,14 @@ class ShardMap:
         ranges = self.spread.get(path[:slash])
         return ranges[range_of(path[slash + 1 :])] if ranges else self.owner_of(path[:slash])
 
+    def is_pin(self, path: bytes) -> bool:
+        """Whether a path is placed in the group that would own it anyway."""
+        return path in self.placed and self.placed[path] == self.lister_of(path)
+
+    def is_shared(self, path: bytes) -> bool:
+        """Whether other groups than its owner may keep a stub or a copy of a path."""
+        return path in self.spread or (path in self.placed and not self.is_pin(path))
+
     def groups_within(self, top: bytes) -> list[int]:
         """The groups that own ``top`` or anything below it, in ascending order."""
         groups = {self.owner_of(top)}
@@ -138,7 +149,11 @@ class ShardMap:
         placed = {path: owner for path, owner in self.placed.items() if path != top}
         if group != self.lister_of(top):
             placed[top] = group
-        return ShardMap(self.version + 1, placed, self.spread, self.groups, self.last_group)
+        return self.with_shards(placed, self.spread)
+
+    def with_shards(self, placed: dict[bytes, int], spread: dict[bytes, bytes]) -> ShardMap:
+        """The next map, which has these placed and spread paths."""
+        return ShardMap(self.version + 1, placed, spread, self.groups, self.last_group)
 
     def owners_of_ranges(self, path: bytes) -> bytes:
         """The owner of each range of the children of ``path``, whether or not it is spread."""
@@ -156,8 +171,7 @@ class ShardMap:
         return self._with_ranges(path, bytes(owners))
 
     def _with_ranges(self, path: bytes, owners: bytes) -> ShardMap:
-        spread = {**self.spread, path: owners}
-        return ShardMap(self.version + 1, self.placed, spread, self.groups, self.last_group)
+        return self.with_shards(self.placed, {**self.spread, path: owners})
 
     def with_groups(self, groups: list[int]) -> ShardMap:
         """The next map, which has these groups."""
@@ -209,12 +223,12 @@ def changes_between(old: ShardMap, new: ShardMap) -> list[tuple[bytes, int, int]
     return [change for change in changes if change[1] != change[2]]
 
 
-def encode_map(shards: ShardMap) -> bytes:
+def encode_map(shards: ShardMap, *, for_layout: bool = False) -> bytes:
     """Encode a map; equal maps give equal bytes."""
     tops = sorted({*shards.placed, *shards.spread})
     rows = [
         encode_buffer(top)
-        + INT.pack(shards.placed.get(top, 0))
+        + INT.pack(0 if for_layout and not shards.is_shared(top) else shards.placed.get(top, 0))
         + encode_buffer(shards.spread.get(top, b""))
         for top in tops
     ]
@@ -238,8 +252,8 @@ def read_map(reader: Reader) -> ShardMap:
         is_owned = (not group or group in groups) and set(ranges) <= groups
         if len(ranges) not in (0, RANGES) or not is_owned:
             raise RemoteProtocolError("a shard map has a shard without a valid owner")
-        if group:
-            shards.placed[top] = group
+        if group or not ranges:
+            shards.placed[top] = group or shards.lister_of(top)  # its ancestors came before
         if ranges:
             shards.spread[top] = ranges
     return shards
@@ -264,7 +278,7 @@ class Layout(NamedTuple):
 def encode_layout(layout: Layout) -> bytes:
     """Encode a layout."""
     head = INT.pack(layout.group) + encode_buffer(layout.namespace)
-    return head + encode_directory(layout.directory) + encode_map(layout.shards)
+    return head + encode_directory(layout.directory) + encode_map(layout.shards, for_layout=True)
 
 
 def read_layout(reader: Reader) -> Layout:

@@ -75,6 +75,9 @@ LEVEL_WITH_MARKS: Final = 3
 LEVEL_WITH_EPHEMERALS_MAX: Final = 3
 """From this level on, a session has at most ``EPHEMERALS_MAX`` ephemeral znodes."""
 
+LEVEL_WITH_AMENDMENTS: Final = 3
+"""From this level on, a group pins paths and ends spreads (``tree/group/amendments.py``)."""
+
 GAPS_MAX: Final = 16
 FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20

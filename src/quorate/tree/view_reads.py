@@ -222,7 +222,7 @@ class _Request(reads.Request):
         if not self._owns(path) and path not in shards.spread:  # its ACL is in another group
             for top in [*shards.placed, *shards.spread]:
                 is_here = self._owns(top) or top in shards.spread
-                if is_here and is_within(top, path):
+                if is_here and is_within(top, path) and shards.is_shared(top):
                     self.find(top, READ)
         return self._count(path)
 

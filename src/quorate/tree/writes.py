@@ -294,7 +294,7 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     parent_path = path[:slash] or ROOT
     if state.group is not None:
-        state.group.admit_delete(txn.session, parent_path, path)
+        state.group.admit_delete(txn.session, parent_path, path, state.level)
     parent = state.znodes.get(parent_path)
     if parent is None:
         raise Refused(ErrorCode.NO_NODE)

@@ -76,7 +76,8 @@ async def test_plain_calls_find_their_group(site, ann, bob):
     assert await ann.exists(made) is None
     for path in ("/far", "/wide"):
         with pytest.raises(quorate.UsageError, match=r"placed|spread"):
-            await ann.delete(path, recursive=True)
+            async with ann.transaction() as change:
+                change.delete(path)
     assert await ann.children("/wide") == NAMES
 
 
@@ -245,12 +246,13 @@ async def test_a_setting_shows_its_clients_own_commit(site, ann, bob):
 
 
 @on_three_groups
-async def test_a_recursive_delete_above_a_shard_deletes_nothing(site, ann, bob):
-    """It could not delete the shard's top."""
-    await ann.create("/far/kept")
-    with pytest.raises(quorate.UsageError, match="/far is placed or spread"):
-        await bob.delete("/", recursive=True)
-    assert await ann.children("/far") == ["kept"]
+async def test_a_recursive_delete_ends_a_placement(site, ann, bob):
+    """The path is then free for any use."""
+    for path in ("/far", "/wide"):
+        await ann.create(f"{path}/child")
+        await bob.delete(path, recursive=True)
+        async with ann.lock(path):
+            assert await ann.group_of(path) == 1
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")

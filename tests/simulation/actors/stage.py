@@ -32,7 +32,7 @@ staged_in_two_groups = partial(staged, groups=2)
 
 async def _play(test, cluster, fixtures):
     async with AsyncExitStack() as stack:
-        STAGE.set(stage := _SimulatedStage(cluster, stack))
+        STAGE.set(stage := SimulatedStage(cluster, stack))
         stage.client = await stage.connect()
         await test(stage, **fixtures)
 
@@ -45,7 +45,7 @@ class _Simulated(Configuration):
         return "/test"
 
 
-class _SimulatedStage(Stage):
+class SimulatedStage(Stage):
     def __init__(self, cluster, stack):
         super().__init__(_Simulated(cluster), stack)
         self._ports = count(7_000)

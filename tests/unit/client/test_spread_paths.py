@@ -13,6 +13,7 @@ from quorate.client.values import OPEN_ACL
 from quorate.errors import OutcomeUnknown, UsageError
 from quorate.protocol.groups import ANY_ZXID, SPREAD
 from quorate.protocol.jute import INT, LONG, encode_buffer
+from quorate.protocol.moves import Progress, encode_progress
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from support.mutants import catches
 from support.scripted_procedures import Refuse, Script, stat_bytes
@@ -143,10 +144,10 @@ def test_place_repeats_its_request_and_waits_for_every_group():
         script.shards = script.shards.placing(b"/p", 3)
         return ErrorCode.MOVED
 
-    script.on(RESHARD, 1, None, hand_over)
+    script.on(RESHARD, 1, ErrorCode.CONFLICT, hand_over)
     script.on(LIST, 2, script.page(2, [], version=old))
     assert script.call(messages.reshard(b"/p", "/p", 3)) is None
-    asked = ["reshard 1", "moves 1", "reshard 1"]
+    asked = ["reshard 1", "reshard 1", "reshard 3"]
     assert script.story == [*asked, "list 1", "list 2", "list 2", "list 3"]
 
 
@@ -154,7 +155,7 @@ def test_spreading_twice_changes_nothing():
     """No group is asked to even it out, which would undo an operator's moves."""
     script = Script()
     script.call(messages.reshard(b"/s", "/s", SPREAD))
-    assert script.story == ["list 1", "list 2", "list 3"]
+    assert script.story == []
 
 
 @pytest.mark.parametrize(
@@ -170,9 +171,9 @@ def test_spreading_twice_changes_nothing():
     ],
 )
 def test_a_reshard_that_cannot_be_is_refused_with_words(path, group, code, kind, words):
-    """Also when the owner learns that only after it has recorded the request."""
+    """Also when the owner says so only at the second attempt."""
     script = Script()
-    script.on(RESHARD, 1, None, code)
+    script.on(RESHARD, 1, ErrorCode.CONFLICT, code)
     with pytest.raises(kind, match=words):
         script.call(messages.reshard(path.encode(), path, group))
     assert bool(script.sent) == (code is not None)
@@ -181,6 +182,7 @@ def test_a_reshard_that_cannot_be_is_refused_with_words(path, group, code, kind,
 def test_a_recorded_reshard_may_happen_after_its_timeout():
     """So the error is OutcomeUnknown."""
     script = Script()
+    script.on(OpCode.MOVES, 1, *[INT.pack(1) + encode_progress(Progress(b"/p", 2))] * 20)
     request = messages.reshard(b"/p", "/p", 2)
     request.due_ms = 1_000
     with pytest.raises(OutcomeUnknown, match=r"all groups must be up.*safe to repeat"):

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Self, TypeVar, cast, overload
 from zoneinfo import ZoneInfo
@@ -27,7 +28,7 @@ from quorate.client.errors import (
     shown_path,
 )
 from quorate.client.naming import keyed
-from quorate.client.placement import Groups, groups_of, require_no_shard, within_shard
+from quorate.client.placement import Groups, groups_of, in_turns, within_shard
 from quorate.client.races import Races
 from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
@@ -484,21 +485,17 @@ class Client:
                 request = requests.delete(wire_path, path, version)
                 try:
                     if condition is None:
-                        return self._call(request, self._left(due_ms))
-                    return self._call_if(condition, request, self._left(due_ms))
+                        self._call(request, self._left(due_ms))
+                    else:
+                        self._call_if(condition, request, self._left(due_ms))
+                    break
                 except NotEmpty:
                     if not recursive or (races is not None and races.is_over()):
                         raise
                     races = races or Races(self._engine, due_ms)  # the first pass is no race
-                if (router := self._engine.router) is not None and not has_started:
-                    require_no_shard(router, wire_path, path)
                 answers = self._delete_below(path, condition, due_ms)
                 has_started |= not all(isinstance(each, DidNotHappen) for each in answers)
-                for answer in answers:
-                    if isinstance(answer, QuorateError) and not isinstance(
-                        answer, (NoNode, NotEmpty)
-                    ):
-                        raise answer
+                _raise_unless_race(answers)
         except NoNode:
             if not (missing_ok or has_started):
                 raise
@@ -509,6 +506,16 @@ class Client:
             if has_started:  # the type stays, since programs catch it
                 error.add_note(reason)
             raise
+        router = self._engine.router
+        if router is not None and (has_started or wire_path in router.shards.placed):
+            self._unpin(wire_path, path, due_ms)
+
+    def _unpin(self, wire_path: bytes, path: str, due_ms: int | None) -> None:
+        with late_import():  # for groups
+            from quorate.client.core.routing.reshard import unpinning  # noqa: PLC0415
+
+        with suppress(QuorateError):  # the delete has happened, and the owner's next move does this
+            self._call(unpinning(wire_path, path), self._left(due_ms))
 
     def _delete_below(
         self, path: str, condition: requests.Request[None] | None, due_ms: int | None
@@ -519,10 +526,14 @@ class Client:
         except NoNode:
             return []
         asked: list[requests.Request[Any]]
-        asked = [requests.delete(encode_path(p, self._root), p, None) for p in reversed(below)]
+        paths = {encode_path(each, self._root): each for each in reversed(below)}
+        asked = [requests.delete(wire_path, each, None) for wire_path, each in paths.items()]
         if condition is not None:  # the znode may have been recreated before the listing
             asked = [conditional(each, condition) for each in asked]
-        return self._call_all(asked, due_ms)
+        answers: list[Any] = []
+        for turn in in_turns(self._engine.router, list(paths)):
+            answers += self._call_all(asked[turn], due_ms)
+        return answers
 
     def transaction(
         self, *, under: Hold | None = None, timeout_ms: float | None = None
@@ -565,14 +576,15 @@ class Client:
 
         A missing path is created, with its parents. On a single cluster nothing else happens. A
         spread that was interrupted is completed. Otherwise a path that is spread already stays as
-        it is, unless ``even`` asks for equal shares again.
+        it is, unless ``even`` asks for equal shares again. ``move`` and ``delete`` end a spread.
         """
         self._reshard("spread", path, SPREAD, self._due(timeout_ms), even=even)
 
     def place(self, path: str, *, group: int, timeout_ms: float | None = None) -> None:
         """Let this group own a path and all that is below it; idempotent.
 
-        A missing path is created, with its parents. On a single cluster nothing else happens.
+        A missing path is created, with its parents. On a single cluster nothing else happens. The
+        path stays in that group when its parent is spread or moved.
         """
         self._reshard("place", path, positive("group", group), self._due(timeout_ms))
 
@@ -589,13 +601,15 @@ class Client:
 
         Args:
             path: it moves with what is below it, except placed paths and spread children.
-            group: the target.
+            group: the target. The group that has the path cancels a move or spread in progress;
+                otherwise the group of its parent ends its placement.
             ranges: move only the children in these of the 256 ranges; the path becomes spread.
+                Moving all of them to the path's own group ends its spread.
             force: go on although ZooKeeper clients lose their ephemeral znodes.
             timeout_ms: stop waiting; the move goes on. By default wait while it makes progress.
 
         Raises:
-            Refused: the message says why it cannot move.
+            Refused: the message says why it cannot move, or that the move was cancelled.
         """
         with late_import():  # for groups
             from quorate.client.core.routing.reshard import ranges_in  # noqa: PLC0415
@@ -628,11 +642,16 @@ class Client:
         with late_import():  # for groups
             from quorate.client.core.routing import messages, reshard  # noqa: PLC0415
 
-        request = messages.reshard(encode_path(path, self._root), path, group, ranges, force=force)
+        wire_path = encode_path(path, self._root)
+        request = messages.reshard(wire_path, path, group, ranges, force=force)
         request.name = name
         discover_service(self._engine, due_ms)
         if (router := self._engine.router) is not None:
             reshard.require_possible(router, request)
+            if wire_path in router.shards.placed or wire_path in router.shards.spread:
+                with suppress(NoNode):  # else it exists, and its group may be down
+                    self._call(reshard.with_options(request, **options), self._left(due_ms))
+                    return
         if name != "move":
             self.ensure(path, timeout_ms=self._left(due_ms))
         if router is not None:
@@ -974,6 +993,12 @@ class Client:
         for request in asked:
             request.due_ms = due_ms
         return self._engine.call_all(asked)
+
+
+def _raise_unless_race(answers: list[Any]) -> None:
+    for answer in answers:
+        if isinstance(answer, QuorateError) and not isinstance(answer, (NoNode, NotEmpty)):
+            raise answer
 
 
 def _unless_gone(names: list[str] | QuorateError) -> list[str]:

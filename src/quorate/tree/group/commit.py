@@ -24,7 +24,15 @@ from quorate.protocol.jute import Reader
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
 from quorate.tree import cuts
-from quorate.tree.group import adoption, hand_over, roster, strays, transfer_in, transfer_out
+from quorate.tree.group import (
+    adoption,
+    amendments,
+    hand_over,
+    roster,
+    strays,
+    transfer_in,
+    transfer_out,
+)
 from quorate.tree.group.backup import NO_SESSION
 from quorate.tree.group.group import Group, across_shards, require_supervisor
 from quorate.tree.group.ledger import COMMITTED_MAX, Committed, Prepared
@@ -75,7 +83,8 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
             return False, results
         exclusive = written_paths(parts, created) | changed_parents(parts)
     else:
-        results, exclusive = _HANDED_OVER, {hand_over.SEAL: None}
+        results = amendments.counters_given(state, group, moving.move) or _HANDED_OVER
+        exclusive = {hand_over.SEAL: None}
     shared = [path for path in checked_paths(parts) if path not in exclusive]
     yield_to_parked(group, [*exclusive, *shared])
     if moving is not None:

@@ -23,6 +23,7 @@ from quorate.protocol.groups import SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX, P
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.shards import OWN_GROUP, ShardMap, encode_map, range_of, read_map
 from quorate.protocol.zookeeper import ErrorCode
+from quorate.replication.log_state import LEVEL_WITH_AMENDMENTS
 from quorate.tree.group.backup import Armed, awaits_others
 from quorate.tree.group.cut_turns import CutTurns
 from quorate.tree.group.ledger import EXCLUSIVE, Ledger
@@ -69,8 +70,9 @@ class Group:
         moves: from and to this group; ``reshards`` are its requests.
         is_moving: there is a seal, or there may be strays; it follows from ``moves``.
         parking: that of the tree.
-        shells: sorted; they follow from the map, as do the next two.
+        shells: sorted; they follow from the map, as do the next three.
         borders: shells, spread paths and tops.
+        pins: sorted; its placed paths that no other group has a stub or a copy of.
         unlisted: by spread path, its children here that another group lists.
         is_freed: locks were released; whoever resumes what waited resets it. Not state.
         commits, aborts, conflicts: counted since this node loaded the group; not state.
@@ -119,6 +121,8 @@ class Group:
                     path = parent_of(path)
         self.shells = dict.fromkeys(sorted([path for path in kept if not self.owns(path)]))
         self.borders = dict.fromkeys([*self.shells, *tops])
+        pins = [top for top in shards.placed if self.owns(top) and not shards.is_shared(top)]
+        self.pins = dict.fromkeys(sorted(pins))
         self.unlisted: dict[bytes, list[bytes]] = {}
         for path in kept:
             if parent_of(path) in shards.spread and shards.lister_of(path) != self.number:
@@ -228,10 +232,10 @@ class Group:
             self.wait_for(path)
             self.wait_for(parent)
 
-    def admit_delete(self, session: Session, parent: bytes, path: bytes) -> None:
-        """Admit a delete."""
+    def admit_delete(self, session: Session, parent: bytes, path: bytes, level: int) -> None:
+        """Admit a delete, at this feature level."""
         self.admit_create(session, parent, path, False)
-        if path in self.borders:
+        if path in self.borders and (path not in self.pins or level < LEVEL_WITH_AMENDMENTS):
             raise across_shards(session)
 
     def admit_acl(self, session: Session, path: bytes, is_part: bool) -> None:
@@ -289,7 +293,7 @@ class Group:
             and (path in self.shells or not any(overlap(path, top) for top in unswept))
         ]
         empty = [path for path in shells if incoming is None or not incoming.has(path)]
-        tops = [path for path in self.borders if self.owns(path)]
+        tops = [path for path in self.borders if self.owns(path) and path not in self.pins]
         ledger = Ledger()
         ledger.read(Reader(b"".join(self.ledger.rows())))
         return (

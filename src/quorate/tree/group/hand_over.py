@@ -1,10 +1,11 @@
 """Changes of the shard map: a client's request, the moves that it takes, and their hand-over.
 
 A hand-over is a transaction over all groups. Its home is the target, which has staged the shard by
-then; for ``SPREAD``, which copies nothing, it is the source. Its prepare *seals* the shard. In the
-other groups it touches only shells and strays, so it cannot fail there.
+then; for ``SPREAD`` and amendments, which copy nothing, it is the source. Its prepare *seals* the
+shard. In the other groups it touches only shells and strays, so it cannot fail there.
 
     top   long pzxid | int aversion | ACL           for the copies of a path that becomes spread
+          | long cversion | long sequence           in a decide, if prepares gave up counters
 """
 
 from __future__ import annotations
@@ -15,6 +16,13 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME
 from quorate.protocol.jute import INT, LONG, Reader
 from quorate.protocol.moves import (
+    CANCELLED,
+    COLLECT,
+    PIN,
+    STOP,
+    TOO_MANY,
+    UNPIN,
+    UNSPREAD,
     WITHDRAWN,
     Move,
     Progress,
@@ -35,8 +43,9 @@ from quorate.protocol.shards import (
     is_within,
 )
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.tree.acl import ADMIN, read_acl
-from quorate.tree.group import strays
+from quorate.replication.log_state import LEVEL_WITH_AMENDMENTS
+from quorate.tree.acl import ADMIN, OPEN_ACL, read_acl
+from quorate.tree.group import amendments, strays
 from quorate.tree.group.group import Group, across_shards, moved, require_supervisor
 from quorate.tree.group.moves import Shard, overlap
 from quorate.tree.multi import HandOver
@@ -54,7 +63,6 @@ SEAL: Final = b"seal"
 
 _ZXID_END: Final = 1 << 52
 """No zxid gets so far (``replication/zxid_floor.py``)."""
-_TOO_MANY: Final = f"at most {SHARDS_MAX:,} paths can be spread or placed; spread a common parent"
 _NOT_TOLD: Final = "the reason is shown only with the ADMIN permission on the path"
 
 # ---- requests ------------------------------------------------------------------------------------
@@ -63,6 +71,8 @@ _NOT_TOLD: Final = "the reason is shown only with the ADMIN permission on the pa
 def reshard(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     """Record a request for this group's supervisor. One for this group itself cancels another."""
     (path, request), session, moves = read_reshard(reader), txn.session, group.moves
+    if STOP <= request.group < SPREAD and state.level >= LEVEL_WITH_AMENDMENTS:
+        return True, _amend(state, group, session, path, request)
     _require_valid(group, path, request.group, request.ranges)
     if group.is_changing(path):
         raise Blocked(path)
@@ -73,21 +83,67 @@ def reshard(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         raise moved(session)
     if not _may_move(session, existing(state, path)):
         raise Refused(ErrorCode.NO_AUTH)
-    if request.group == group.number:
+    if request.group != group.number:
+        _record(state, group, session, path, request)
+    elif moves.requests.get(path, request).group >= SPREAD:
         _drop(group, path)
-    elif path in moves.requests:
+    return True, b""
+
+
+def _amend(state: State, group: Group, session: Session, path: bytes, request: Reshard) -> bytes:
+    """Record an amendment or obey ``STOP``, and cancel the request that it contradicts."""
+    _require_valid(group, path, group.number, request.ranges)
+    if group.is_handed_over(path):
+        raise Blocked(path)
+    if request.group != STOP or path not in group.shards.spread:
+        group.require_owned(session, path)
+    is_harmless = request.group == UNPIN and not request.is_forced
+    if not is_harmless and not _may_move(session, existing(state, path)):
+        raise Refused(ErrorCode.NO_AUTH)
+    is_cancelling = _contradicts(group, path, request)
+    if is_cancelling:
+        _cancel(group, path)
+    if request.group == STOP:
+        return bytes([is_cancelling])
+    if amendments.is_due(state, group, path, request):
+        _record(state, group, session, path, request)
+    return b""
+
+
+def _contradicts(group: Group, path: bytes, request: Reshard) -> bool:
+    other = group.moves.requests.get(path)
+    if other is None:
+        is_noted = path in group.moves.progress
+        return request.group == STOP and is_noted and _is_unfinished(group, path)
+    if request.group == PIN:
+        return other.group == UNPIN or (other.group > SPREAD and not other.ranges)
+    if request.group != STOP or other.group in (PIN, COLLECT):
+        return False
+    is_overlapping = any(number in other.ranges for number in request.ranges)
+    return is_overlapping or not request.ranges or other.group == SPREAD
+
+
+def _cancel(group: Group, path: bytes) -> None:
+    """End a request, and leave word for its callers, who would otherwise ask again."""
+    _withdraw(group, Progress(path, group.number, WITHDRAWN, 0, 0, CANCELLED))
+
+
+def _record(state: State, group: Group, session: Session, path: bytes, request: Reshard) -> None:
+    moves = group.moves
+    if path in moves.requests:
         if moves.requests[path] != request:
             raise Refused(ErrorCode.CONFLICT)
     elif (move := _next_move(state, group, path, request)) is None:
         _drop(group, path)
     elif reason := why_not(state, group, move, RECIPE_OWNER):
-        raise Refused(ErrorCode.QUOTA_EXCEEDED) if reason == _TOO_MANY else across_shards(session)
+        raise Refused(ErrorCode.QUOTA_EXCEEDED) if reason == TOO_MANY else across_shards(session)
     elif len(moves.requests) >= RESHARDS_MAX:
         raise Refused(ErrorCode.CONFLICT)
     else:
-        state.keep(path)
-        moves.requests[path], moves.progress[path] = request, Progress(path, request.group)
-    return True, b""
+        moves.requests[path] = request
+        if not move.amendment:
+            state.keep(path)
+            moves.progress[path] = Progress(path, request.group)
 
 
 def begin(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
@@ -96,16 +152,28 @@ def begin(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
     moves, path = group.moves, reader.string()
     if moves.sealed is not None:
         raise Refused(ErrorCode.CONFLICT)
-    request = moves.requests.get(path)
-    if request is None:
+    if path not in moves.requests:
         return False, b""
+    path = _first_before(state, group, path)
+    request = moves.requests[path]
     move = _next_move(state, group, path, request)
     if move is None:
         _drop(group, path)
         return True, b""
     moves.number, moves.outgoing = move.number, Shard(move, group.shards)
-    moves.progress[path] = Progress(path, request.group)
+    if not move.amendment:
+        moves.progress[path] = Progress(path, request.group)
     return True, encode_move(move)
+
+
+def _first_before(state: State, group: Group, path: bytes) -> bytes:
+    """The path whose request comes first: the map must have the right pins before a move."""
+    if state.level >= LEVEL_WITH_AMENDMENTS:
+        for void in amendments.void_pins(state, group):
+            _drop(group, void)
+            group.moves.requests[void] = Reshard(UNPIN)
+            return void
+    return [*amendments.awaited_pins(group, path), path][0]
 
 
 def note(_state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
@@ -116,15 +184,24 @@ def note(_state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
     if moves.outgoing is None or (moves.number, moves.outgoing.top) != (number, path):
         raise Refused(ErrorCode.BAD_VERSION)
     progress = progress._replace(group=moves.requests[path].group)
-    if progress.phase == WITHDRAWN:
-        if group.is_handed_over(path):
-            raise Refused(ErrorCode.CONFLICT)
-        _drop(group, path)
-        withdrawn = [each for each in moves.progress if not _is_unfinished(group, each)]
-        for old in withdrawn[: 1 - WITHDRAWN_MAX]:
-            del moves.progress[old]
-    moves.progress[path] = progress
+    if moves.outgoing.move.amendment:
+        if progress.phase == WITHDRAWN:
+            _drop(group, path)
+    elif progress.phase != WITHDRAWN:
+        moves.progress[path] = progress
+    elif group.is_handed_over(path):
+        raise Refused(ErrorCode.CONFLICT)
+    else:
+        _withdraw(group, progress)
     return True, b""
+
+
+def _withdraw(group: Group, progress: Progress) -> None:
+    noted = group.moves.progress
+    _drop(group, progress.path)
+    for old in [each for each in noted if not _is_unfinished(group, each)][: 1 - WITHDRAWN_MAX]:
+        del noted[old]
+    noted[progress.path] = progress
 
 
 def _is_unfinished(group: Group, path: bytes) -> bool:
@@ -143,6 +220,9 @@ def encode_moves(state: State, group: Group, session: Session) -> bytes:
         else:
             reason = progress.reason if _may_move(session, top) else _NOT_TOLD
         rows.append(encode_progress(progress._replace(reason=progress.reason and reason)))
+    for path, request in group.moves.requests.items():
+        if request.group < SPREAD:
+            rows.append(encode_progress(Progress(path, request.group)))
     return INT.pack(len(rows)) + b"".join(rows)
 
 
@@ -152,9 +232,11 @@ def _may_move(session: Session, top: Znode) -> bool:
 
 
 def _drop(group: Group, path: bytes) -> None:
+    """End a request. An amendment has no progress, and leaves that of an earlier request."""
     moves = group.moves
-    moves.requests.pop(path, None)
-    moves.progress.pop(path, None)
+    request = moves.requests.pop(path, None)
+    if request is None or request.group >= SPREAD:
+        moves.progress.pop(path, None)
     if moves.outgoing is not None and moves.outgoing.top == path:
         moves.outgoing = None
 
@@ -162,6 +244,9 @@ def _drop(group: Group, path: bytes) -> None:
 def _next_move(state: State, group: Group, path: bytes, request: Reshard) -> Move | None:
     """What this group has to do next for a request, if anything."""
     shards, own, target = group.shards, group.number, request.group
+    if target < SPREAD:
+        is_due = amendments.is_due(state, group, path, request)
+        return Move(path, own, group.moves.number + 1, SPREAD, b"", target) if is_due else None
     owners, ranges = shards.owners_of_ranges(path), request.ranges
     is_new = target == SPREAD and path not in shards.spread
     if (is_new and _is_bare(state, group, path)) or not (ranges or target == SPREAD):
@@ -183,6 +268,9 @@ def _is_bare(state: State, group: Group, path: bytes) -> bool:
 def why_not(state: State, group: Group, move: Move, allowed_owner: int = 0) -> str:
     """What the top or the map has against a move from this group; empty if nothing."""
     top, shards = state.znodes.shown(move.path), map_after(group.shards, move)
+    too_many = TOO_MANY if len(shards.placed) + len(shards.spread) > SHARDS_MAX else ""
+    if move.amendment:
+        return too_many
     if top is None:
         return "it has been deleted"
     if top.ephemeral_owner not in (0, allowed_owner):
@@ -191,7 +279,7 @@ def why_not(state: State, group: Group, move: Move, allowed_owner: int = 0) -> s
         return "there is a quota above, at or below it; delete the quota, and set it again later"
     if move.target != SPREAD and move.target not in shards.groups:
         return f"group {move.target} has been removed"
-    return _TOO_MANY if len(shards.placed) + len(shards.spread) > SHARDS_MAX else ""
+    return too_many
 
 
 def _require_valid(group: Group, path: bytes, target: int, ranges: bytes) -> None:
@@ -213,7 +301,7 @@ def require_valid_move(group: Group, move: Move) -> None:
     _require_valid(group, path, move.target, move.ranges)
     owners = shards.owners_of_ranges(path)
     givers = [owners[number] for number in move.ranges] or [shards.owner_of(path)]
-    is_spread_again = move.target == SPREAD and path in shards.spread
+    is_spread_again = move.target == SPREAD and not move.amendment and path in shards.spread
     if is_spread_again or move.target == source or any(each != source for each in givers):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
 
@@ -230,25 +318,35 @@ def admit(state: State, group: Group, session: Session, part: HandOver, home: in
     """Check a hand-over for ``prepare`` or ``decide``. After CONFLICT it may be tried again."""
     require_supervisor(session)
     move, moves = part.move, group.moves
-    _read_top(state, part.top)
+    _read_top(state, part)
     if group.ledger.handing or part.map_version != group.shards.version:
         raise Refused(ErrorCode.CONFLICT)
     require_valid_move(group, move)
-    if home != (move.target or move.source):
+    is_too_new = move.amendment != 0 and state.level < LEVEL_WITH_AMENDMENTS
+    if is_too_new or home != (move.target or move.source):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if group.number in (move.source, move.target):
         shard = moves.outgoing if group.number == move.source else moves.incoming
         if shard is None or not is_same(shard.move, move):
             raise Refused(ErrorCode.BAD_VERSION)
-    if move.target != SPREAD:
+    if move.amendment:
+        amendments.admit(state, group, move)
         return
+    if group.number == move.source:
+        amendments.require_sound_pins(state, group, move.path)
+    if move.target == SPREAD:
+        _admit_spread(state, group, part)
+
+
+def _admit_spread(state: State, group: Group, part: HandOver) -> None:
+    move, moves = part.move, group.moves
     if moves.is_sweeping(move.path) or _is_overlapped(moves.incoming, move.path):
         raise Refused(ErrorCode.CONFLICT)  # strays would become owned
     if group.number == move.source:
         if why_not(state, group, move) or not _is_bare(state, group, move.path):
             raise Refused(ErrorCode.BAD_VERSION)
         is_locked = any(is_within(each, move.path) for each in group.locks)
-        if is_locked or encode_top(existing(state, move.path)) != part.top:
+        if is_locked or encode_top(state, move.path) != part.top:
             raise Refused(ErrorCode.CONFLICT)
 
 
@@ -262,8 +360,11 @@ def hand_over(state: State, group: Group, txn: Transaction, part: HandOver) -> N
     """Apply a hand-over that was admitted: follow the next map, and make the tree fit it."""
     move, moves, path = part.move, group.moves, part.path
     shard, was_spread = Shard(move, group.shards), path in group.shards.spread
-    top = _read_top(state, part.top)
+    top = _read_top(state, part)
     old_top = state.znodes.shown(path)
+    if move.amendment:
+        _apply_amendment(state, group, txn, move, top)
+        return
     if move.target == SPREAD:
         raise_zxid(txn, top.pzxid)
     if group.number == move.target:
@@ -271,12 +372,9 @@ def hand_over(state: State, group: Group, txn: Transaction, part: HandOver) -> N
         for each, znode in state.objects.items():
             if znode.children and shard.has(each):
                 state.host.timers.set(each, 0)  # its parked calls are tried again
-    if _is_overlapped(moves.incoming, path):
-        strays.give_up_import(state, group, txn)
-    if _is_overlapped(moves.outgoing, path):
-        moves.outgoing = None
-    if move.ranges and path not in moves.requests:  # a resumed spread would undo this move
-        moves.progress.pop(path, None)
+    _end_moves_near(state, group, txn, path)
+    if move.ranges and path not in moves.requests and not _is_cancelled(group, path):
+        moves.progress.pop(path, None)  # a resumed spread would undo this move
     follow_map(state, group, txn, map_after(group.shards, move))
     if move.ranges or move.target == SPREAD:
         copy = state.find(path)
@@ -292,6 +390,29 @@ def hand_over(state: State, group: Group, txn: Transaction, part: HandOver) -> N
         txn.watches.fire_moved(path, txn.zxid, old_top.acl, group.owns)
     strays.publish(state)
     group.note_moves()
+
+
+def _apply_amendment(state: State, group: Group, txn: Transaction, move: Move, top: Znode) -> None:
+    _end_moves_near(state, group, txn, move.path)
+    follow_map(state, group, txn, map_after(group.shards, move))
+    amendments.move_counters(state, group, txn, move, top)
+    if move.amendment == UNSPREAD:
+        _cancel(group, move.path)
+    elif group.number == move.source:
+        _drop(group, move.path)
+    strays.publish(state)
+    group.note_moves()
+
+
+def _end_moves_near(state: State, group: Group, txn: Transaction, path: bytes) -> None:
+    if _is_overlapped(group.moves.incoming, path):
+        strays.give_up_import(state, group, txn)
+    if _is_overlapped(group.moves.outgoing, path):
+        group.moves.outgoing = None
+
+
+def _is_cancelled(group: Group, path: bytes) -> bool:
+    return path in group.moves.progress and group.moves.progress[path].group == group.number
 
 
 def _disown(state: State, group: Group, move: Move) -> None:
@@ -335,16 +456,19 @@ def existing(state: State, path: bytes) -> Znode:
     return znode
 
 
-def encode_top(top: Znode) -> bytes:
-    """What a hand-over carries of its top."""
+def encode_top(state: State, path: bytes) -> bytes:
+    """What a hand-over carries of its top; a void pin has none."""
+    top = state.znodes.shown(path) or Znode(b"", OPEN_ACL, 0, 0, 0)
     return LONG.pack(top.pzxid) + INT.pack(top.aversion) + top.acl.wire
 
 
-def _read_top(state: State, encoded: bytes) -> Znode:
-    reader = Reader(encoded)
+def _read_top(state: State, part: HandOver) -> Znode:
+    reader, cversion, sequence = Reader(part.top), 0, 0
     pzxid, aversion, entries = reader.int64(), reader.int32(), read_acl(reader)
-    if not entries or reader.at != len(encoded) or not 0 <= pzxid < _ZXID_END:
+    if part.move.amendment and reader.at < len(part.top):
+        cversion, sequence = reader.int64(), reader.int64()
+    if not entries or reader.at != len(part.top) or not 0 <= pzxid < _ZXID_END:
         raise RemoteProtocolError("the top of a hand-over is malformed")
     top = Znode(b"", state.acls.find(entries), pzxid, 0, 0)
-    top.aversion = aversion
+    top.aversion, top.cversion, top.sequence = aversion, cversion, sequence
     return top

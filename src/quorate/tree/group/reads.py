@@ -165,7 +165,7 @@ def _count(state: State, group: Group, session: Session, path: bytes) -> int:
     require(znode.acl, READ, session)
     if path in group.shells and path not in group.shards.spread:  # its ACL is in another group
         for top in group.borders:
-            if is_within(top, path) and top in state.znodes:
+            if is_within(top, path) and top in state.znodes and top not in group.pins:
                 require(existing(state, top).acl, READ, session)
     if group.is_moving:
         count = strays.count_owned(state, group, path)

@@ -94,11 +94,16 @@ class Export(ChangeListener):
         return rows
 
     def _require_no_queue(self, path: bytes) -> None:
-        """The contenders of a lock, split by their names' ranges, would be those of two locks."""
+        """The contenders of a lock, split by their names' ranges, would be those of two locks.
+
+        A spread path has none, and no number above its parent's counter is a sequence number.
+        """
         top = self.shard.top
         if self.shard.move.ranges and path[-10:].isdigit() and parent_of(path) == top:
             znode = self._state.znodes.get(path)
-            if isinstance(znode, Znode) and znode.ephemeral_owner > 0:
+            is_numbered = int(path[-10:]) <= hand_over.existing(self._state, top).sequence
+            is_queued = is_numbered and top not in self._group.shards.spread
+            if is_queued and isinstance(znode, Znode) and znode.ephemeral_owner > 0:
                 raise Immovable("a lock, an election or members use it; move it as a whole")
 
 
@@ -121,7 +126,7 @@ def export(state: State, group: Group, session: Session, reader: Reader) -> byte
     is_drained = copying.is_walked and not copying.changed
     is_final = is_drained and seal in group.ledger.prepared and is_quiet(group, shard)
     head = HEAD.pack(state.zxid, max(state.time_ms, state.host.time_ms))
-    top = hand_over.encode_top(hand_over.existing(state, move.path))
+    top = hand_over.encode_top(state, move.path)
     status = (copying.is_walked, len(copying.changed), is_final, group.shards.version)
     return encode_slice(Slice("", *status, top, len(rows), head + b"".join(rows)))
 

@@ -17,7 +17,7 @@ from quorate.client.core.requests import Kind, Request
 from quorate.client.core.routing.listing import await_map
 from quorate.client.core.routing.messages import owner_of
 from quorate.client.core.routing.procedure import Context, Procedure, Role, Send
-from quorate.client.core.routing.procedures import Procedures
+from quorate.client.core.routing.procedures import Procedures, deletes_shared_path
 from quorate.client.core.routing.runner import ProcedureRunner
 from quorate.client.core.routing.sessions import Sessions
 from quorate.client.core.routing.siblings import SYNC_PATH
@@ -26,7 +26,7 @@ from quorate.client.core.routing.watches import Watches
 from quorate.client.core.session import SessionCore
 from quorate.client.errors import ExpiredBefore, ExpiredMeanwhile, Moved, Unreachable, shown_path
 from quorate.client.values import State
-from quorate.errors import QuorateError
+from quorate.errors import QuorateError, UsageError
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import OWN_GROUP
 from quorate.protocol.zookeeper import OpCode
@@ -227,7 +227,7 @@ class Dispatch:
                 if request.kind is Kind.AUTH and error is None:
                     self._sessions.share_credentials(request.body)
             elif (
-                self.may_reroute(error)
+                self.may_reroute(error) or self._has_met_shard(request, call, error)
                 if error is not None
                 else call.version != version and self._is_partial(request, call)
             ):
@@ -241,6 +241,11 @@ class Dispatch:
     def may_reroute(self, error: QuorateError) -> bool:
         """Whether a request with this error has not happened, and may go to another group."""
         return type(error) is Moved
+
+    def _has_met_shard(self, request: Request[Any], call: _Call, error: QuorateError) -> bool:
+        """Whether a group has refused to delete a path that was placed or spread meanwhile."""
+        is_refused = type(error) is UsageError and call.core is not None
+        return is_refused and deletes_shared_path(self._sessions.shards, request)
 
     def _is_partial(self, request: Request[Any], call: _Call) -> bool:
         """Whether one group has answered a read that, by the new map, needs several."""

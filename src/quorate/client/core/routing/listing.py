@@ -20,7 +20,7 @@ from quorate.client.core.routing.procedure import Context, Pause, Procedure, Rol
 from quorate.client.errors import ClientClosed, Moved, TimedOutBefore, Unreachable, where_of
 from quorate.client.values import Acl, Stat, Znode
 from quorate.errors import QuorateError
-from quorate.protocol.groups import ANY_ZXID, STAT_CURSOR
+from quorate.protocol.groups import ANY_ZXID, STAT_CURSOR, Page
 from quorate.protocol.shards import RANGES
 from quorate.protocol.zookeeper import OpCode
 
@@ -36,6 +36,8 @@ def covers_each_range_once(ranges: Iterable[bytes]) -> bool:
 def groups_with_copy(context: Context, wire_path: bytes) -> list[int]:
     """Return all groups, each of which has a copy of a spread path; its owner comes first."""
     owner = context.shards.owner_of(wire_path)
+    if wire_path not in context.shards.spread:  # not any more
+        return [owner]
     return [owner, *sorted(set(context.shards.groups) - {owner})]
 
 
@@ -45,7 +47,8 @@ def children(context: Context, caller: Request[Any]) -> Procedure[list[str] | Li
     while True:
         groups = groups_with_copy(context, wire_path)
         if caller.opcode == OpCode.GET_CHILDREN:  # it needs no counters
-            groups = [each for each in groups if each in context.shards.spread[wire_path]]
+            owners = context.shards.owners_of_ranges(wire_path)
+            groups = [each for each in groups if each in owners]
         listed = yield from _list(caller, wire_path, groups)
         if listed is not None:
             break
@@ -92,13 +95,19 @@ def with_stat(context: Context, caller: Request[Any]) -> Procedure[Any]:
         groups = groups_with_copy(context, wire_path)
         asked = [(group, messages.page(caller, wire_path, STAT_CURSOR)) for group in groups]
         answers = yield from _read([(groups[0], messages.copy_of(caller, caller.due_ms)), *asked])
-        if answers is not None and covers_each_range_once(page.ranges for page, _ in answers[1:]):
+        if answers is not None and _add_up([page for page, _ in answers[1:]]):
             break
         yield from await_map(context, caller)
     value, copies = answers[0], [stat for _, stat in answers[1:]]
     if isinstance(value, (Znode, Acl)):
         return value._replace(stat=summed(value.stat, copies))
     return summed(value, copies) if isinstance(value, Stat) else value
+
+
+def _add_up(pages: list[Page]) -> bool:
+    """Whether these groups count each child and each change once; a new map can move either."""
+    is_one_map = len({page.map_version for page in pages}) == 1
+    return is_one_map and covers_each_range_once(page.ranges for page in pages)
 
 
 def summed(stat: Stat, copies: list[Stat]) -> Stat:

@@ -60,7 +60,7 @@ def owner_of(shards: ShardMap, request: Request[Any]) -> int:
     """Return the group that owns a request's (first) path; ``OWN_GROUP`` if each has a copy."""
     if isinstance(request, Multi):
         request = request.parts[0]
-    if isinstance(request, Pinned):
+    if isinstance(request, Pinned) and path_of(request) in shards.spread:
         return request.group
     return shards.owner_of(routed_path(request))
 

@@ -34,7 +34,7 @@ from quorate.client.core.routing.procedure import (
 )
 from quorate.client.core.routing.staging import STEP_TIMEOUT_MS, Immovable, Staging
 from quorate.client.errors import BadVersion, ClientClosed, Conflict
-from quorate.errors import QuorateError
+from quorate.errors import QuorateError, UsageError
 from quorate.protocol import moves
 from quorate.protocol.groups import SPREAD, TransactionId, encode_id
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
@@ -118,7 +118,7 @@ class Mover:
                 yield from self._check_groups()
                 with suppress(Conflict):
                     yield from self._overtake_writers((yield from self._catch_up()))
-                    return f"placed with group {move.target}" if move.target else "spread"
+                    return moves.outcome_of(move.amendment or move.target)
                 yield Pause(1 + self._context.rng.randrange(10 * attempt))
                 if self._context.now_ms - self._sealed_ms > TAIL_MS:
                     yield from self._copy_between_seals()
@@ -222,7 +222,8 @@ class Mover:
             asked = others
             prepared += yield from self._prepare([g for g in others if g != move.source], last)
             yield from self._staging.flush(self._timeout_ms)
-            is_deciding, parts = True, self._parts(last)
+            counters = moves.summed_counters(each.values[0] for each in prepared)
+            is_deciding, parts = True, self._parts(last._replace(top=last.top + counters))
             mark = max([each.mark for each in prepared], default=0)
             (decided,) = yield from self._to_each(
                 [home], lambda: messages.decide(txn, others, [], parts, self._due_ms, mark)
@@ -233,6 +234,8 @@ class Mover:
                     yield from self._to_each(
                         asked, lambda: messages.finish(txn, (), self._due_ms, commit=False)
                     )
+            if move.amendment and isinstance(error, UsageError):
+                raise Immovable(moves.TOO_OLD) from None
             raise
         finally:
             self.txn = _NO_SEAL

@@ -12,8 +12,8 @@ from quorate.client.core.routing import listing, messages
 from quorate.client.core.routing.commit import FORGETS_MAX, Committer, Part
 from quorate.client.core.routing.commit_queue import CommitQueue
 from quorate.client.core.routing.procedure import Context, Procedure
-from quorate.client.core.routing.reshard import reshard
-from quorate.client.errors import error_of, shown_path
+from quorate.client.core.routing.reshard import clear_for_delete, reshard
+from quorate.client.errors import Moved, error_of, shown_path
 from quorate.client.values import Stat
 from quorate.errors import UsageError
 from quorate.protocol.groups import ANY_ZXID, TRANSACTION_GROUPS_MAX
@@ -44,11 +44,17 @@ def refusal(shards: ShardMap, request: Request[Any]) -> str:
                 "its parent is spread, and groups share no counter; "
                 "create sequential znodes, locks and queues one level further down"
             )
-    elif path in shards.spread:
-        reason = "a spread path cannot be deleted; its children can"
-    elif path in shards.placed:
-        reason = f"it is placed; to delete it, first place it with group {shards.lister_of(path)}"
+    elif shards.is_shared(path):
+        reason = "it is placed or spread, so a transaction cannot delete it; use a call of its own"
     return reason and f"{request.name} {shown_path(request.path)}: {reason}"
+
+
+def deletes_shared_path(shards: ShardMap, request: Request[Any]) -> bool:
+    """Whether this is a ``delete``, perhaps with a condition, that needs a change of the map."""
+    if request.name != "delete":
+        return False
+    delete = request.parts[-1] if isinstance(request, Multi) else request
+    return shards.is_shared(messages.path_of(delete))
 
 
 class Procedures:
@@ -63,6 +69,8 @@ class Procedures:
         """Return a procedure that serves or refuses a request; None if one group can answer it."""
         context, opcode = self._context, request.opcode
         shards = context.shards
+        if deletes_shared_path(shards, request):
+            return clear_for_delete(context, request)
         if isinstance(request, Multi):
             return self._of_multi(request)
         if opcode in _OF_SPREAD:
@@ -154,16 +162,23 @@ class Procedures:
 
     def _set_acl(self, request: Request[Any]) -> Procedure[Stat]:
         """Set a spread path's ACL in all groups atomically; only its owner checks the version."""
-        blind = messages.copy_of(request, None)
+        wire_path, blind = messages.path_of(request), messages.copy_of(request, None)
         blind.body = request.body[:-4] + INT.pack(ANY_VERSION)
 
         def split() -> Procedure[list[Part]]:
             yield from ()
+            if wire_path not in self._context.shards.spread:
+                raise UsageError("it is no longer spread")
             owner, groups = self._group_of(request), self._context.shards.groups
             others = [Part(group, blind) for group in groups if group != owner]
             return [Part(owner, request, is_guard=True), *others]  # which makes it the home
 
-        results = yield from self._committer.commit(request, split)
+        try:
+            results = yield from self._committer.commit(request, split)
+        except UsageError as error:
+            if wire_path in self._context.shards.spread:
+                raise
+            raise Moved(str(error)) from None  # so it is sent to the owner alone
         copies = [value for _, value, _ in results if isinstance(value, Stat)]
         return listing.summed(copies[0], copies)
 

@@ -1,53 +1,69 @@
-"""The client's side of ``spread``, ``place`` and ``move``.
+"""What ``spread``, ``place``, ``move`` and the ``delete`` of such a path ask of the groups.
 
-Each group that has to give something up records a request, and its supervisor carries it out. The
-client asks them one after the other, and follows their progress until the map shows the result.
+Invariant: a ``spread`` or ``place`` that the map shows already needs no group to answer.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any, Final
 
-from quorate.client.core.requests import ProcedureRequest, Request, sync
-from quorate.client.core.routing import messages
+from quorate.client.core import requests
+from quorate.client.core.requests import Multi, ProcedureRequest, Request
+from quorate.client.core.routing import listing, messages
 from quorate.client.core.routing.commit import end_ms_of
-from quorate.client.core.routing.listing import await_map
+from quorate.client.core.routing.map_change import (
+    PATIENCE_MS,
+    MapChange,
+    Report,
+    barrier,
+    no_such_group,
+    why_not_to,
+)
 from quorate.client.core.routing.procedure import Context, Procedure, Role, Send
 from quorate.client.core.routing.siblings import SYNC_PATH
 from quorate.client.errors import (
-    Conflict,
+    ConnectionLost,
     Moved,
-    QuotaExceeded,
-    SessionExpired,
-    as_unknown,
+    NoNode,
+    TimedOut,
+    Unreachable,
+    error_of,
     where_of,
 )
-from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, Refused, UsageError
-from quorate.protocol.groups import SPREAD, STAT_CURSOR
+from quorate.errors import QuorateError, UsageError
+from quorate.protocol.groups import SPREAD
 from quorate.protocol.jute import Reader
-from quorate.protocol.moves import WITHDRAWN, Progress, Reshard, read_reshard
+from quorate.protocol.moves import (
+    COLLECT,
+    PIN,
+    STOP,
+    UNPIN,
+    UNSPREAD,
+    WITHDRAWN,
+    Reshard,
+    read_reshard,
+)
 from quorate.protocol.shards import (
     RANGES,
-    SHARDS_MAX,
     TOP_BYTES_MAX,
     TOP_LEVELS_MAX,
     ShardMap,
     evened,
     is_within,
 )
+from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode
 
-Report = Callable[[int, Progress], None]
-"""A callback that gets a move's source group and progress, whenever the progress changes."""
+__all__ = ["PATIENCE_MS", "Report", "barrier", "no_such_group"]
 
-PATIENCE_MS: Final = 30_000
-"""A move that shows progress gets this much more time, unless its caller has a timeout."""
+ASK_MS: Final = 1_000
+"""How long a call waits for a group about a path that is already as asked."""
 
-_POLL_MS_MIN: Final = 10
-_POLL_MS_MAX: Final = 200
-_NOT_DONE: Final = (
-    "it was not done in time; all groups must be up (the leader of its group logs the cause)"
-)
+PIN_MS: Final = 2_000
+"""How long it waits for the map to show a pin, or the end of one, that the owner has recorded."""
+
+_ALL_RANGES: Final = bytes(range(RANGES))
 
 
 def with_options(
@@ -72,98 +88,191 @@ def ranges_in(numbers: Iterable[int]) -> bytes:
     return bytes(sorted(set(listed)))
 
 
+def require_possible(context: Context, caller: Request[Any]) -> None:
+    """Raise ``UsageError`` if the target group or the path of a resharding is invalid."""
+    if reason := _why_not(context.shards, caller):
+        raise UsageError(f"{where_of(caller.name, caller.path)}: {reason}")
+
+
+def _why_not(shards: ShardMap, caller: Request[Any]) -> str:
+    """Return why a resharding request is invalid under this shard map; "" if it is valid."""
+    wire_path, asked = read_reshard(Reader(caller.body))
+    if reason := why_not_to(shards, asked.group):
+        return reason
+    if wire_path == b"/" or is_within(wire_path, SYNC_PATH):
+        return "/ and /zookeeper can be neither spread nor placed; use a path of your own"
+    if len(wire_path) > TOP_BYTES_MAX or wire_path.count(b"/") > TOP_LEVELS_MAX:
+        return f"such a path may have at most {TOP_BYTES_MAX} bytes and {TOP_LEVELS_MAX} levels"
+    is_placing = caller.name == "place" and shards.owner_of(wire_path) != asked.group
+    if is_placing and wire_path in shards.spread:
+        return (
+            "it is spread, so it cannot be placed; to end the spread, move the ranges "
+            f"0-{RANGES - 1} to group {shards.owner_of(wire_path)}"
+        )
+    return ""
+
+
 def reshard(
     context: Context, caller: Request[Any], report: Report | None = None, *, even: bool = False
 ) -> Procedure[None]:
-    """Carry out a ``messages.reshard``; return when every group has the new map.
-
-    A path that is spread already keeps its ranges where they are, unless ``even`` is set or an
-    earlier spread is unfinished.
-    """
+    """Carry out a user's ``messages.reshard``."""
     wire_path, asked = read_reshard(Reader(caller.body))
     require_possible(context, caller)
-    is_spread = wire_path in context.shards.spread
-    is_kept = is_spread and asked.group == SPREAD and not even
-    if is_kept and _next_step(context.shards, wire_path, asked):
-        is_kept = not (yield from _is_spreading(context, caller, wire_path))
-    step = None if is_kept else _next_step(context.shards, wire_path, asked)
-    # Send it anyway, to check permissions and cancel another move; ``place`` cancels no spread.
-    if step is None and asked.group != SPREAD and not (is_spread and caller.name == "place"):
-        step = (asked.group, asked)
-    may_happen = is_recorded = False
-    pause_ms, seen = _POLL_MS_MIN, None
-    try:
-        while step is not None:
-            source, part = step
-            if seen is None:
-                request = messages.reshard(wire_path, caller.path, *part[:2], force=part.is_forced)
-                request.name, request.due_ms = caller.name, caller.due_ms
-                (error,) = yield [Send(source, Role.MAIN, request)]
-                may_happen |= error is None or isinstance(error, OutcomeUnknown)
-                if error and not isinstance(error, (Moved, Conflict, Overloaded, SessionExpired)):
-                    raise _explained(context, caller, error)
-                is_recorded = error is None
-            if _next_step(context.shards, wire_path, asked) is not None or not is_recorded:
-                yield from await_map(context, caller, pause_ms, _NOT_DONE)
-                pause_ms = min(pause_ms * 3 // 2, _POLL_MS_MAX)
-            following = _next_step(context.shards, wire_path, asked)
-            if following != step or not is_recorded:
-                step, seen = following, None
-            else:
-                seen = yield from _follow(context, caller, source, seen, report)
-        yield from _await_all(context, caller)
-    except QuorateError as error:
-        if may_happen and not isinstance(error, (Refused, UsageError, OutcomeUnknown)):
-            raise as_unknown(error, "it may still happen, and is safe to repeat") from None
-        raise
+    change = MapChange(context, caller, wire_path, report)
+    if asked.group != SPREAD:
+        steps = _place(change, asked) if caller.name == "place" else _move(change, asked)
+    elif even or wire_path not in context.shards.spread:
+        steps = change.move(asked)
+    else:
+        steps = _resume_spread(change, asked)
+    yield from change.run(steps)
 
 
-def _is_spreading(context: Context, caller: Request[Any], wire_path: bytes) -> Procedure[bool]:
-    """Whether spreading this path over the groups is in progress or was left unfinished."""
-    for group in sorted(set(context.shards.spread[wire_path])):
-        asked = (barrier(end_ms_of(caller)), messages.moves(caller.due_ms))
-        answers = yield [Send(group, Role.MAIN, request) for request in asked]
-        for answer in answers:
-            if isinstance(answer, QuorateError):
-                raise answer
-        if any((each.path, each.group) == (wire_path, SPREAD) for each in answers[1]):
-            return True
-    return False
+def _resume_spread(change: MapChange, asked: Reshard) -> Procedure[None]:
+    """Complete a spread that is in progress or was left unfinished, if all groups answer."""
+    if not change.steps_of(asked):
+        return
+    groups, due_ms = change.context.shards.groups, change.soon_ms(ASK_MS)
+    answers = yield [
+        Send(group, Role.MAIN, request)
+        for group in groups
+        for request in (barrier(due_ms), messages.moves(due_ms))
+    ]
+    if any(isinstance(answer, QuorateError) for answer in answers):
+        return
+    for group, listed in zip(groups, answers[1::2], strict=True):
+        for each in listed:
+            if (each.path, each.group) == (change.wire_path, SPREAD):
+                if each.phase != WITHDRAWN:
+                    yield from change.follow(group, asked)
+                yield from change.move(asked)
+                return
 
 
-def _next_step(shards: ShardMap, wire_path: bytes, asked: Reshard) -> tuple[int, Reshard] | None:
-    """Return the next source group of a resharding and the request for it; None when done."""
-    owners = shards.owners_of_ranges(wire_path)
-    if asked.ranges:
-        left = [number for number in asked.ranges if owners[number] != asked.group]
-        ranges = bytes(number for number in left if owners[number] == owners[left[0]])
-        return (owners[left[0]], asked._replace(ranges=ranges)) if left else None
-    if asked.group == SPREAD and wire_path in shards.spread:
-        pairs = zip(owners, evened(owners, shards.groups), strict=True)
-        return next(((owner, asked) for owner, wanted in pairs if owner != wanted), None)
-    owner = shards.owner_of(wire_path)
-    return None if owner == asked.group else (owner, asked)
+def _place(change: MapChange, asked: Reshard) -> Procedure[None]:
+    """Bring the path to its group and pin it there, which cancels a move elsewhere."""
+    context, wire_path, answer = change.context, change.wire_path, None
+    while answer is None:
+        yield from change.move(asked)
+        due_ms = change.soon_ms(ASK_MS) if wire_path in context.shards.placed else None
+        try:
+            answer = yield from _pin(change, asked, due_ms)
+        except (TimedOut, Unreachable, ConnectionLost):
+            if due_ms is None:
+                raise
+            return
+    if wire_path not in context.shards.placed:
+        yield from change.await_amendment(asked.group, PIN, PIN_MS)
 
 
-def _follow(
-    context: Context,
-    caller: Request[Any],
-    source: int,
-    seen: Progress | None,
-    report: Report | None,
-) -> Procedure[Progress | None]:
-    """Poll and report a move's progress; None if unknown. Raises ``Refused`` if it failed."""
-    (listed,) = yield [Send(source, Role.MAIN, messages.moves(caller.due_ms))]
-    for each in () if isinstance(listed, QuorateError) else listed:
-        if each.path == messages.path_of(caller):
-            if each.phase == WITHDRAWN:
-                raise Refused(f"{where_of(caller.name, caller.path)}: {each.reason}")
-            if each != seen and each.znodes:
-                caller.deadline_ms = max(caller.deadline_ms, context.now_ms + PATIENCE_MS)
-            if each != seen and report is not None:
-                report(source, each)
-            return each  # type: ignore[no-any-return]
-    return None
+def _pin(change: MapChange, asked: Reshard, due_ms: int | None) -> Procedure[bool | None]:
+    with suppress(UsageError):  # the group is too old
+        return (yield from change.ask(asked.group, Reshard(PIN), due_ms))
+    if change.wire_path in change.context.shards.spread:  # ``place`` cancels no spread
+        return False
+    return (yield from change.ask(asked.group, asked, due_ms))
+
+
+def _move(change: MapChange, asked: Reshard) -> Procedure[None]:
+    """Cancel what would undo the move, make it, and end a placement that it has reversed."""
+    context, wire_path, has_cancelled = change.context, change.wire_path, False
+    groups = dict.fromkeys([change.owner, *context.shards.owners_of_ranges(wire_path)])
+    is_whole = not asked.ranges and change.owner == asked.group
+    for group in groups:
+        if is_whole or (asked.ranges and group == asked.group):
+            has_cancelled |= yield from _stop(change, group, asked)
+    yield from change.move(asked)
+    if is_whole and not has_cancelled and context.shards.is_pin(wire_path):
+        yield from change.amend(Reshard(UNPIN, is_forced=True))
+    is_gathered = asked.ranges == _ALL_RANGES and change.owner == asked.group
+    if is_gathered and wire_path in context.shards.spread:
+        yield from change.amend(Reshard(UNSPREAD))
+
+
+def _stop(change: MapChange, group: int, asked: Reshard) -> Procedure[bool]:
+    """Cancel a group's request to give away what is asked for; return whether it had one."""
+    context, answer = change.context, None
+    while answer is None and (change.owner == group or change.wire_path in context.shards.spread):
+        try:
+            answer = yield from change.ask(group, Reshard(STOP, asked.ranges))
+        except UsageError:  # the group is too old, and takes a move to itself for that
+            if group != asked.group or change.steps_of(asked):
+                break
+            answer = yield from change.ask(group, asked)
+    return bool(answer)
+
+
+# ---- deleting ------------------------------------------------------------------------------------
+
+
+def clear_for_delete(context: Context, caller: Request[Any]) -> Procedure[None]:
+    """Bring an empty placed or spread path back to its parent, and have its delete routed again."""
+    *conditions, delete = caller.parts if isinstance(caller, Multi) else [caller]
+    change = MapChange(context, caller, messages.path_of(delete))
+    yield from _require_deletable(change, conditions, delete)
+    yield from change.run(_bring_back(change))
+    raise Moved(f"{where_of(caller.name, caller.path)}: the shard map has changed")
+
+
+def _require_deletable(
+    change: MapChange, conditions: list[Request[Any]], delete: Request[Any]
+) -> Procedure[None]:
+    """Raise what the delete would, so that one which is refused leaves the path where it is."""
+    context, caller, reader = change.context, change.caller, Reader(delete.body)
+    wire_path, version = reader.string(), reader.int32()
+    for condition in conditions:
+        owner = messages.owner_of(context.shards, condition)
+        (answer,) = yield [Send(owner, Role.MAIN, messages.multi([condition], caller.due_ms))]
+        if isinstance(answer, messages.Rejected):
+            raise error_of(answer.code, caller.name, caller.path)
+        if isinstance(answer, QuorateError):
+            raise answer
+    # No znode has this name, so only the parent's ACL decides between NoAuth and NoNode.
+    probe = requests.delete(wire_path.rpartition(b"/")[0] + b"/.", caller.path, None)
+    probe.due_ms = caller.due_ms
+    sends = [Send(group, Role.MAIN, barrier(end_ms_of(caller))) for group in context.shards.groups]
+    for answer in (
+        yield [Send(messages.owner_of(context.shards, probe), Role.MAIN, probe), *sends]
+    ):
+        if isinstance(answer, QuorateError) and not isinstance(answer, NoNode):
+            raise answer
+    exists = requests.exists(wire_path, caller.path)
+    exists.name, exists.due_ms, exists.deadline_ms = caller.name, caller.due_ms, caller.deadline_ms
+    stat = yield from listing.with_stat(context, exists)
+    if version not in (ANY_VERSION, stat.version):
+        raise error_of(ErrorCode.BAD_VERSION, caller.name, caller.path)
+    if stat.num_children:
+        raise error_of(ErrorCode.NOT_EMPTY, caller.name, caller.path)
+
+
+def _bring_back(change: MapChange) -> Procedure[None]:
+    context, caller, wire_path = change.context, change.caller, change.wire_path
+    if wire_path in context.shards.spread:
+        yield from _move(change, Reshard(change.owner, _ALL_RANGES))
+    if wire_path in context.shards.spread:
+        raise UsageError(
+            f"{where_of(caller.name, caller.path)}: it is still spread; all groups must be at "
+            "feature level 3, and nobody may spread it meanwhile"
+        )
+    yield from change.move(Reshard(context.shards.lister_of(wire_path)))
+
+
+def unpinning(wire_path: bytes, path: str) -> Request[None]:
+    """Build the request that removes the pins of a deleted subtree, if it can do so at once."""
+
+    def work(context: Context) -> Procedure[None]:
+        for top in [each for each in context.shards.placed if is_within(each, wire_path)]:
+            if context.shards.is_pin(top):
+                yield from MapChange(context, request, top).amend(Reshard(UNPIN), PIN_MS)
+            if top in context.shards.placed:
+                return
+
+    request = ProcedureRequest("delete", work)
+    request.path = path
+    return request
+
+
+# ---- emptying a group ----------------------------------------------------------------------------
 
 
 def next_to_vacate(shards: ShardMap, group: int) -> tuple[bytes, int, bytes] | None:
@@ -181,63 +290,24 @@ def next_to_vacate(shards: ShardMap, group: int) -> tuple[bytes, int, bytes] | N
     return None
 
 
-def barrier(due_ms: int) -> Request[None]:
-    """Build a ``sync``, so that the session's next read sees all of its group's commits."""
-    request = sync(SYNC_PATH, "")
-    request.due_ms = due_ms
-    return request
+def vacate(
+    context: Context, step: tuple[bytes, int, bytes], report: Report | None, *, force: bool
+) -> Procedure[None]:
+    """Make a move that ``next_to_vacate`` has named. A spread path stays spread."""
+    wire_path, group, ranges = step
+    change = _own_change(context, wire_path, report)
+    yield from change.run(change.move(Reshard(group, ranges, force)))
 
 
-def _await_all(context: Context, caller: Request[Any]) -> Procedure[None]:
-    """Wait until every group's map is as new as the client's."""
-    version = context.shards.version
-    for group in context.shards.groups:
-        while group in context.shards.groups:
-            request = messages.page(caller, SYNC_PATH, STAT_CURSOR)
-            (answer,) = yield [Send(group, Role.MAIN, request)]
-            if isinstance(answer, QuorateError):
-                raise as_unknown(answer, f"it is decided, but group {group} may not know yet")
-            if answer[0].map_version >= version:
-                break
-            yield from await_map(context, caller, _POLL_MS_MIN)
+def collect_counters(context: Context) -> Procedure[None]:
+    """Have the owners of spread paths take over what the groups without ranges have counted."""
+    for wire_path in sorted(context.shards.spread):
+        change = _own_change(context, wire_path, None)
+        with suppress(NoNode):
+            yield from change.run(change.amend(Reshard(COLLECT)))
 
 
-def require_possible(context: Context, caller: Request[Any]) -> None:
-    """Raise ``UsageError`` if the target group or the path of a resharding is invalid."""
-    if reason := _why_not(context.shards, caller):
-        raise UsageError(f"{where_of(caller.name, caller.path)}: {reason}")
-
-
-def no_such_group(shards: ShardMap, group: int) -> str:
-    """Return the error message for a group number that is not in the shard map."""
-    gone = " any more" if shards.has_removed(group) else ""
-    return f"there is no group {group}{gone}; the groups are {', '.join(map(str, shards.groups))}"
-
-
-def _why_not(shards: ShardMap, caller: Request[Any]) -> str:
-    """Return why a resharding request is invalid under this shard map; "" if it is valid."""
-    wire_path, asked = read_reshard(Reader(caller.body))
-    if asked.group != SPREAD and asked.group not in shards.groups:
-        return no_such_group(shards, asked.group)
-    if wire_path == b"/" or is_within(wire_path, SYNC_PATH):
-        return "/ and /zookeeper can be neither spread nor placed; use a path of your own"
-    if len(wire_path) > TOP_BYTES_MAX or wire_path.count(b"/") > TOP_LEVELS_MAX:
-        return f"such a path may have at most {TOP_BYTES_MAX} bytes and {TOP_LEVELS_MAX} levels"
-    is_placing = caller.name == "place" and shards.owner_of(wire_path) != asked.group
-    if is_placing and wire_path in shards.spread:
-        return "it is spread, so it cannot be placed; move its ranges, or place its children"
-    return ""
-
-
-def _explained(context: Context, caller: Request[Any], error: QuorateError) -> QuorateError:
-    """Add advice to the error with which a group refused a resharding request."""
-    where = where_of(caller.name, caller.path)
-    if isinstance(error, QuotaExceeded):
-        reason = f"at most {SHARDS_MAX:,} paths can be spread or placed; spread a common parent"
-        return QuotaExceeded(f"{where}: {reason}", caller.path)
-    if isinstance(error, UsageError):
-        reason = _why_not(context.shards, caller) or (
-            "it must be a persistent znode that is no object and is under no quota"
-        )
-        return UsageError(f"{where}: {reason}")
-    return error
+def _own_change(context: Context, wire_path: bytes, report: Report | None) -> MapChange:
+    caller = messages.reshard(wire_path, wire_path.decode(), SPREAD)
+    caller.name, caller.deadline_ms = "move", context.now_ms + PATIENCE_MS
+    return MapChange(context, caller, wire_path, report)

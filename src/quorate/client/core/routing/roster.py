@@ -138,12 +138,10 @@ def remove_group(
             break
         step = reshard.next_to_vacate(shards, number)
         if step is None:
+            yield from reshard.collect_counters(context)
             yield from _regroup(context, number, joins=False)
         else:
-            wire_path, group, ranges = step
-            request = messages.reshard(wire_path, wire_path.decode(), group, ranges, force=force)
-            request.name, request.deadline_ms = "move", context.now_ms + reshard.PATIENCE_MS
-            yield from reshard.reshard(context, request, report)
+            yield from reshard.vacate(context, step, report, force=force)
     yield from _await_finish(context, number)
 
 

@@ -34,13 +34,16 @@ class MovePlan(_Plan):
         cells = [f"{folder}/x", f"{folder}/y"]
         for cell in cells:
             self._add(max(0, at_us - 30 * MS), self._client(), f"create {cell}")
-        text = f"spread {folder}" if rng.chance(0.2) else f"place {folder} {self._group()}"
+        text = f"spread {folder}" if rng.chance(0.4) else f"place {folder} {self._group()}"
         self._meet(at_us, text, folder, [*cells, folder])
+        if rng.chance(0.5):
+            undo = f"gather {folder}" if text.startswith("spread") else f"recall {folder}"
+            self._meet(at_us + rng.draw(EVERY_US), undo, folder, [*cells, folder])
 
     def _move_ranges(self, at_us: int) -> None:
         rng = self._rng
         text = f"move {rng.pick(('bank', 'cells', 'cells'))} {self._group()} {rng.between(1, 3)}"
-        self._meet(at_us, text, "cells", self._kept)
+        self._meet(at_us, "gather cells" if rng.chance(0.2) else text, "cells", self._kept)
 
     def _meet(self, at_us: int, move: str, parent: str, cells: list[str]) -> None:
         """Begin a move, perhaps with a transaction prepared in its shard, and keep using that."""

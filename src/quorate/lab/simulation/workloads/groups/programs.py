@@ -205,6 +205,17 @@ class Program:
         move = self.client.move(path, group=group, ranges=ranges, timeout_ms=self._timeout_ms)
         return await _refusal(move)
 
+    async def _gather(self, path: str) -> None:
+        """End a spread."""
+        await self._recall(path, range(RANGES))
+
+    async def _recall(self, path: str, ranges: range | None = None) -> None:
+        """Cancel a move or a spread, or else remove a pin."""
+        group = await self.client.group_of(path, timeout_ms=self._timeout_ms)
+        await _refusal(
+            self.client.move(path, group=group, ranges=ranges, timeout_ms=self._timeout_ms)
+        )
+
     async def _protect(self, path: str, *hosts: int) -> None:
         further = [OPEN_ACL[0]._replace(scheme="ip", id=f"10.3.0.{it % 256}") for it in hosts]
         await self.client.set_acl(path, (*OPEN_ACL, *further), timeout_ms=self._timeout_ms)

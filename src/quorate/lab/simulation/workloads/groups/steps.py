@@ -72,6 +72,8 @@ _USAGES: Final = {
     "lock": "LOCK CELL think= plain",
     "place": "FOLDER NUMBER",
     "spread": "FOLDER",
+    "gather": "PARENT",
+    "recall": "FOLDER",
     "move": "SPREAD NUMBER NUMBER",
     "protect": "PROTECTED NUMBER...",
     **dict.fromkeys(("add", "remove"), f"NUMBER for= in= when= {' '.join(OPERATOR_FAULTS)}"),
