@@ -14,6 +14,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.objects.wire import FORGET, REQUEST_HEAD, WITHDRAW
 from quorate.protocol import job_record
 from quorate.protocol.extensions import RECIPE_MODE
+from quorate.protocol.groups import SUPERVISOR_SCHEME
 from quorate.protocol.jute import Reader
 from quorate.protocol.moves import read_move
 from quorate.protocol.zookeeper import OpCode
@@ -71,6 +72,7 @@ DRAINING: Final = frozenset(
 
 _OPCODE_AT: Final = 8
 _JOB_RECORD: Final = f"/{job_record.NAME}".encode()
+_MACHINES: Final = b"/zookeeper/machines/"
 _TRANSIENT_MODES: Final = (1, 3, 4, RECIPE_MODE)  # ephemeral, also sequential; containers
 _EPHEMERAL_MODES: Final = (1, 3)
 _SEQUENTIAL_MODES: Final = (2, 3, 6)
@@ -156,7 +158,7 @@ def _read_parts(reader: Reader, opcode: int) -> list[Part]:
 
 def _count_parts(growth: Growth, state: State, session: Session | None, parts: list[Part]) -> None:
     sizes: dict[bytes, int] = {}  # as the earlier parts leave them
-    for part in parts:
+    for part in [part for part in parts if not _is_machines_record(session, part.path)]:
         path = part.path
         znode = state.znodes.get(path)
         present = 0 if znode is None else footprint_bytes(path, znode)
@@ -187,6 +189,13 @@ def _count_parts(growth: Growth, state: State, session: Session | None, parts: l
             continue
         sizes[path] = after
         growth.count(after - before, reserve_percent)
+
+
+def _is_machines_record(session: Session | None, path: bytes) -> bool:
+    """These are few and small, and the way out of a full group, so no cap refuses them."""
+    if session is None or not (path + b"/").startswith(_MACHINES):
+        return False
+    return any(scheme == SUPERVISOR_SCHEME for scheme, _ in session.identities)
 
 
 def _entries_bytes(acl: Acl | tuple[Entry, ...] | None, session: Session | None) -> int:
