@@ -35,11 +35,6 @@ def is_rebuilding(fleet):
     return any(group.leaving for group in fleet.plan.groups.values())
 
 
-def holders(fleet, group):
-    names = [fleet.plan.machines[at].name for at in fleet.plan.groups[group].wanted.values()]
-    return [fleet.machines[name] for name in names]
-
-
 def founds_again(patches):
     patches.put(Agent, "_may_found", lambda *_: True)
 
@@ -104,7 +99,7 @@ def test_sp_11_a_soft_kill_costs_less_than_a_hard_one():
 def test_rc_7_a_replaced_machine_serves_nothing():
     """A machine that was only cut off cannot serve once replaced, and deletes its replica later."""
     fleet = settled(groups=1)
-    zombie = holders(fleet, 1)[0]
+    zombie = fleet.holders(1)[0]
     ((key, host),) = zombie.hosts.items()
     fleet.isolate(zombie, 20 * SECOND)
     assert fleet.run_until(lambda: key.node not in fleet.plan.groups[1].replicas, 18)
@@ -244,11 +239,11 @@ def test_a_restart_of_all_machines_replaces_nothing():
 def test_a_rebuild_goes_elsewhere_if_its_target_dies():
     """The root group, too, ends whole on the machines that are left."""
     fleet = settled("abcde", 1)
-    holders(fleet, 1)[0].crash()
+    fleet.holders(1)[0].crash()
     assert fleet.run_until(lambda: is_rebuilding(fleet), 10)
-    holders(fleet, 1)[-1].crash()
+    fleet.holders(1)[-1].crash()
     assert fleet.run_until(lambda: not fleet.flaws(), 40), fleet.flaws()
-    assert [each.machine.name for each in holders(fleet, 1)] == ["m2", "m3", "m5"]
+    assert [each.machine.name for each in fleet.holders(1)] == ["m2", "m3", "m5"]
 
 
 @pytest.mark.parametrize("has_joined", [False, True])

@@ -11,11 +11,13 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any, Final, NamedTuple, Protocol
 
-from quorate.errors import WrongDirectory
+from quorate.errors import DiskFull, WrongDirectory
+from quorate.machines.leads import Sight
 from quorate.machines.records import (
     GroupPlan,
     Lead,
@@ -27,6 +29,7 @@ from quorate.machines.records import (
     decode,
     encode,
 )
+from quorate.machines.room import Means, roughly, shares
 from quorate.protocol.shards import ROOT_GROUP
 
 TICK_MS: Final = 100
@@ -96,6 +99,15 @@ class Installation(Protocol):
     def lead(self, key: Key) -> Lead | None:
         """The recent status of a running replica, if it is an established leader."""
 
+    def sight(self, key: Key) -> Sight | None:
+        """The recent status of a running replica's leader, wherever that is."""
+
+    def means(self) -> Means:
+        """Measure what the machine has."""
+
+    def limit(self, key: Key, cap_bytes: int | None) -> None:
+        """Give a running replica its ``data_max``; 0 is no cap, and None that of its settings."""
+
     def ask(self, key: Key, request: dict[str, Any]) -> None:
         """Pass a membership request to a running replica, unless an earlier one is unanswered."""
 
@@ -115,6 +127,8 @@ class _Process:
     due_ms: int = 0  # of the next start; while it runs, of the last
     backoff_ms: int = 0
     failure: str = ""
+    size_bytes: int | None = None  # of its group, when a leader last told it
+    unattended_ms: int | None = None  # since when its leader's machine is absent
 
 
 class Agent:
@@ -130,6 +144,8 @@ class Agent:
         self._processes: dict[int, _Process] = {}
         self._led_since: dict[int, tuple[int, int]] = {}  # epoch and time, by group
         self._short_since_ms: int | None = None
+        self._saved_version = self.plan.version if self.plan else 0
+        self._caps: dict[int, int] = {}
 
     @property
     def plan(self) -> Plan | None:
@@ -148,12 +164,20 @@ class Agent:
                 "it is. If the founders were restored from a backup, move this directory away. "
                 "Otherwise check --data, and see 'all founders are wiped' in docs/machines.md"
             )
-        if self.plan is None or plan.version > self.plan.version:
+        if self.plan is None:
             self._remember(Memory(plan, self._memory.begun))
+        elif plan.version > self.plan.version:
+            self._memory = Memory(plan, self._memory.begun)
+            self._save_plan()
+
+    def _save_plan(self) -> None:
+        """On a full disk it follows the plan anyway, which is how it gets rid of replicas."""
+        with suppress(DiskFull):
+            self._remember(self._memory)
 
     def _remember(self, memory: Memory) -> None:
         self._installation.save(encode(memory))
-        self._memory = memory
+        self._memory, self._saved_version = memory, memory.plan.version if memory.plan else 0
 
     def placed(self) -> dict[int, int]:
         """The node that this machine is to run in each group."""
@@ -170,8 +194,11 @@ class Agent:
         replicas = {}
         for number, each in sorted(self._processes.items()):
             lead = self._installation.lead(Key(number, each.node)) if each.is_running else None
-            replicas[number] = Replica(each.node, each.failure, lead)
-        return Report(self.machine, replicas, self.plan.version if self.plan else 0)
+            replicas[number] = Replica(each.node, each.failure, lead, roughly(each.size_bytes or 0))
+        budget_bytes, disk_bytes = self._installation.means()
+        return Report(
+            self.machine, replicas, self._saved_version, budget_bytes, roughly(disk_bytes)
+        )
 
     # ---- processes and directories -------------------------------------------------------------
 
@@ -199,6 +226,22 @@ class Agent:
                 self._installation.delete(key)
         if not plan.version and (root := self._processes.get(ROOT_GROUP)) and root.is_running:
             self._give_up_founders(Key(ROOT_GROUP, root.node), now_ms)
+        self._use_means(plan)
+
+    def _use_means(self, plan: Plan) -> None:
+        """Save the plan once there is space, and divide the memory among the replicas."""
+        budget_bytes, disk_bytes = self._installation.means()
+        if disk_bytes and self._saved_version < plan.version:
+            self._save_plan()
+        processes = self._processes
+        sizes = {number: each.size_bytes or 0 for number, each in processes.items()}
+        caps = shares(budget_bytes, sizes, self._caps) if budget_bytes else {}
+        # A member's cap holds for its whole group, so it has none until the group's size is known.
+        self._caps = {n: cap for n, cap in caps.items() if processes[n].size_bytes is not None}
+        for number, each in processes.items():
+            if each.is_running:
+                cap_bytes = self._caps.get(number, 0) if budget_bytes else None
+                self._installation.limit(Key(number, each.node), cap_bytes)
 
     def _give_up_founders(self, key: Key, now_ms: int) -> None:
         """A silent founder holds back the root's feature level, so there is no coordinator."""
@@ -215,6 +258,8 @@ class Agent:
 
     def _watch(self, key: Key, process: _Process, now_ms: int) -> None:
         self._note_data(key)
+        if sight := self._installation.sight(key):
+            process.size_bytes = sight.size_bytes
         if (ending := self._installation.ending(key)) is not None:
             process.backoff_ms = min(max(2 * process.backoff_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX)
             process.is_running, process.failure = False, ending
@@ -234,6 +279,9 @@ class Agent:
         is_empty = not self._installation.has_data(key)
         if is_empty and not may_begin:
             process.failure, process.due_ms = "its data is lost", now_ms + BACKOFF_MS_MAX
+            return
+        if is_empty and self._saved_version < plan.version:
+            process.failure, process.due_ms = "the disk is full", now_ms + BACKOFF_MS_MIN
             return
         if is_empty and founders:
             # Nodes that choose the id themselves need every founder, and one may be dead.
@@ -274,6 +322,29 @@ class Agent:
                 self._installation.ask(key, {"ask": "transfer", "to": leader})
             elif change:
                 self._installation.ask(key, {"ask": "change", "change": change})
+
+    def relieve(self, live: Collection[str], now_ms: int) -> None:
+        """Take over the leadership from a node whose machine is not among these, as when it hangs.
+
+        Only a leader's machine reports on its group and changes the members.
+        """
+        for number, process in self._processes.items():
+            key, group = Key(number, process.node), self.plan and self.plan.groups.get(number)
+            sight = self._installation.sight(key) if process.is_running else None
+            if not (group and sight) or _successor(group, sight, live) != key.node:
+                process.unattended_ms = None
+            elif process.unattended_ms is None:
+                process.unattended_ms = now_ms
+            elif now_ms - process.unattended_ms >= LEAD_MS_MIN:
+                process.unattended_ms = now_ms
+                self._installation.ask(key, {"ask": "transfer", "to": key.node})
+
+
+def _successor(group: GroupPlan, sight: Sight, live: Collection[str]) -> int:
+    """The node that is to lead because the leader's machine is absent; or 0."""
+    attended = [node for node, at in group.replicas.items() if at in live]
+    able = {*attended} & {*sight.lead.voters} & {*sight.lead.caught_up}
+    return 0 if sight.leader in attended else min(able, default=0)
 
 
 def next_change(plan: Plan, number: int, lead: Lead) -> dict[str, list[int]]:

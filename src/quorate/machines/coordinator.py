@@ -1,7 +1,7 @@
 """The coordinator's step: from the plan and the machines' reports to the next plan.
 
 It only writes the plan; each machine does its part (``agent.py``). All that it keeps in memory is
-how long each replica has been silent, so a successor goes on from the plan alone.
+how long it has waited for what, so a successor goes on from the plan alone.
 
 Invariants:
     * the replicas of a group without a leader are not changed, and a group is founded once
@@ -14,12 +14,14 @@ Invariants:
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from typing import Final
 
 from quorate.machines.placement import better_place, choose, place_group, spread_leaders
 from quorate.machines.records import GROUP_PORTS, GroupPlan, Lead, Plan, Report, Stage, Verb, Wish
+from quorate.machines.room import OVERLOAD_PERCENT, Room
+from quorate.machines.stalls import Stalls
 from quorate.protocol.directory import GROUP_NUMBER_MAX
 from quorate.protocol.shards import GROUPS_MAX, ROOT_GROUP, ShardMap
 from quorate.replication.health import DISK_FULL, DISK_STALLED
@@ -29,6 +31,9 @@ STEP_MS_MAX: Final = 1_000
 
 LEAVING_MAX: Final = 16
 """Beyond so many in a group, the oldest that is lost and no member is dropped from the plan."""
+
+SHUN_FACTOR: Final = 10
+"""A running machine that has lost a replica is the last choice for so many ``--rebuild-after``."""
 
 
 def leads_in(reports: Mapping[str, Report]) -> dict[int, Lead]:
@@ -42,7 +47,7 @@ def leads_in(reports: Mapping[str, Report]) -> dict[int, Lead]:
     return dict(sorted(found, key=lambda each: each[1].epoch))
 
 
-def objection(plan: Plan, live: Collection[str], wish: Wish) -> str:
+def objection(plan: Plan, live: Mapping[str, Report], wish: Wish, shards: ShardMap) -> str:
     """Why a request is refused while the machines with these ids are alive; empty if it is not."""
     if wish.verb is Verb.ADD:
         is_full = len(plan.groups) + plan.to_add >= GROUPS_MAX
@@ -55,6 +60,7 @@ def objection(plan: Plan, live: Collection[str], wish: Wish) -> str:
         if wish.group not in plan.groups:
             return f"there is no group {wish.group}"
         is_new = plan.groups[wish.group].stage in (Stage.FOUNDING, Stage.ADDING)
+        is_new &= not _is_abandoned(wish.group, live, shards)
         return f"group {wish.group} is still being added; try again later" if is_new else ""
     named = [each.id for each in plan.machines.values() if each.name == wish.machine]
     if not named:
@@ -64,11 +70,16 @@ def objection(plan: Plan, live: Collection[str], wish: Wish) -> str:
     return ""
 
 
+def _is_abandoned(number: int, reports: Mapping[str, Report], shards: ShardMap) -> bool:
+    """Whether a group neither owns anything nor can take part in its removal."""
+    return number not in shards.groups and number not in leads_in(reports)
+
+
 class Coordinator:
     """One term of a coordinator.
 
     Attributes:
-        removed: the groups whose removal from the shard map it has completed.
+        removed: the groups that are out of the shard map, and that nothing waits for any more.
     """
 
     def __init__(self, rebuild_after_ms: int) -> None:
@@ -76,6 +87,10 @@ class Coordinator:
         self._rebuild_after_ms = rebuild_after_ms
         self._silent_ms: dict[tuple[int, int], int] = {}
         self._present_ms: dict[str, int] = {}  # by machine
+        self._shunned_ms: dict[str, int] = {}  # until a machine has been present for so long
+        self._abandoned_ms: Counter[int] = Counter()  # by group
+        self._stalls = Stalls(rebuild_after_ms)
+        self._room = Room({})
         self._stepped_ms: int | None = None
         self._elapsed_ms = 0
         self._reports: Mapping[str, Report] = {}
@@ -96,18 +111,28 @@ class Coordinator:
         self._elapsed_ms = self._seen_ms(now_ms)
         present = self._present_ms
         self._present_ms = {at: present.get(at, 0) + self._elapsed_ms for at in reports}
+        self._shunned_ms = {
+            at: end_ms
+            for at, end_ms in self._shunned_ms.items()
+            if self._present_ms.get(at, end_ms) < end_ms
+        }
+        self._room = Room(reports)
+        self._stalls.observe(plan, leads, self._elapsed_ms)
         plan.machines |= {at: report.machine for at, report in sorted(reports.items())}
         for wish in wishes:
-            if not objection(plan, reports, wish):
-                self._grant(plan, wish)
+            if not objection(plan, reports, wish, shards):
+                self._grant(plan, wish, shards)
         unfit = _with_failing_disks(plan, leads)
+        unfit += [at for at, report in reports.items() if report.is_disk_full]
         usable = [
             at
             for at in sorted(reports)
             if plan.machines[at].name not in plan.drained and at not in unfit
         ]
         for number, group in list(plan.groups.items()):
-            self._count_silence(number, group, leads.get(number))
+            self._count_silence(number, group, leads.get(number), unfit)
+            if shards.has_removed(number):
+                self._follow_removal(number, group, leads.get(number))
             self._advance(plan, number, leads.get(number), shards)
         self._align_silence(plan)
         led = {number: leads[number] for number in plan.groups if number in leads}
@@ -118,7 +143,7 @@ class Coordinator:
                 plan.waits.append(self._why_unled(plan, number))
         self._add_group(plan, shards, usable)
         for number, lead in led.items():
-            self._even_out(plan, plan.groups[number], lead, usable)
+            self._even_out(plan, number, lead, usable)
         able = {
             number: [
                 node
@@ -137,11 +162,13 @@ class Coordinator:
             return now_ms - before
         return 0 if before is None else STEP_MS_MAX
 
-    def _grant(self, plan: Plan, wish: Wish) -> None:
+    def _grant(self, plan: Plan, wish: Wish, shards: ShardMap) -> None:
         if wish.verb is Verb.ADD:
             plan.to_add += 1
         elif wish.verb is Verb.REMOVE:
             plan.groups[wish.group].stage = Stage.REMOVING
+            if _is_abandoned(wish.group, self._reports, shards):
+                self.removed.add(wish.group)
         elif wish.verb is Verb.FORGET:
             named = {each.id for each in plan.machines.values() if each.name == wish.machine}
             plan.forgotten = sorted(named.union(plan.forgotten))
@@ -151,15 +178,19 @@ class Coordinator:
 
     # ---- who is lost ---------------------------------------------------------------------------
 
-    def _count_silence(self, number: int, group: GroupPlan, lead: Lead | None) -> None:
+    def _count_silence(
+        self, number: int, group: GroupPlan, lead: Lead | None, unfit: list[str]
+    ) -> None:
         for node, at in group.replicas.items():
             report = self._reports.get(at)
             own = report.replicas.get(number) if report else None
             is_heard = own is not None and own.node == node and not own.failure
             # A founder, or a node that was taken back, may have been removed, and not know it.
             has_voted = node in group.founders or node in group.taken_back
-            if lead is not None and (has_voted or node in (*lead.voters, *lead.learners)):
+            if lead is not None and (has_voted or node in lead.voters):
                 is_heard = report is not None and node in lead.working
+            elif lead is not None and report is not None:  # ``Stalls`` judges its progress
+                is_heard = (is_heard or node in lead.working) and at not in unfit
             # A machine reports before its nodes answer. One that is leaving may yet be taken back.
             if is_heard or (node in group.leaving and at in self._arrived):
                 self._silent_ms.pop((number, node), None)
@@ -197,6 +228,7 @@ class Coordinator:
 
     def _is_lost(self, plan: Plan, number: int, node: int) -> bool:
         is_overdue = self._silent_ms.get((number, node), -1) >= self._rebuild_after_ms
+        is_overdue |= self._stalls.is_stalled(number, node)
         return is_overdue or self._is_gone(plan, plan.groups[number].replicas[node])
 
     def _may_change(self, lead: Lead | None) -> bool:
@@ -236,8 +268,15 @@ class Coordinator:
         elif self._is_stillborn(plan, number):
             del plan.groups[number]
             plan.to_add += 1
-        elif group.stage is Stage.SERVING and shards.has_removed(number):
-            group.stage = Stage.REMOVING  # an operator has taken it out of the map
+
+    def _follow_removal(self, number: int, group: GroupPlan, lead: Lead | None) -> None:
+        """A group that is out of the map stays only to hear the end of that transaction."""
+        if lead is None:
+            self._abandoned_ms[number] += self._elapsed_ms
+            is_written_off = group.stage is not Stage.REMOVING
+            if is_written_off or self._abandoned_ms[number] >= self._rebuild_after_ms:
+                self.removed.add(number)
+        group.stage = Stage.REMOVING
 
     def _is_complete(self, group: GroupPlan, lead: Lead) -> bool:
         return lead.is_settled and not lead.learners and set(lead.voters) == set(group.wanted)
@@ -256,13 +295,13 @@ class Coordinator:
 
     def _add_group(self, plan: Plan, shards: ShardMap, usable: list[str]) -> None:
         """One at a time, since the shard map takes only rising numbers."""
-        stages = [group.stage for group in plan.groups.values()]
+        stages = [each.stage for number, each in plan.groups.items() if number not in shards.groups]
         if not plan.to_add or Stage.FOUNDING in stages or Stage.ADDING in stages:
             return
         number = max(plan.last_group, shards.last_group) + 1
         while any((number - other) % GROUP_PORTS == 0 for other in plan.groups):
             number += 1
-        if place_group(plan, number, usable):
+        if any(place_group(plan, number, it) for it in (self._sound(plan, number, usable), usable)):
             plan.last_group, plan.to_add = number, plan.to_add - 1
         else:
             plan.waits.append(f"a new group needs {plan.replicas} machines; add a machine")
@@ -289,24 +328,64 @@ class Coordinator:
             has_failed |= self._was_removed(number, group, node, lead)
             free = [each for each in free if each != at] or (free if has_failed else [])
             beside = [where for each, where in group.wanted.items() if each != node]
-            best = choose(plan, beside, free, _rebuilds(plan))
+            if at in self._reports and self._is_failure(plan, number, node, lead):
+                self._shunned_ms[at] = self._present_ms[at] + SHUN_FACTOR * self._rebuild_after_ms
+            best = self._target(plan, number, beside, free)
+            old = _returned(plan, group, lead, beside, usable) if lead else 0
+            is_retry = best in self._shunned_ms or best in group.replicas.values()
+            if is_retry and lead and old in lead.healthy:
+                best = None
             if best is not None and len(group.leaving) < LEAVING_MAX:
                 _replace(group, node, best)
-            elif lead and (old := _returned(plan, group, lead, beside, usable)):
+            elif old:
                 group.wanted[old], group.leaving[node] = (
                     group.leaving.pop(old),
                     group.wanted.pop(node),
                 )
                 group.taken_back[old] = plan.version + 1
             else:
-                plan.waits.append(
-                    f"group {number} has no other machine for its replica on {name}; add a machine"
-                )
+                plan.waits += self._why_unplaced(plan, number, node, free)
 
-    def _even_out(self, plan: Plan, group: GroupPlan, lead: Lead, usable: list[str]) -> None:
+    def _is_failure(self, plan: Plan, number: int, node: int, lead: Lead | None) -> bool:
+        """Whether a replica is lost although its machine has been there all the time."""
+        group = plan.groups[number]
+        has_had_time = self._present_ms[group.wanted[node]] >= self._rebuild_after_ms
+        is_lost = self._is_lost(plan, number, node)
+        return has_had_time and is_lost and not self._was_removed(number, group, node, lead)
+
+    def _sound(self, plan: Plan, number: int, machines: list[str]) -> list[str]:
+        """Those that have room for a replica of this group, and have lost none lately."""
+        trusted = [at for at in machines if at not in self._shunned_ms]
+        return [at for at in trusted if self._room.fits(plan, number, at)]
+
+    def _target(self, plan: Plan, number: int, beside: list[str], free: list[str]) -> str | None:
+        """Where to rebuild. Each machine gets a try before any gets another."""
+        able = [at for at in free if self._room.has_memory(plan, number, at, OVERLOAD_PERCENT)]
+        tries, sound = (
+            Counter(plan.groups[number].leaving.values()),
+            self._sound(plan, number, able),
+        )
+        doubts = {at: 2 * tries[at] + (at not in sound) for at in able}
+        return choose(plan, beside, able, _rebuilds(plan), doubts)
+
+    def _why_unplaced(self, plan: Plan, number: int, node: int, free: list[str]) -> list[str]:
+        name = plan.machines[plan.groups[number].wanted[node]].name
+        lines = [f"group {number} has no other machine for its replica on {name}; add a machine"]
+        if self._stalls.is_stalled(number, node):
+            lines.append(f"the rebuild of group {number} on {name} makes no progress; see its log")
+        return lines + [
+            f"{plan.machines[at].name} has too little memory for a replica of group {number}"
+            for at in free
+            if not self._room.has_memory(plan, number, at, OVERLOAD_PERCENT)
+        ]
+
+    def _even_out(self, plan: Plan, number: int, lead: Lead, usable: list[str]) -> None:
+        group = plan.groups[number]
         is_whole = self._is_complete(group, lead) and set(lead.healthy) == set(group.wanted)
         is_calm = is_whole and all(at in usable for at in group.wanted.values())
-        if is_calm and group.stage is Stage.SERVING and (move := better_place(plan, group, usable)):
+        if not (is_calm and group.stage is Stage.SERVING and better_place(plan, group, usable)):
+            return
+        if move := better_place(plan, group, self._sound(plan, number, usable)):
             _replace(group, *move)
 
     def _forget(self, plan: Plan) -> None:

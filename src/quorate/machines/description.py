@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.machines.coordinator import leads_in
-from quorate.machines.records import GroupPlan, Lead, Stage
+from quorate.machines.records import GroupPlan, Lead, Report, Stage
 from quorate.machines.rounds import Overview
 from quorate.replication import health
 
@@ -43,6 +43,7 @@ def describe(found: Overview) -> dict[str, Any]:
     for at, machine in sorted(plan.machines.items(), key=lambda each: each[1].name):
         held = [number for number, group in plan.groups.items() if at in group.replicas.values()]
         state = ("draining" if held else "drained") if machine.name in plan.drained else "up"
+        doing += _shortages(found.reports[at]) if at in found.reports else []
         machines.append(
             {
                 "id": at,
@@ -62,6 +63,15 @@ def describe(found: Overview) -> dict[str, Any]:
         "machines": machines,
         "groups": groups,
     }
+
+
+def _shortages(report: Report) -> list[str]:
+    name, lines = report.machine.name, []
+    if report.is_disk_full:
+        lines.append(f"the disk of {name} is full, so it gets no replica; free space there")
+    if 0 < report.budget_bytes <= sum(each.size_bytes for each in report.replicas.values()):
+        lines.append(f"{name} is short of memory; delete data, or add memory or machines")
+    return lines
 
 
 def _state(found: Overview, number: int, node: int, lead: Lead | None) -> str:

@@ -6,7 +6,7 @@ Invariant: no two wanted replicas of a group are on one machine, or at one addre
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from hashlib import sha256
 
 from quorate.errors import SettingsError
@@ -49,15 +49,23 @@ def loads(plan: Plan) -> Counter[str]:
 
 
 def choose(
-    plan: Plan, beside: Iterable[str], usable: Iterable[str], busy: Counter[str] | None = None
+    plan: Plan,
+    beside: Iterable[str],
+    usable: Iterable[str],
+    busy: Counter[str] | None = None,
+    doubts: Mapping[str, int] | None = None,
 ) -> str | None:
     """The best machine for a replica whose group also runs on the machines ``beside``.
 
-    The least used zone comes first, then the fewest rebuilds (``busy``), then the fewest replicas.
+    The fewest ``doubts`` that it would work there come first, then the least used zone, then the
+    fewest rebuilds (``busy``), then the fewest replicas.
     """
     others, load, busy = [plan.machines[at] for at in beside], loads(plan), busy or Counter()
     zones, taken = Counter(each.zone for each in others), [each.address(1) for each in others]
     free = [plan.machines[at] for at in usable if plan.machines[at].address(1) not in taken]
+    if doubts and free:
+        fewest = min(doubts[each.id] for each in free)
+        free = [each for each in free if doubts[each.id] == fewest]
     ranked = [(zones[each.zone], busy[each.id], load[each.id], each.name, each.id) for each in free]
     return min(ranked)[-1] if ranked else None
 

@@ -134,6 +134,7 @@ class Lead:
         answering: itself, and the members that it has heard within an election timeout.
         caught_up: those of them that are healthy, and need no snapshot and no old part of the log.
         unhealthy: the condition of each member that has one (``replication/health.py``).
+        copied: for each learner, the index of its log and the bytes of a snapshot that it has.
     """
 
     epoch: int
@@ -143,6 +144,7 @@ class Lead:
     answering: list[int]
     caught_up: list[int]
     unhealthy: dict[int, str] = field(default_factory=dict)
+    copied: dict[int, list[int]] = field(default_factory=dict, compare=False)
 
     @property
     def healthy(self) -> list[int]:
@@ -150,9 +152,14 @@ class Lead:
         return [node for node in self.answering if node not in self.unhealthy]
 
     @property
+    def has_healthy_majority(self) -> bool:
+        """Whether the healthy voters can change the members."""
+        return 2 * len({*self.healthy} & {*self.voters}) > len(self.voters)
+
+    @property
     def working(self) -> list[int]:
         """Those that answer, without the failing ones if the healthy voters can replace them."""
-        if 2 * len({*self.healthy} & {*self.voters}) <= len(self.voters):
+        if not self.has_healthy_majority:
             return self.answering
         return [node for node in self.answering if self.unhealthy.get(node) not in FAILING]
 
@@ -164,15 +171,26 @@ class Replica:
     node: int
     failure: str = ""
     lead: Lead | None = None
+    size_bytes: int = 0  # of its group's data, roughly
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A machine that is alive, its replica of each group, and the version of its plan."""
+    """A machine that is alive, its replica of each group, and the version of its plan.
+
+    The sizes are its ``Means``, roughly. A machine of an earlier release reports none.
+    """
 
     machine: Machine
     replicas: dict[int, Replica]
     plan_version: int = 0
+    budget_bytes: int = 0
+    disk_bytes: int | None = None
+
+    @property
+    def is_disk_full(self) -> bool:
+        """Whether a node there would refuse writes for lack of space."""
+        return self.disk_bytes == 0
 
 
 class Verb(StrEnum):

@@ -126,8 +126,13 @@ def submit(context: Context, wish: Wish) -> Procedure[None]:
     """
     if (found := (yield from overview(context))) is None:
         raise UsageError("these groups are not run by `quorate machine`")
-    if reason := objection(found.plan, found.reports, wish):
+    if wish.group not in found.plan.groups and context.shards.has_removed(wish.group):
+        return  # the coordinator has followed the shard map already
+    if reason := objection(found.plan, found.reports, wish, context.shards):
         raise UsageError(reason)
+    (waiting,) = yield from _ask(context, *_read(requests.children, REQUESTS))
+    if len(waiting or ()) >= WISHES_MAX:
+        raise UsageError(f"{WISHES_MAX} requests wait for a coordinator; see `quorate groups show`")
     request = _create(f"{REQUESTS}/", encode(wish), sequential=True)
     ((path, _),) = yield from _ask(context, request)
     while (yield from _ask(context, *_read(requests.exists, path))) != [None]:
@@ -185,7 +190,7 @@ class Rounds:
         context, agent = self._context, self._agent
         path = f"{LIVE}/{agent.machine.id}"
         reads = _read(requests.exists, PLAN) + _read(requests.get, path, COORDINATOR)
-        stat, own, term = yield from _ask(context, *reads)
+        stat, own, term, live = yield from _ask(context, *reads, *_read(requests.children, LIVE))
         if stat is None:
             yield from self._lay_out()
             return
@@ -198,6 +203,7 @@ class Rounds:
         elif own.data != data:
             yield from _ask(context, requests.set_data(path.encode(), path, data, None))
         agent.steer(report, context.now_ms)
+        agent.relieve(live or (), context.now_ms)
         if term is None:
             with suppress(NodeExists):
                 stand = _create(COORDINATOR, self._token, ephemeral=True)

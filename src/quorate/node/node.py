@@ -131,6 +131,7 @@ class Node:
         self._recovered_entries = len(recovered.entries)
         self._security = security
         self._reloader = Reloader(settings, owner.load_again, security)
+        self._share_bytes: int | None = None
         self._owner = owner
         self._loop = asyncio.get_running_loop()
         self._outcome: asyncio.Future[_Outcome] = self._loop.create_future()
@@ -433,8 +434,18 @@ class Node:
     def reload(self) -> None:
         """Reload the files and settings that can change while the node serves."""
         self._reloader.reload()
-        now = self._reloader.in_force
-        self._server.control(SetLimits(now.feature_level_max, now.limits.data_bytes_max))
+        self._set_limits()
+
+    def set_share(self, share_bytes: int | None) -> None:
+        """Take this cap from a machine in place of ``data_max``; None returns to that."""
+        if share_bytes != self._share_bytes:
+            self._share_bytes = share_bytes
+            self._set_limits()
+
+    def _set_limits(self) -> None:
+        now, share_bytes = self._reloader.in_force, self._share_bytes
+        cap_bytes = now.limits.data_bytes_max if share_bytes is None else share_bytes
+        self._server.control(SetLimits(now.feature_level_max, cap_bytes))
 
     def connect_client(self) -> asyncio.Protocol:
         """The protocol for a client connection that did not come through a listener."""

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from quorate.node.node import Node
 
 _STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+_LINE_BYTES_MAX = 18
 _MACOS_DESCRIPTORS_MAX = 10_240
 """macOS may refuse more, although its hard limit is infinite."""
 
@@ -69,7 +70,8 @@ class ProcessOwner:
     Args:
         log: the log handler.
         load_again: reloads all settings, for SIGHUP.
-        stop_with_stdin: stop when standard input ends.
+        stop_with_stdin: stop when standard input ends. Until then each line there is this node's
+            share of its machine's memory, in bytes; an empty one withdraws it.
     """
 
     is_program = False
@@ -83,6 +85,8 @@ class ProcessOwner:
     ) -> None:
         self.log, self.load_again = log, load_again
         self._stop_with_stdin = stop_with_stdin
+        self._share_bytes: int | None = None
+        self._begun_line = b""
 
     def begin_loading(self) -> None:
         """Disable garbage collection."""
@@ -116,7 +120,8 @@ class ProcessOwner:
         memory.begin_serving()
         # Not the loop's handler: closing the loop would restore the default, which kills us.
         signal.signal(signal.SIGHUP, lambda *_: loop.call_soon_threadsafe(node.reload))
-        self._watch_stdin(lambda: node.stop("the parent process stops or is gone"))
+        node.set_share(self._share_bytes)
+        self._watch_stdin(lambda: node.stop("the parent process stops or is gone"), node)
         try:
             with (
                 _handling_stop(signalled),
@@ -131,13 +136,19 @@ class ProcessOwner:
         finally:
             signal.signal(signal.SIGHUP, signal.SIG_IGN)
 
-    def _watch_stdin(self, stop: Callable[[], None]) -> None:
+    def _watch_stdin(self, stop: Callable[[], None], node: Node | None = None) -> None:
         loop = asyncio.get_running_loop()
 
         def read() -> None:
-            if not os.read(sys.stdin.fileno(), 4096):
+            if not (data := os.read(sys.stdin.fileno(), 4096)):
                 loop.remove_reader(sys.stdin.fileno())
                 stop()
+            pieces = (self._begun_line + data).split(b"\n")
+            *lines, self._begun_line = (each[:_LINE_BYTES_MAX] for each in pieces)
+            if lines:
+                self._share_bytes = int(lines[-1]) if lines[-1].isdigit() else None
+            if node is not None:
+                node.set_share(self._share_bytes)
 
         if self._stop_with_stdin:
             loop.add_reader(sys.stdin.fileno(), read)

@@ -161,6 +161,7 @@ def membership_fields(replica: Replica, now_ms: int) -> dict[str, Any]:
                 "lag_entries": max(0, engine.last_index - peer.match_index),
                 "active": peer.is_active,
                 "state": peer.state,
+                "snapshot_offset": peer.snapshot_offset,
             }
             for peer in engine.peers
         ],

@@ -15,7 +15,10 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from quorate import connect_sync
+from quorate.cli.ask import read_page, request
 from quorate.cli.dev_authority import DevAuthority
+from quorate.cluster.addresses import Address
+from quorate.node.memory_limit import default_data_bytes_max, memory_limit_bytes
 from support import kazoo_client
 from support.harness import PATIENCE, run_quorate, wait_until
 from support.machines import Machines
@@ -192,3 +195,44 @@ def test_a_machine_runs_under_systemd_with_tls_and_json_logs(tmp_path: Path) -> 
     ]
     assert {line.get("group") for line in lines} == {None, 1, 2}
     assert not [line for line in lines if line["event"] in ("other", "replica_ended")]
+
+
+def test_replicas_share_the_memory_unless_data_max_is_set(tmp_path: Path) -> None:
+    """The shares follow an added group, and SIGHUP sets a cap and takes it back."""
+    config, budget_bytes = tmp_path / "nodes.toml", default_data_bytes_max(memory_limit_bytes())
+    config.touch()
+    with Machines(tmp_path, 1, 2, "--replicas", "1", "--config", str(config)) as machines:
+
+        def wait_for_caps(*expected: float) -> None:
+            def caps() -> list[int]:
+                ports = [node["admin_port"] for node in machines.status()["nodes"]]
+                pages = [request(Address("127.0.0.1", at), "GET", "/status", 5.0) for at in ports]
+                return [read_page(page[1])["data_max_bytes"] for page in pages]
+
+            wait_until(lambda: caps() == pytest.approx(expected, rel=0.02), PATIENCE, "the caps")
+
+        machines.start()
+        machines.wait_whole()
+        wait_for_caps(*[budget_bytes / 2] * 2)
+        options = ("--servers", machines.servers, "--secret-file", str(machines.secret))
+        assert run_quorate("groups", "add", *options).returncode == 0
+        machines.wait_whole()
+        wait_for_caps(*[budget_bytes / 3] * 3)
+        for text, cap_bytes in (('data_max = "900GiB"', 900 << 30), ("", budget_bytes / 3)):
+            config.write_text(text)
+            machines.running["m1"].send_signal(signal.SIGHUP)
+            wait_for_caps(*[cap_bytes] * 3)
+
+
+def test_the_groups_leave_a_machine_that_hangs(tmp_path: Path) -> None:
+    """Also one that it leads, although its nodes go on."""
+    with Machines(tmp_path, 4, 2, "--rebuild-after", "5s") as machines:
+        machines.start()
+        replicas = machines.wait_whole()["groups"][1]["replicas"]
+        name = next(each["machine"] for each in replicas if each["state"] == "leads")
+        hung = machines.running.pop(name)
+        try:
+            hung.send_signal(signal.SIGSTOP)
+            machines.wait_whole()
+        finally:
+            machines.running[name] = hung

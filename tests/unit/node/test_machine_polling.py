@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.machines.agent import Key
+from quorate.machines.leads import Sight
 from quorate.node.machine import nodes
 
 
@@ -13,7 +14,7 @@ from quorate.node.machine import nodes
 def test_a_request_during_a_read_is_sent_unless_it_is_outdated(monkeypatch, before, lead, count):
     """The agent's rounds have the period of the reads, so every request may come during one."""
     monkeypatch.setattr(nodes, "_POLL_SECONDS", 0)
-    monkeypatch.setattr(nodes, "_lead", lambda *_: lead)
+    monkeypatch.setattr(nodes, "sight_in", lambda _: lead and Sight(1, lead, 0))
     node, sent = nodes.Node(lead=before), []
 
     async def ask(_address, request):

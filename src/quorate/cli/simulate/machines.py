@@ -33,6 +33,7 @@ def _try_seed(seed: int) -> tuple[int, str]:
 def command(first_seed: int, seeds: int, jobs: int | None, as_json: bool) -> None:
     """Crash, cut off, wipe, drain and forget five machines, while groups are added and removed.
 
+    Machines also hang, their disks and group 1 fill up, and rebuilds get stuck.
     A seed takes some seconds. Exit with 0 only if no property is violated.
     """
     calls = ((f"seed {seed}", (seed,)) for seed in range(first_seed, first_seed + seeds))

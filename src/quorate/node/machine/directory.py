@@ -25,6 +25,7 @@ from quorate.node.machine.settings import MachineSettings
 from quorate.platforms import sync_path
 from quorate.storage.identity import Identity, save_identity
 from quorate.storage.real_disk import LOCK_NAME, RealDisk, failing
+from quorate.storage.space import SpaceGauge
 from quorate.storage.whole_file import read_whole, replace_whole
 
 _IDENTITY: Final = "machine.json"
@@ -63,6 +64,8 @@ class MachineDirectory:
         if _IDENTITY not in names and settings.values.get("empty_data") == "refuse":
             raise WrongDirectory(f"{path} is empty, and empty_data is refuse: is its disk mounted?")
         self._disk = RealDisk(path)
+        self._reserve_bytes: int = settings.values["disk_reserve_bytes"]
+        self._gauge = SpaceGauge(self._reserve_bytes)
         address, fingerprint = settings.address, settings.secret.fingerprint
         own = _Identity(secrets.token_hex(8), settings.name, str(address), fingerprint)
         if (stored := read_whole(self._disk, _IDENTITY)) is None:
@@ -93,6 +96,11 @@ class MachineDirectory:
     def save(self, memory: bytes) -> None:
         """Replace the agent's memory; durable on return."""
         replace_whole(self._disk, _MEMORY, _TEMPORARY, memory)
+
+    def spare_bytes(self) -> int:
+        """The free space above the nodes' reserve; 0 while they would find the disk full."""
+        self._gauge.update(self._disk.free_bytes())
+        return 0 if self._gauge.is_full else self._gauge.free_bytes - self._reserve_bytes
 
     def directories(self) -> list[Key]:
         """The replicas that have a directory."""

@@ -3,6 +3,8 @@
 Invariant: no node outlives its machine. Its standard input is a pipe whose other end only the
 machine holds; when that closes, even by kill -9, the node transfers its leadership and stops. The
 machine sends no SIGTERM, because a node that has had one from a terminal would quit at a second.
+
+Each line in that pipe is the node's share of the memory (``node/owner.py``).
 """
 
 from __future__ import annotations
@@ -19,9 +21,11 @@ from typing import Any, Final
 
 from quorate import events
 from quorate.cluster.addresses import Address, cluster_text, parse_address
-from quorate.errors import QuorateError
+from quorate.errors import QuorateError, SettingsError
 from quorate.machines.agent import Key, Launch
+from quorate.machines.leads import Sight, sight_in
 from quorate.machines.records import Lead
+from quorate.machines.room import Means
 from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_DISK, EXIT_REMOVED, EXIT_SETTINGS
 from quorate.node.machine.directory import MachineDirectory
 from quorate.node.machine.settings import MachineSettings
@@ -31,6 +35,7 @@ from quorate.platforms import sync_path
 Ask = Callable[[Address, Request], Awaitable[Request]]
 
 _POLL_SECONDS: Final = 0.25
+_LOOK_SECONDS: Final = 0.5
 _NEED_AN_OPERATOR: Final = (EXIT_SETTINGS, EXIT_DISK, EXIT_DIRECTORY)
 _MANAGERS_VARIABLES: Final = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")
 _LOCAL_STATUS: Final = {"ask": "status", "hops": 2}  # so often forwarded that a follower refuses
@@ -45,25 +50,15 @@ class Node:
     is_unwanted: asyncio.Event = field(default_factory=asyncio.Event)
     has_answered: bool = False
     lead: Lead | None = None
+    sight: Sight | None = None
     request: Request | None = None
+    cap_bytes: int | None = None
 
-
-def _lead(node_id: int, status: dict[str, Any]) -> Lead | None:
-    if status.get("node_id") != node_id or status["failures_tolerated"] is None:
-        return None  # not an established leader
-    peers = {each["node_id"]: each["state"] for each in status["members"] if each["active"]}
-    is_changing = status["outgoing"] or status["next_voters"]
-    unhealthy = {each["node_id"]: each["kind"] for each in status["unhealthy"]}
-    in_step = [node_id, *(node for node in peers if peers[node] == "replicate")]
-    return Lead(
-        status["epoch"],
-        status["voters"],
-        status["learners"],
-        status["configuration_committed"] and not is_changing,
-        sorted([node_id, *peers]),
-        sorted(node for node in in_step if node not in unhealthy),
-        unhealthy,
-    )
+    def tell_cap(self) -> None:
+        """Write ``cap_bytes`` to the process, unless that has stopped reading."""
+        pipe = self.process.stdin if self.process else None
+        if pipe and not pipe.is_closing() and not pipe.transport.get_write_buffer_size():
+            pipe.write(b"\n" if self.cap_bytes is None else b"%d\n" % self.cap_bytes)
 
 
 class Nodes:
@@ -89,6 +84,7 @@ class Nodes:
         self._log, self._stop_seconds = log, stop_seconds
         self.save, self.directories = directory.save, directory.directories
         self.has_data = directory.has_data
+        self._budget_bytes = settings.read_budget_bytes()
         self.last_first_group: Callable[[], int] = lambda: settings.groups
         self.nodes: dict[Key, Node] = {}
         self.endings: Counter[int] = Counter()  # unexpected ones, by group
@@ -132,6 +128,20 @@ class Nodes:
         """The recent status of an established leader."""
         return self.nodes[key].lead
 
+    def sight(self, key: Key) -> Sight | None:
+        """The recent status of a replica's leader."""
+        return self.nodes[key].sight
+
+    def means(self) -> Means:
+        """The memory and the disk that the replicas have."""
+        return Means(self._budget_bytes, self._directory.spare_bytes())
+
+    def limit(self, key: Key, cap_bytes: int | None) -> None:
+        """Give a replica its share of the memory."""
+        if (node := self.nodes[key]).cap_bytes != cap_bytes:
+            node.cap_bytes = cap_bytes
+            node.tell_cap()
+
     def ask(self, key: Key, request: dict[str, Any]) -> None:
         """Pass a membership request on, before the next poll."""
         node = self.nodes[key]
@@ -139,6 +149,8 @@ class Nodes:
 
     def reload(self) -> None:
         """Send SIGHUP to the nodes; one that is just starting reads the files anyway."""
+        with suppress(SettingsError):  # the nodes log it
+            self._budget_bytes = self._settings.read_budget_bytes()
         for node in self.nodes.values():
             if node.process is not None and node.has_answered:
                 with suppress(ProcessLookupError):
@@ -189,7 +201,8 @@ class Nodes:
             events.REPLICA_ENDED.log(**who, reason=(reason := f"cannot be started: {error}"))
             return reason
         events.REPLICA_STARTED.log(**who, pid=process.pid)
-        helpers = [asyncio.create_task(each) for each in (self._poll(key, node), self._end(node))]
+        loops = (self._poll(key, node), self._look(key, node), self._end(node))
+        helpers = [asyncio.create_task(each) for each in loops]
         assert process.stdout is not None
         assert process.stdin is not None
         while not process.stdout.at_eof():
@@ -200,7 +213,7 @@ class Nodes:
         process.stdin.close()
         for helper in helpers:
             helper.cancel()
-        node.process, node.lead, node.has_answered = None, None, False
+        node.process, node.lead, node.sight, node.has_answered = None, None, None, False
         reason = f"was killed by signal {-code}" if code < 0 else f"ended with exit code {code}"
         if code not in (0, EXIT_REMOVED) and not node.is_unwanted.is_set():
             self.endings[key.group] += 1
@@ -219,6 +232,19 @@ class Nodes:
         with suppress(ProcessLookupError):
             node.process.kill()
 
+    async def _look(self, key: Key, node: Node) -> None:
+        """Ask a follower for its leader's status; that may take too long for ``_poll``."""
+        address = parse_address(self._directory.machine.peer_address(key.group))
+        while True:
+            node.tell_cap()  # again, since a node that restarts itself forgets it
+            await asyncio.sleep(_LOOK_SECONDS)
+            if node.lead is None and node.has_answered:
+                try:
+                    answer = await self._ask(address, {"ask": "status"})
+                except QuorateError:
+                    answer = {}
+                node.sight = sight_in(answer.get("status") or {})
+
     async def _poll(self, key: Key, node: Node) -> None:
         address = parse_address(self._directory.machine.peer_address(key.group))
         while True:
@@ -228,10 +254,13 @@ class Nodes:
                 if request is not None:
                     await self._ask(address, request)
                 status = (await self._ask(address, _LOCAL_STATUS)).get("status")
-                node.lead, node.has_answered = _lead(key.node, status or {}), True
+                node.lead, node.has_answered = None, True
+                if (sight := sight_in(status or {})) and sight.leader == key.node:
+                    node.lead, node.sight = sight.lead, sight
             except QuorateError:
                 node.lead = None
             # A request that came meanwhile stays unless it is outdated: the agent's rounds have
             # the period of this loop, so the next ones may come at the same moment.
-            if request is not None or lead is None or node.lead != lead:
+            is_for_leader = (node.request or {}).get("to") != key.node
+            if request is not None or node.lead != lead or (lead is None and is_for_leader):
                 node.request = None

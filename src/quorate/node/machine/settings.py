@@ -21,6 +21,7 @@ from quorate.cluster.addresses import Address, parse_address
 from quorate.errors import SettingsError
 from quorate.machines.meeting import Founding
 from quorate.machines.records import GROUP_PORTS
+from quorate.node.memory_limit import default_data_bytes_max, memory_limit_bytes
 from quorate.node.settings.group_settings import GroupsSecret
 from quorate.node.settings.node_settings import BY_KEY, NodeSettings
 from quorate.node.settings.sources import DEFAULT, gather, load_settings
@@ -142,6 +143,18 @@ class MachineSettings:
     def values(self) -> Mapping[str, Any]:
         """The nodes' settings as they were at the machine's start."""
         return gather(self.flags, self.environ, self.config).values
+
+    def read_budget_bytes(self) -> int:
+        """What all replicas together may hold: as much as one node alone; 0 if ``data_max`` is set.
+
+        Raises:
+            SettingsError: the settings cannot be read any more.
+        """
+        found = gather(self.flags, self.environ, self.config)
+        if found.problems:
+            raise found.problems[0]
+        is_set = found.values.get("data_bytes_max") is not None
+        return 0 if is_set else default_data_bytes_max(memory_limit_bytes())
 
     def load_own(self) -> NodeSettings:
         """The nodes' settings with the machine's own ports: for its TLS, admin rule and log.

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final, cast
 
@@ -21,7 +22,7 @@ from quorate.lab.simulation.checks.machines import MachineChecker
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.cluster import VirtualCluster
 from quorate.lab.simulation.model.dialled_links import DialledLinks
-from quorate.lab.simulation.model.host import Host
+from quorate.lab.simulation.model.host import SMALL_STORAGE, Host
 from quorate.lab.simulation.model.links import LinkQuality
 from quorate.lab.simulation.model.sockets import CLIENT_PORT, Route, Socket, SocketOwner, Sockets
 from quorate.lab.simulation.scenario import RunSettings
@@ -31,17 +32,28 @@ from quorate.lab.simulation.workloads.node_settings import server_settings
 from quorate.lab.simulation.workloads.servers import build_server
 from quorate.lab.simulation.world import GroupWorld, World
 from quorate.machines.agent import TICK_MS, Agent, Key, Launch, Memory
+from quorate.machines.leads import Sight, sight_in
 from quorate.machines.placement import first_plan
 from quorate.machines.records import Lead, Machine, Plan, Stage, encode
+from quorate.machines.room import Means
 from quorate.machines.rounds import PATIENCE_MS, Rounds, credentials
+from quorate.replication.reporter import INTERVAL_MS_MIN
+from quorate.service.controls import SetLimits
 from quorate.storage.identity import Identity, save_identity
 
 NODES_MAX: Final = 30
+_LOOK_MS: Final = 500
+_PLENTY_BYTES: Final = 1 << 40
 _SETTINGS: Final = RunSettings(snapshot_bytes_min=50_000)
 
 
 class VirtualMachine:
-    """One computer, and the ``Installation`` of its agent."""
+    """One computer, and the ``Installation`` of its agent.
+
+    Attributes:
+        budget_bytes: the memory for the data of its replicas.
+        is_barren: replicas that begin here reach no peer, as behind a firewall.
+    """
 
     def __init__(self, fleet: Fleet, name: str, zone: str) -> None:
         self._fleet, self._world = fleet, fleet.world
@@ -49,7 +61,10 @@ class VirtualMachine:
         self.agent: Agent | None = None
         self.rounds: Rounds | None = None
         self.hosts: dict[Key, Host] = {}
-        self.isolated_until_us = 0
+        self.isolated_until_us = self.hung_until_us = 0
+        self.budget_bytes = _PLENTY_BYTES
+        self.is_disk_full = self.is_barren = False
+        self._sights: dict[Key, tuple[int, Sight | None]] = {}
         self._memory: bytes | None = None
         self._process: ClientProcess | None = None
         self._dialled_ms = 0
@@ -68,6 +83,7 @@ class VirtualMachine:
         if self._process is not None:
             self._process.die(hangs_up=False)
         self.agent = self.rounds = self._process = None
+        self.hung_until_us = 0
         for host in self.hosts.values():
             if host.alive or host.is_starting:
                 host.crash()
@@ -82,8 +98,35 @@ class VirtualMachine:
             f"{name}-{self._world.now_us}", name, self.machine.zone, name, CLIENT_PORT
         )
 
+    def hang(self, duration_us: int) -> None:
+        """Its own process stands still, and its nodes go on."""
+        if self._process is not None:
+            self.hung_until_us = self._world.now_us + duration_us
+            self._process.strike("pause", self.hung_until_us)
+
+    def fill_disk(self, *, is_full: bool = True) -> None:
+        """Leave its replicas less than their reserve, or free the space again."""
+        self.is_disk_full = is_full
+        for host in self.hosts.values():
+            self._limit_disk(host)
+
+    def _limit_disk(self, host: Host) -> None:
+        if self.is_disk_full:
+            host.disk.fill(SMALL_STORAGE.reserve_bytes - 1)
+        else:
+            host.disk.free()
+
+    @property
+    def is_fit(self) -> bool:
+        """Whether it runs, and a new replica would work on it."""
+        is_hung = self.hung_until_us > self._world.now_us
+        return self.agent is not None and not (is_hung or self.is_disk_full or self.is_barren)
+
     def _tick(self, agent: Agent) -> None:
         if agent is not self.agent:
+            return
+        if self.hung_until_us > self._world.now_us:
+            self._world.at(self.hung_until_us, partial(self._tick, agent))
             return
         agent.tick(self._world.now_ms)
         is_late = self.rounds is None and self._world.now_ms - self._dialled_ms > PATIENCE_MS
@@ -150,7 +193,9 @@ class VirtualMachine:
         host.address, host.retired = self.machine.peer_address(key.group), None
         host.listed = launch.founders or dict(enumerate(launch.join, 1_000))
         host.joins, host.joins_as = not launch.founders, MemberRole.LEARNER
-        if self.isolated_until_us > self._world.now_us:
+        self._limit_disk(host)
+        is_shut_out = self.is_barren and not self.has_data(key)
+        if is_shut_out or self.isolated_until_us > self._world.now_us:
             self._fleet.cluster(key.group).network.isolate(key.node)
         if host.start():
             host.on_up(host)
@@ -167,19 +212,28 @@ class VirtualMachine:
 
     def lead(self, key: Key) -> Lead | None:
         """A leader's status."""
-        host = self.hosts[key]
-        if not (host.alive and host.replica.leadership.established):
-            return None
-        status, members = host.replica.engine.statistics(), host.configuration()
-        peers = [peer for peer in status.peers if peer.is_active]
-        return Lead(
-            status.epoch,
-            list(members.voters),
-            list(members.learners),
-            status.membership.is_committed and not members.is_changing,
-            sorted([key.node, *(peer.node_id for peer in peers)]),
-            sorted([key.node, *(peer.node_id for peer in peers if peer.state == "replicate")]),
-        )
+        sight = _sight_of(self.hosts[key])
+        return sight.lead if sight else None
+
+    def sight(self, key: Key) -> Sight | None:
+        """The status of a replica's leader, as old as a real machine's."""
+        host, now_ms = self.hosts[key], self._world.now_ms
+        if now_ms >= self._sights.get(key, (0, None))[0]:
+            leader = host.replica.leadership.leader if host.alive else 0
+            asked = self._fleet.cluster(key.group).hosts.get(leader)
+            self._sights[key] = (now_ms + _LOOK_MS, _sight_of(asked) if asked else None)
+        return self._sights[key][1]
+
+    def means(self) -> Means:
+        """Its memory and disk."""
+        return Means(self.budget_bytes, 0 if self.is_disk_full else _PLENTY_BYTES)
+
+    def limit(self, key: Key, cap_bytes: int | None) -> None:
+        """Set a replica's cap."""
+        host, cap_bytes = self.hosts[key], self._fleet.caps.get(key.group, cap_bytes or 0)
+        if host.alive and (keeper := host.replica.timekeeper).caps.own_bytes != cap_bytes:
+            limits = SetLimits(keeper.level_offered, cap_bytes)
+            host.call(lambda core: core.control(limits))
 
     def ask(self, key: Key, request: dict[str, Any]) -> None:
         """Pass on a membership request."""
@@ -189,6 +243,11 @@ class VirtualMachine:
             host.runner.start(
                 host.members.requests.answer(request), lambda _: self._asking.remove(life)
             )
+
+
+def _sight_of(host: Host) -> Sight | None:
+    is_leader = host.alive and host.replica.leadership.established
+    return sight_in(host.core.health()) if is_leader else None
 
 
 class _Sockets(Sockets):
@@ -218,6 +277,7 @@ class Fleet:
 
     Attributes:
         said: what the machines have logged.
+        caps: the ``data_max`` of some groups, in place of their shares.
     """
 
     def __init__(
@@ -236,6 +296,7 @@ class Fleet:
         self.sockets = _Sockets(self.world, {})
         self.sockets.fleet = self
         self.said: list[str] = []
+        self.caps: dict[int, int] = {}
         self.counts: Counter[str] = Counter()
         self.slice_bytes = 10_000  # of a move; the supervisors ask for it
         self.clusters: dict[int, VirtualCluster] = {}
@@ -289,8 +350,9 @@ class Fleet:
         """What keeps a group from being as planned, on running machines and over their zones."""
         plan = self.plan
         found = [f"{plan.to_add} groups are to be added"] if plan.to_add else []
-        up = [each.machine for each in self.machines.values() if each.agent]
-        usable = {each.id: each.zone for each in up if each.name not in plan.drained}
+        up = [it for name, it in self.machines.items() if it.agent and name not in plan.drained]
+        usable = {it.machine.id: it.machine.zone for it in up if it.is_fit or it.is_barren}
+        zones = min(3, len({it.machine.zone for it in up if it.is_fit}))
         for number, group in plan.groups.items():
             host = self.leader(number)
             lead = host and self.placed[host][0].lead(Key(number, host.node_id))
@@ -303,11 +365,14 @@ class Fleet:
                 found.append(f"group {number} has {lead}, and is to be {group}")
             elif not set(group.wanted.values()) <= set(usable):
                 found.append(f"group {number} is on {group.wanted}")
-            elif len({usable[at] for at in group.wanted.values()}) < min(
-                3, len({*usable.values()})
-            ):
+            elif len({usable[at] for at in group.wanted.values()}) < zones:
                 found.append(f"group {number} is not spread over the zones")
         return found
+
+    def holders(self, group: int) -> list[VirtualMachine]:
+        """The machines that are to run a group."""
+        plan = self.plan
+        return [self.machines[plan.machines[at].name] for at in plan.groups[group].wanted.values()]
 
     def isolate(self, machine: VirtualMachine, duration_us: int) -> None:
         """Cut a machine off from all others, and from clients."""
@@ -410,6 +475,7 @@ class Fleet:
             group_servers=tuple(servers.get(each, "") for each in first),
             groups_secret=SECRET,
         )
+        settings = replace(settings, replica=replace(settings.replica, report_ms=INTERVAL_MS_MIN))
         members = self.cluster(host.group).first_configuration(host)
         return build_server(
             host, *arguments, configuration=members, settings=settings, checkers=host.checkers

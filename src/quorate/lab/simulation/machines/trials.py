@@ -91,8 +91,7 @@ class Writers:
         """Stop, wait until all groups are whole, and look at their leaders."""
         fleet, self.is_stopped = self._fleet, True
         fleet.world.run(SECOND)
-        fleet.run_until(lambda: not fleet.flaws(), seconds)
-        fleet.checker.groups_become_whole(fleet.flaws())
+        _await_whole(fleet, seconds)
         wrong: dict[bool, list[str]] = {True: [], False: []}
         shards = fleet.tree(ROOT_GROUP).state.group.shards
         for path, exists in self._exists.items():
@@ -137,19 +136,55 @@ def run_seed(seed: int) -> Fleet:
     patience_ms = (1_000, 4_000)[seed % 2]  # less and more than the timeout of a machine's session
     fleet = Fleet(seed, "abcab", 2, founders=3 + seed % 3, dead=dead, rebuild_after_ms=patience_ms)
     with closing(fleet.world):
-        _run_faults(fleet, dead)
+        if dead:
+            delay_us = fleet.world.rng("founder").draw(40 * SECOND)
+            fleet.world.after(delay_us, fleet.machines[dead].boot)
+        writers = Writers(fleet, 100)
+        writers.is_pinned = False
+        for machine in fleet.machines.values():
+            machine.boot()
+        if seed % 5 in (1, 3):
+            _run_shortage(fleet)
+        _run_faults(fleet, may_lose=not dead)  # a second loss for good could take a majority
+        writers.check()
     return fleet
 
 
-def _run_faults(fleet: Fleet, dead: str) -> None:
-    may_lose = not dead  # a second loss for good could take a majority
-    world, rng, machines = fleet.world, fleet.world.rng("faults"), list(fleet.machines.values())
-    if dead:
-        world.after(rng.draw(40 * SECOND), fleet.machines[dead].boot)
-    writers = Writers(fleet, 100)
-    writers.is_pinned = False
-    for machine in machines:
+def _run_shortage(fleet: Fleet) -> None:
+    """One machine fails, another is useless, and the root may be full: three must do."""
+    rng, machines = fleet.world.rng("shortage"), list(fleet.machines.values())
+    _await_whole(fleet, 60)
+    holders = fleet.holders(rng.pick(list(fleet.plan.groups)))
+    victim, spare = rng.pick(holders), rng.pick([it for it in machines if it not in holders])
+    if rng.chance(0.5):
+        fleet.caps[ROOT_GROUP] = 1
+    if rng.chance(0.5):
+        spare.fill_disk()
+        _await_whole(fleet, 60)  # it may share another group with the victim
+    else:
+        spare.is_barren = True
+    faults: list[Callable[[], None]] = [
+        victim.crash,
+        victim.fill_disk,
+        partial(victim.hang, 100 * SECOND),
+    ]
+    rng.pick(faults)()
+    _await_whole(fleet, 90)
+    fleet.caps.clear()
+    for machine in (victim, spare):
+        machine.crash()
+        machine.fill_disk(is_full=False)
+        machine.is_barren = False
         machine.boot()
+
+
+def _await_whole(fleet: Fleet, seconds: int) -> None:
+    fleet.run_until(lambda: not fleet.flaws(), seconds)
+    fleet.checker.groups_become_whole(fleet.flaws())
+
+
+def _run_faults(fleet: Fleet, *, may_lose: bool) -> None:
+    world, rng, machines = fleet.world, fleet.world.rng("faults"), list(fleet.machines.values())
     drain = Wish(Verb.DRAIN, rng.pick(machines).machine.name)
     errands = [
         rng.pick([(drain,), (drain, Wish(Verb.UNDRAIN, drain.machine))]),
@@ -161,7 +196,7 @@ def _run_faults(fleet: Fleet, dead: str) -> None:
             ask(fleet, *errands.pop(rng.draw(len(errands))), pause_ms=rng.draw(1_500))
             world.run(rng.draw(SECOND))
         machine = (rng.chance(0.4) and fleet.coordinator) or rng.pick(machines)
-        kind, span_us = rng.draw(7), rng.between(SECOND // 5, 7 * SECOND)
+        kind, span_us = rng.draw(9), rng.between(SECOND // 5, 7 * SECOND)
         if kind == 0 and may_lose:
             may_lose = False
             machine.wipe()
@@ -178,10 +213,14 @@ def _run_faults(fleet: Fleet, dead: str) -> None:
                 world.after(4 * SECOND + span_us, machine.boot)
         elif kind in (3, 4):
             fleet.isolate(machine, span_us)
+        elif kind == 7:
+            machine.hang(span_us)
+        elif kind == 8:
+            machine.fill_disk()
+            world.after(span_us, partial(machine.fill_disk, is_full=False))
         else:
             machine.crash()
             world.after(span_us, machine.boot)
         world.run(rng.between(SECOND // 10, 5 * SECOND))
     world.run(7 * SECOND)
     fleet.run_until(lambda: not fleet.counts["operators"], 60)
-    writers.check()
