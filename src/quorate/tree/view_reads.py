@@ -1,7 +1,8 @@
 """Reads in a view: the znodes, their children and their owners as of a cut (``protocol/cuts.py``).
 
 A read needs its permission in the ACL as of the cut and, if the znode still exists, in its present
-one. So a view neither outlasts a revocation nor shows what was secret then.
+one. So a view neither outlasts a revocation nor shows what was secret then. Of a znode that has
+moved, a node has only the last ACL in this group; quorate's client also asks the new owner.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.shards import OWN_GROUP, RANGES, ShardMap, encode_map, is_within
 from quorate.protocol.zookeeper import ErrorCode, OpCode, encode_reply
 from quorate.tree import object_calls, reads
-from quorate.tree.acl import READ
+from quorate.tree.acl import READ, Acl
 from quorate.tree.group.group import Group, moved
 from quorate.tree.group.reads import asked_in
 from quorate.tree.group.strays import count_listed
@@ -130,6 +131,8 @@ class _Request(reads.Request):
             require(znode.acl, permission, self.session)
             if isinstance(now, Znode) and now.czxid == znode.czxid:
                 require(now.acl, permission, self.session)
+            elif self.state.group is not None and not self.state.group.owns(path):
+                require(self._last_acl(path, znode), permission, self.session)
         if isinstance(znode, ObjectZnode) and getattr(znode.instance, "is_lost", False):
             raise Refused(ErrorCode.OBJECT_NOT_KEPT)
         count = len(now.children) if isinstance(now, Znode) and now.children else 0
@@ -140,6 +143,13 @@ class _Request(reads.Request):
             count = self._count_listed(shards, path)
         znode.children = _Children(self, path, count)
         return znode
+
+    def _last_acl(self, path: bytes, znode: Znode) -> Acl:
+        for view in reversed(self._views):
+            acl = view.acls.get((path, znode.czxid))
+            if acl is not None:
+                return acl
+        return znode.acl
 
     def _count_listed(self, shards: ShardMap, path: bytes) -> int:
         """The children of a spread path that this group listed; only a move makes it a walk."""

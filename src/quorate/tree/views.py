@@ -14,7 +14,7 @@ from typing import Final
 from quorate.objects.host import Host
 from quorate.protocol.cuts import VIEW_IDLE_MS, VIEWS_BYTES_MAX, VIEWS_MAX
 from quorate.protocol.shards import ShardMap
-from quorate.tree.acl import OPEN_ACL
+from quorate.tree.acl import OPEN_ACL, Acl
 from quorate.tree.changes import ChangeListener
 from quorate.tree.footprint import acl_bytes
 from quorate.tree.paths import parent_of
@@ -37,6 +37,7 @@ class View:
         kept: old znodes by path, without their children.
         existed: by parent, the children that came or went, and whether they were there before.
         growth: by parent, how many children it has gained.
+        acls: by path and czxid, an ACL that was set, as of the znode's last change or removal.
         is_used, used_ms: it was opened or read since the last sweep; when a sweep last saw that.
     """
 
@@ -48,6 +49,7 @@ class View:
         self.kept: dict[bytes, Stored] = {}
         self.existed: dict[bytes, dict[bytes, bool]] = {}
         self.growth: dict[bytes, int] = {}
+        self.acls: dict[tuple[bytes, int], Acl] = {}
         self.size_bytes = self.used_ms = 0
         self.is_used = True
 
@@ -68,8 +70,18 @@ class View:
         self.size_bytes += size_bytes
         return size_bytes
 
+    def note_acl(self, path: bytes, czxid: int, acl: Acl) -> int:
+        """Note the newest ACL of a znode; return the bytes that this takes."""
+        old = self.acls.get((path, czxid))
+        size_bytes = acl_bytes(acl) + (_ENTRY_BYTES + len(path) if old is None else -acl_bytes(old))
+        self.acls[path, czxid] = acl
+        self.size_bytes += size_bytes
+        return size_bytes
+
     def absorb(self, later: View) -> None:
         """Take over what the next view holds."""
+        for (path, czxid), acl in later.acls.items():
+            self.note_acl(path, czxid, acl)
         for path, znode in later.kept.items():
             if path not in self.kept:
                 self.keep(path, znode)
@@ -139,15 +151,19 @@ class Views(ChangeListener):
 
     def _keep(self, path: bytes, znode: Stored) -> None:
         view = self._keeper
-        if view is not None and path not in view.kept:
+        if view is None:
+            return
+        if isinstance(znode, Znode) and znode.aversion and view.shards is not None:
+            self.size_bytes += view.note_acl(path, znode.czxid, znode.acl)  # a move may take it
+        if path not in view.kept:
             old = znode
             if isinstance(znode, Znode):
                 fork = self._fork(path, znode) if isinstance(znode, ObjectZnode) else None
                 old = copy_of(znode, fork)
             self.size_bytes += view.keep(path, old)
-            while self.size_bytes > self.bytes_max:
-                self.evicted += 1
-                self._drop_oldest()
+        while self.size_bytes > self.bytes_max:
+            self.evicted += 1
+            self._drop_oldest()
 
     def _fork(self, path: bytes, znode: ObjectZnode) -> object:
         """An object is its base and the calls since; only a read pays for replaying them."""

@@ -1,8 +1,11 @@
 """``client.snapshot()`` where only groups have something to show."""
 
+import asyncio
+
 import pytest
 
 import quorate
+from quorate.client.core.routing.snapshots import Snapshots
 from support.virtual_time import in_virtual_time
 
 
@@ -47,3 +50,28 @@ async def test_a_snapshot_needs_no_permission_to_write_and_passes_no_acl(cluster
         assert "secret" in await then.children("/")
         with pytest.raises(quorate.NoAuth):
             await then.get("/secret")
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("path", ["/app/secret", "/app"])
+@pytest.mark.parametrize("is_before", [True, False])
+@in_virtual_time(groups=2)
+async def test_a_move_gives_a_snapshot_no_access_that_was_revoked(
+    ann, bob, monkeypatch, is_before, path
+):
+    """If that was before the move, the old group refuses without the client's help."""
+    await ann.authenticate("digest", "ann:secret")
+    for each in ("/app", "/app/secret", "/app/open"):
+        await ann.create(each, b"old")
+    async with bob.snapshot() as then:
+        if is_before:
+            monkeypatch.setattr(Snapshots, "_require_access", lambda *_: ())
+            await ann.set_acl(path, quorate.CREATOR_ACL)
+        await ann.move("/app", group=2)
+        await ann.set_acl(path, quorate.CREATOR_ACL)
+        await ann.delete("/app/open")
+        await asyncio.sleep(0.5)  # the source sweeps
+        assert (await then.get("/app/open")).data == b"old"
+        for read in (then.get, then.children, then.get_acl):
+            with pytest.raises(quorate.NoAuth):
+                await read(path)

@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any, cast
 
 from quorate.client.core import cuts
 from quorate.client.core.cuts import Cut, InView
-from quorate.client.core.requests import Request
+from quorate.client.core.requests import Request, get
 from quorate.client.core.routing.cutter import Cutter
 from quorate.client.core.routing.listing import await_map
-from quorate.client.core.routing.messages import owner_of
+from quorate.client.core.routing.messages import copy_of, owner_of, path_of
 from quorate.client.core.routing.procedure import Context, Procedure, Role, Send, Step
 from quorate.client.core.routing.procedures import Procedures
-from quorate.client.errors import Moved, SnapshotLost, where_of
+from quorate.client.errors import Moved, NoNode, SnapshotLost, where_of
 from quorate.errors import QuorateError
 from quorate.protocol.cut_turns import ASK
 from quorate.protocol.shards import OWN_GROUP
+from quorate.protocol.zookeeper import OpCode
 
 
 class _ContextAtCut:
@@ -51,6 +53,7 @@ class Snapshots:
                 step = procedure.send(answers)
                 self._require_groups(read, step)
             except StopIteration as stop:
+                yield from self._require_access(cut, read)
                 return stop.value
             except SnapshotLost:
                 self._cutter.forget(cut.number)
@@ -60,6 +63,16 @@ class Snapshots:
             answers = yield step
         return None
 
+    def _require_access(self, cut: Cut, read: Request[Any]) -> Procedure[None]:
+        """Raise ``NoAuth`` if the znode has moved since the cut, and its new group refuses it."""
+        if owner_of(self._context.shards, read) == owner_of(cut.shards, read):
+            return
+        needs_read = read.opcode not in (OpCode.EXISTS, OpCode.GET_ACL)
+        probe = copy_of(get(path_of(read), read.path) if needs_read else read, read.due_ms)
+        probe.name, probe.deadline_ms = read.name, read.deadline_ms
+        with suppress(NoNode):
+            yield from _at_owner(self._context, probe)
+
     def _require_groups(self, read: Request[Any], step: Step) -> None:
         groups = (OWN_GROUP, *self._context.shards.groups)
         for group, _, _ in step if isinstance(step, list) else ():
@@ -68,11 +81,13 @@ class Snapshots:
                 raise SnapshotLost(f"{where_of(read.name, read.path)}: {reason}")
 
 
-def _at_owner(then: Context, read: Request[Any]) -> Procedure[Any]:
+def _at_owner(context: Context, read: Request[Any]) -> Procedure[Any]:
     while True:
-        (answer,) = yield [Send(owner_of(then.shards, read), Role.MAIN, read)]
+        (answer,) = yield [
+            Send(owner_of(context.shards, read), Role.MAIN, copy_of(read, read.due_ms))
+        ]
         if not isinstance(answer, QuorateError):
             return answer
         if not isinstance(answer, Moved):
             raise answer
-        yield from await_map(then, read, reason=str(answer))
+        yield from await_map(context, read, reason=str(answer))
