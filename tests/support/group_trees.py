@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from itertools import count
 from typing import Any, NamedTuple
 
+from quorate.client.core.requests import claim
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import OWN_SESSION_PREFIX
 from quorate.protocol.groups import (
@@ -68,6 +69,11 @@ def outcome(txn: TransactionId) -> Part:
 
 def forget(txn: TransactionId) -> Part:
     return Part(OpCode.FORGET, LONG.pack(txn.session) + encode_longs([txn.number]))
+
+
+def routes() -> Part:
+    """Mark the sender as a client that follows its ephemerals to other groups."""
+    return Part(OpCode.CLAIM, claim(0, [], []).body)
 
 
 def reshard(path: bytes, group: int, ranges: bytes = b"", *, force: bool = False) -> Part:

@@ -112,7 +112,7 @@ _to_option = click.option(
     "--to", "group", type=click.IntRange(1), required=True, metavar="N", help="The group."
 )
 _force_option = click.option(
-    "--force", is_flag=True, help="Go on although ZooKeeper clients lose their ephemeral znodes."
+    "--force", is_flag=True, help="End the sessions of ZooKeeper clients whose ephemerals move."
 )
 
 

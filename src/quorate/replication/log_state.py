@@ -66,6 +66,9 @@ LEVEL_WITH_ORDER: Final = 3
 LEVEL_WITH_RUNNERS: Final = 3
 """From this level on, users' classes run in runners, and the log has the effects of their calls."""
 
+LEVEL_WITH_DISMISSALS: Final = 3
+"""From this level on, the seal of a forced move ends the sessions that cannot follow it."""
+
 LEVEL_WITH_LONG_CUTS: Final = 3
 """From this level on, the commit wait of a cut may be longer than ``SHORT_WAIT_MS``."""
 

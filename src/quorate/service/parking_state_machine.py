@@ -89,6 +89,10 @@ class ParkingStateMachine:
         group = self._state.group
         if group is None:
             return
+        while group.moves.dismissed:
+            client = self._member.client_of(group.moves.dismissed.pop())
+            if client is not None:
+                self._connections.close(client, "its session moved or expired")
         while group.is_freed:
             group.is_freed = False
             self._connections.lock_waits.wake_reads(self._handler)

@@ -44,12 +44,22 @@ def test_rc_5_a_retry_gets_the_first_result_although_the_path_has_left(groups):
 
 
 def test_a_zookeeper_client_cannot_follow(groups):
-    """Its ephemeral znode stops a move unless that is forced, and then its watches fire."""
-    fired = threading.Event()
+    """Its ephemeral znode stops a move unless that is forced, which ends its session."""
+    lost = threading.Event()
     with quorate.connect_sync(groups.servers) as ann, started(KazooClient(groups.servers)) as kazoo:
         kazoo.create("/theirs/folder/node", ephemeral=True, makepath=True)
-        kazoo.get_children("/theirs/folder", watch=lambda _event: fired.set())
+        kazoo.add_listener(lambda state: lost.set() if state == "LOST" else None)
         with pytest.raises(quorate.Refused, match="force"):
             ann.move("/theirs", group=2)
         ann.move("/theirs", group=2, force=True)
+        assert lost.wait(PATIENCE)
+
+
+def test_a_move_fires_the_watches_of_a_zookeeper_client(groups):
+    """It would otherwise wait for events that only the other group has."""
+    fired = threading.Event()
+    with quorate.connect_sync(groups.servers) as ann, started(KazooClient(groups.servers)) as kazoo:
+        kazoo.create("/observed/folder", makepath=True)
+        kazoo.get_children("/observed/folder", watch=lambda _event: fired.set())
+        ann.move("/observed", group=2)
         assert fired.wait(PATIENCE)

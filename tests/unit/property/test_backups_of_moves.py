@@ -25,6 +25,7 @@ from support.group_trees import (
     outcome,
     prepare,
     reshard,
+    routes,
 )
 from support.mutants import must_fail
 from support.tree_mover import TreeMover
@@ -38,7 +39,7 @@ KEPT = [b"/p", b"/p/0", b"/p/1", b"/p/0/x"]
 def story(space):
     """A transaction with group 3 is open in /p when that moves from group 1 to 2."""
     source, home, txn = space.clients[1], space.clients[3], space.new_id(3)
-    source.do(prepare(txn, wire.set_data(b"/p/t", b"new")), reshard(b"/p", 2, force=True))
+    source.do(prepare(txn, wire.set_data(b"/p/t", b"new")), routes(), reshard(b"/p", 2))
     mover, is_open = space.mover(1), True
     for _, part in mover.steps(mover.mover.move(b"/p")):
         yield

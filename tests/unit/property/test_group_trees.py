@@ -55,7 +55,9 @@ class Copies:
         return result
 
     def open(self, *identities) -> int:
-        return self.both(lambda tree: tree.open_session(ROUTING, 9, OWNER, identities).session_id)
+        new = self.both(lambda tree: tree.open_session(ROUTING, 9, OWNER, identities).session_id)
+        self.send(new, ask.routes())
+        return new
 
     def send(self, session: int, part: wire.Part):
         def step(tree: Tree):
@@ -200,7 +202,7 @@ class Work:
         path = [*home.group.reshards, *present, *paths][0]
         target = self.rng.choice([SPREAD, *[1, 2, 3] * 3])
         ranges = bytes(range(self.rng.randrange(2), 256, 2)) if self.rng.random() < 0.2 else b""
-        home.send(home.supervisor, ask.reshard(path, target, ranges, force=True))
+        home.send(home.supervisor, ask.reshard(path, target, ranges))
         return mover.steps(mover.mover.move(path))
 
     def check_copy(self, target: Copies) -> None:

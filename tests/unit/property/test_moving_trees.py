@@ -60,7 +60,9 @@ class Replicas:
 
     def open(self, *identities) -> int:
         password = ROUTING[:-4] + self.rng.randbytes(4)
-        return self.both(lambda tree: tree.open_session(password, 9, OWNER, identities).session_id)
+        new = self.both(lambda tree: tree.open_session(password, 9, OWNER, identities).session_id)
+        self.send(ask.routes(), new)
+        return new
 
     def send(self, part: wire.Part, session: int = 0):
         def step(tree: Tree):
@@ -172,7 +174,7 @@ class Work:
             source = rng.choice(owners)
             ranges = bytes([n for n in range(rng.randrange(2), 256, 2) if owners[n] == source])
         target = rng.choice([SPREAD, *[1, 2, 3] * 5])
-        self.groups[source].send(ask.reshard(path, target, ranges, force=True))
+        self.groups[source].send(ask.reshard(path, target, ranges))
 
     def begin(self, source: Replicas) -> None:
         """Start a mover or a sweeper beside the others, as a deposed leader's may run."""

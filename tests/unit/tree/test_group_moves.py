@@ -34,6 +34,7 @@ from support.group_trees import (
     prepare,
     records,
     reshard,
+    routes,
 )
 from support.mutants import catches
 from support.object_replicas import host_with, level_1_switch
@@ -236,7 +237,7 @@ def test_an_object_moves_with_its_state_and_its_parked_call(space: Namespace) ->
         activate(client.tree)
     source.do(call(b"/p/o", "grow", 3), call(b"/p/o", "until", 2_000))
     record, names = records(source.tree)[b"/p/o"], source.get(b"/p/o", OpCode.GET_CHILDREN).body
-    source.do(reshard(b"/p", 2, force=True))
+    source.do(routes(), reshard(b"/p", 2))
     mover = space.mover(1)
     assert mover.move(b"/p", lambda *_: assert_restorable(space)) == "placed with group 2"
     mover.sweep()
@@ -273,7 +274,7 @@ def test_a_stray_object_that_becomes_a_shell_leaves_digests_equal(space: Namespa
     source = space.clients[1]
     for tree in space.trees.values():
         activate(tree)
-    source.do(call(b"/p/o", "until", 2_000), reshard(b"/p", 2, force=True))
+    source.do(call(b"/p/o", "until", 2_000), routes(), reshard(b"/p", 2))
     space.mover(1).until(b"/p", OpCode.PREPARE)
     assert_restorable(space)
     (parked,) = within(source.tree, b"/p/o/")
@@ -285,7 +286,7 @@ def test_a_stray_object_that_becomes_a_shell_leaves_digests_equal(space: Namespa
 def test_an_owner_whose_timeout_has_grown_during_the_copy_keeps_it(space: Namespace) -> None:
     """Its holds count on the longer one, and would outlast their znodes."""
     source = space.clients[1]
-    source.do(wire.create(b"/p/e", flags=1), reshard(b"/p", 2, force=True))
+    source.do(wire.create(b"/p/e", flags=1), routes(), reshard(b"/p", 2))
     rest, _ = space.mover(1).until(b"/p", OpCode.PREPARE)
     source.tree.attach_session(source.id, ROUTING, 30_000, OWNER, ())
     list(rest)

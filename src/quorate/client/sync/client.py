@@ -605,7 +605,7 @@ class Client:
                 otherwise the group of its parent ends its placement.
             ranges: move only the children in these of the 256 ranges; the path becomes spread.
                 Moving all of them to the path's own group ends its spread.
-            force: go on although ZooKeeper clients lose their ephemeral znodes.
+            force: end the sessions of ZooKeeper clients whose ephemeral znodes move.
             timeout_ms: stop waiting; the move goes on. By default wait while it makes progress.
 
         Raises:

@@ -4,6 +4,9 @@ A session stays in its group. At the target an *adopted* session stands in for i
 a hash of the original's. It is *staged* while the shard is copied, and then ends like any silent
 session, unless the client *claims* its znodes for its own session there.
 
+A forced move *dismisses* the sessions that cannot follow it: at its seal they become adopted ones
+in their own group. So their clients find them expired, and their znodes last one more timeout.
+
     owner   buffer hash | int timeout | strings identities
 
 Invariants:
@@ -23,6 +26,7 @@ from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
 from quorate.protocol.shards import GROUPS_MAX
 from quorate.protocol.zookeeper import ErrorCode
+from quorate.replication.log_state import LEVEL_WITH_DISMISSALS
 from quorate.tree.group.group import Group
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reply_cache import ReplyCache
@@ -37,6 +41,28 @@ from quorate.tree.znode import Znode
 def routes(session: Session) -> bool:
     """Whether this session's client would follow its ephemerals to another group."""
     return session.standing != PLAIN
+
+
+def dismiss_owners(state: State, group: Group) -> None:
+    """At the seal of a forced move, take the sessions that cannot follow from their clients.
+
+    The finish would be too late: the target's timeouts begin at the decide, whatever arrives here.
+    """
+    shard = group.moves.sealed
+    if shard is None or shard.move.source != group.number or state.level < LEVEL_WITH_DISMISSALS:
+        return
+    if not group.moves.requests[shard.top].is_forced:
+        return
+    for session in state.sessions.values():
+        if not routes(session) and any(shard.has(path) for path in session.ephemerals):
+            if not group.parking.is_ending(session.session_id):
+                group.parking.drop(session.session_id)
+            group.moves.dismissed.append(session.owner)
+            state.touch_session(session)
+            session.standing, session.owner = ADOPTED, Owner(0, 0, 0)
+            session.password = _hash_of(session.password)
+            group.released.append(session)
+            group.adopted = None
 
 
 def export_owner(session: Session) -> bytes:

@@ -89,6 +89,7 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     yield_to_parked(group, [*exclusive, *shared])
     if moving is not None:
         hand_over.set_seal(group, moving.move)
+        adoption.dismiss_owners(state, group)
     locks = (list(exclusive), shared)
     ledger.add(txn_id, Prepared(*asker, encoded, *locks, moving is not None, state.mark))
     return False, results + encode_mark(state.mark)

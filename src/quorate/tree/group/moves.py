@@ -76,6 +76,7 @@ class Moves:
         serial: of the last sweep.
         walk: this node's search for strays, and the connection, sweep and position to go on.
         listed: by spread path, what its counters lack of its listed children; a cache.
+        dismissed: the connections that the service has yet to close (``adoption.py``); not state.
     """
 
     def __init__(self) -> None:
@@ -90,6 +91,7 @@ class Moves:
         self.sweeps: dict[int, bytes] = {}
         self.walk: tuple[Iterator[bytes], tuple[Owner, int, int]] | None = None
         self.listed: dict[bytes, int] = {}
+        self.dismissed: list[Owner] = []
 
     def is_abandoned(self, time_ms: int) -> bool:
         """Whether the mover of ``incoming`` seems to be gone."""

@@ -22,6 +22,7 @@ from quorate.protocol.groups import SPREAD, read_id
 from quorate.protocol.jute import LONG, Reader, encode_buffer
 from quorate.protocol.moves import Slice, encode_slice, read_move
 from quorate.protocol.zookeeper import ErrorCode
+from quorate.replication.log_state import LEVEL_WITH_DISMISSALS
 from quorate.tree.changes import ChangeListener
 from quorate.tree.group import adoption, hand_over
 from quorate.tree.group.group import Group, require_supervisor
@@ -119,7 +120,9 @@ def export(state: State, group: Group, session: Session, reader: Reader) -> byte
     try:
         if reason := hand_over.why_not(state, group, move):
             raise Immovable(reason)
-        rows = copying.next_rows(room, moves.requests[move.path].is_forced)
+        # Owners that cannot follow pass only if a seal is yet to dismiss them.
+        may_dismiss = state.level >= LEVEL_WITH_DISMISSALS and seal not in group.ledger.prepared
+        rows = copying.next_rows(room, may_dismiss and moves.requests[move.path].is_forced)
     except Immovable as refusal:
         state.stop_listening(copying)
         return encode_slice(Slice(str(refusal), False, 0, False, 0, b"", 0, b""))
@@ -181,8 +184,8 @@ def _row(state: State, path: bytes, is_forced: bool) -> bytes:
         if not is_forced and not adoption.routes(owner):
             raise Immovable(
                 f"{path.decode()} is an ephemeral znode of session 0x{owner.session_id:x}, whose "
-                "client cannot follow it; close that client, or force the move (--force), after "
-                "which the znode lasts for one session timeout"
+                "client cannot follow it; close that client, or force the move (--force), which "
+                f"ends that session and needs feature level {LEVEL_WITH_DISMISSALS}"
             )
         more = adoption.export_owner(owner)
     if znode is not None and not record:
