@@ -23,6 +23,7 @@ from pathlib import Path
 
 import against
 import groups_moves
+import groups_regions
 import groups_snapshots
 import machine
 from command_line import Progress, begin, comparison, finish, positive
@@ -197,16 +198,7 @@ def measure_cpu(args: argparse.Namespace, count: int, results: Results, progress
                     results.add(kind="cpu", title=title, value=ratio)
 
 
-def main() -> None:
-    parser = comparison(__doc__, ("quorate",))
-    add, default = parser.add_argument, " (default: %(default)s)"
-    add("--rotations", type=positive(int), default=4, help=f"starts of the groups{default}")
-    add("--seconds", type=positive(float), default=1.0, help=f"scales every duration{default}")
-    add("--keys", type=positive(int), default=KEYS, help=f"in the tree{default}")
-    args = parser.parse_args()
-    args.systems = ["quorate"]
-    results = begin(args, "groups")
-    progress = Progress(args.rotations * (9 + 6 * len(LOADS)), 110 * args.rotations * args.seconds)
+def measure_near(args: argparse.Namespace, results: Results, progress: Progress) -> None:
     for _ in range(args.rotations):
         progress.step(f"up --groups {GROUPS}")
         measure_up(args, results)
@@ -216,5 +208,24 @@ def main() -> None:
         groups_snapshots.measure_snapshots(args, count, results, progress)
     for _ in range(args.rotations):
         groups_moves.measure_moves(args, results, progress)
+
+
+def main() -> None:
+    parser = comparison(__doc__, ("quorate",))
+    add, default = parser.add_argument, " (default: %(default)s)"
+    add("--rotations", type=positive(int), default=4, help=f"starts of the groups{default}")
+    add("--seconds", type=positive(float), default=1.0, help=f"scales every duration{default}")
+    add("--keys", type=positive(int), default=KEYS, help=f"in the tree{default}")
+    add("--apart-ms", type=positive(int), default=150, help=f"round trip between regions{default}")
+    add("--regions-only", action="store_true", help="measure only the groups in two regions")
+    args = parser.parse_args()
+    args.systems = ["quorate"]
+    results = begin(args, "groups")
+    steps, seconds = (1, 30) if args.regions_only else (10 + 6 * len(LOADS), 140)
+    progress = Progress(args.rotations * steps, seconds * args.rotations * args.seconds)
+    if not args.regions_only:
+        measure_near(args, results, progress)
+    for _ in range(args.rotations):
+        groups_regions.measure_regions(args, results, progress)
     progress.done()
     finish(args, results)

@@ -33,6 +33,8 @@ GROUP_GOALS = {
     "snapshots": 15,
     "move pause": 200,
     "move errors": 0,
+    "far pause": 10,
+    "far failures": 0,
 }
 """Upper bounds on the medians of ``groups``, by kind of row."""
 ACTOR_RATES_MIN = {
