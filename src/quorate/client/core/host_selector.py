@@ -15,6 +15,9 @@ WAIT_MS_MAX: Final = 5_000
 ATTEMPT_TIMEOUT_MS_MIN: Final = 500
 """Minimum time allowed for connecting and the handshake."""
 
+FAR_ATTEMPT_MS: Final = 1_500
+"""Allowed for a group that may be in another region: four round trips, with TLS and a login."""
+
 
 class Endpoint(NamedTuple):
     """A node's client port, by name or address."""
@@ -45,6 +48,7 @@ class HostSelector:
             order = self.endpoints
             order[last], order[other] = order[other], order[last]
         self._next = 0
+        self._needed_ms = FAR_ATTEMPT_MS
         self._failures = 0
 
     def choose(self) -> Endpoint:
@@ -61,6 +65,10 @@ class HostSelector:
         """Reset the backoff after a stable connection."""
         self._failures = 0
 
+    def note_connected(self, took_ms: int) -> None:
+        """Learn how far the nodes are from the time that an attempt took."""
+        self._needed_ms = min(2 * took_ms, FAR_ATTEMPT_MS)
+
     def wait_ms(self) -> int:
         """Count a failure; return the delay before the next attempt."""
         self._failures += 1
@@ -70,11 +78,13 @@ class HostSelector:
         bound_ms = min(WAIT_MS_MIN << min(rounds, 16), WAIT_MS_MAX)
         return bound_ms // 2 + self._rng.randrange(bound_ms // 2 + 1)
 
-    def attempt_timeout_ms(self, timeout_ms: int) -> int:
+    def attempt_timeout_ms(self, timeout_ms: int, *, may_be_far: bool = False) -> int:
         """Timeout of one attempt, short enough to try other nodes before the session expires.
 
         It doubles with every round: when all nodes are slow, quick retries add to their load.
         """
         count = len(self.endpoints)
         share_ms = timeout_ms // (3 * count) << min(self._failures // count, 8)
+        if may_be_far:
+            share_ms = max(share_ms, min(self._needed_ms, timeout_ms // 2))
         return min(max(share_ms, ATTEMPT_TIMEOUT_MS_MIN), max(timeout_ms, ATTEMPT_TIMEOUT_MS_MIN))

@@ -111,7 +111,7 @@ class SessionCore(SessionState):
         self._hosts = HostSelector(settings.endpoints, rng)
         self._phase = Phase.BACKOFF
         self._phase_due_ms = now_ms  # end of the backoff or of the connection attempt
-        self._sent_ms = self._ready_ms = self._handshake_ms = now_ms
+        self._sent_ms = self._ready_ms = self._handshake_ms = self._dialled_ms = now_ms
         self._seen_zxid = 0  # highest zxid seen on earlier connections
         self._failed_handshakes = 0  # since the last handshake that was answered
         self._pending_replies = 0  # to auth and negotiate requests, before the state is CONNECTED
@@ -425,8 +425,10 @@ class SessionCore(SessionState):
             self._phase_due_ms = self.now_ms + self.session.timeout_ms
             return
         self.endpoint = self._dial = self._hosts.choose()
-        self._phase = Phase.DIALLING
-        self._phase_due_ms = self.now_ms + self._hosts.attempt_timeout_ms(self.session.timeout_ms)
+        self._phase, self._dialled_ms = Phase.DIALLING, self.now_ms
+        self._phase_due_ms = self.now_ms + self._hosts.attempt_timeout_ms(
+            self.session.timeout_ms, may_be_far=self.sibling is not None
+        )
 
     def _drop(self, reason: str, *, retry_same_node: bool = False) -> None:
         """Close the connection, then reconnect to the next node or to the same one."""
@@ -590,6 +592,7 @@ class SessionCore(SessionState):
         assert self._phase in (Phase.HANDSHAKING, Phase.AUTHENTICATING) and self.session.id
         self._phase = _READY
         self._ready_ms = self.now_ms
+        self._hosts.note_connected(self.now_ms - self._dialled_ms)
         traffic = self.traffic
         self._knows_limits = not self.is_own
         if self._knows_limits:
