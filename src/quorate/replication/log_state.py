@@ -66,6 +66,9 @@ LEVEL_WITH_ORDER: Final = 3
 LEVEL_WITH_RUNNERS: Final = 3
 """From this level on, users' classes run in runners, and the log has the effects of their calls."""
 
+LEVEL_WITH_BUSY_MOVES: Final = 3
+"""From this level on, a move or spread begins although transactions keep its path locked."""
+
 LEVEL_WITH_DISMISSALS: Final = 3
 """From this level on, the seal of a forced move ends the sessions that cannot follow it."""
 

@@ -9,7 +9,7 @@ import quorate
 from quorate.client.core.routing import mover
 from quorate.tree.tree import Tree
 from support.mutants import catches
-from support.virtual_time import in_virtual_time
+from support.virtual_time import in_virtual_time, until
 
 far_apart = pytest.mark.parametrize("apart_ms", [150, 300])
 
@@ -179,3 +179,63 @@ async def test_a_move_that_cannot_gain_on_its_writers_is_given_up(cluster):
     assert (type(error), pause < 1) == (quorate.Refused, True)
     assert "written faster than it can be copied" in str(error)
     assert b"/shop" not in cluster.tree(2).znodes
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("call", ["place", "move", "spread"])
+@pytest.mark.parametrize("writes", ["sets", "children", "commits", "commits of children"])
+@in_virtual_time(groups=3, apart_ms=150)
+async def test_no_stream_of_writes_starves_a_placement(cluster, call, writes):
+    """Not even transactions across groups that keep the path itself locked."""
+    is_over = False
+
+    async def write(number):
+        async with cluster.connect() as writer, writer.lock(f"/b/{number}") as hold:
+            for is_new in cycle([True, False]):
+                if is_over:
+                    return
+                async with writer.transaction(
+                    under=hold if "commits" in writes else None
+                ) as change:
+                    if "children" in writes:
+                        (change.create if is_new else change.delete)(f"/a/{number}")
+                    else:
+                        change.set("/a", b"")
+                await asyncio.sleep(0 if "commits" in writes else 0.03)
+
+    async with cluster.connect(cluster.hosts(3)) as client:
+        await place_both(client)
+        writers = asyncio.gather(*map(write, range(3)))
+        await asyncio.sleep(3)
+        began = now()
+        await getattr(client, call)("/a", **{} if call == "spread" else {"group": 3})
+        is_over = True
+        assert now() - began < 10
+        await writers
+
+
+@in_virtual_time(groups=2, apart_ms=150)
+async def test_a_move_waits_for_a_transaction_that_deletes_its_path(cluster, client):
+    """The delete may have been committed already."""
+    await place_both(client)
+
+    async def delete():
+        async with client.lock("/b/lock") as hold, client.transaction(under=hold) as change:
+            change.delete("/a")
+
+    deleting = asyncio.create_task(delete())
+    await until(lambda: cluster.tree().state.group.is_changing(b"/a"))
+    with pytest.raises(quorate.NoNode):
+        await client.move("/a", group=2)
+    await deleting
+
+
+@pytest.mark.long
+@in_virtual_time(groups=2, nodes=3, apart_ms=300)
+async def test_the_first_attempt_to_connect_to_a_far_group_is_given_its_time(cluster, client):
+    """A hold that follows a move would not outlast a round of all nodes."""
+    await place_both(client)
+    async with cluster.connect(session_timeout_ms=4_000) as hasty:
+        for _ in range(2):
+            await hasty.set("/b", b"", timeout_ms=1_300)
+            cluster.disconnect(hasty)

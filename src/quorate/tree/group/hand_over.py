@@ -43,12 +43,12 @@ from quorate.protocol.shards import (
     is_within,
 )
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_AMENDMENTS
+from quorate.replication.log_state import LEVEL_WITH_AMENDMENTS, LEVEL_WITH_BUSY_MOVES
 from quorate.tree.acl import ADMIN, OPEN_ACL, read_acl
 from quorate.tree.group import amendments, strays
 from quorate.tree.group.group import Group, across_shards, moved, require_supervisor
 from quorate.tree.group.moves import Shard, overlap
-from quorate.tree.multi import HandOver
+from quorate.tree.multi import ALL_PARTS, Delete, HandOver, SetAcl, read_multi
 from quorate.tree.paths import SYSTEM, is_valid_path
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.sessions import Session
@@ -74,7 +74,7 @@ def reshard(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
     if STOP <= request.group < SPREAD and state.level >= LEVEL_WITH_AMENDMENTS:
         return True, _amend(state, group, session, path, request)
     _require_valid(group, path, request.group, request.ranges)
-    if group.is_changing(path):
+    if group.is_changing(path) and not _is_only_written(state, group, path):
         raise Blocked(path)
     owners = group.shards.spread.get(path)
     if owners is None or not (request.ranges or request.group == SPREAD):
@@ -88,6 +88,22 @@ def reshard(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
     elif moves.requests.get(path, request).group >= SPREAD:
         _drop(group, path)
     return True, b""
+
+
+def _is_only_written(state: State, group: Group, path: bytes) -> bool:
+    """Whether what locks a persistent znode changes only its data or children.
+
+    A request need not wait for that, and behind a stream of such transactions it would starve.
+    """
+    top = state.znodes.shown(path)
+    if state.level < LEVEL_WITH_BUSY_MOVES or group.ledger.handing:
+        return False
+    for prepared in group.ledger.prepared.values():
+        if path in prepared.exclusive:
+            parts = read_multi(Reader(prepared.parts), ALL_PARTS)
+            if any(isinstance(part, (Delete, SetAcl)) and part.path == path for part in parts):
+                return False
+    return top is not None and not top.ephemeral_owner
 
 
 def _amend(state: State, group: Group, session: Session, path: bytes, request: Reshard) -> bytes:
@@ -261,8 +277,9 @@ def _next_move(state: State, group: Group, path: bytes, request: Reshard) -> Mov
 
 
 def _is_bare(state: State, group: Group, path: bytes) -> bool:
-    """Whether the path can be spread without copying anything."""
-    return not state.children_of(path) or len(group.shards.groups) == 1
+    """Whether the path can be spread without copying anything, and without a seal in this group."""
+    is_busy = state.level >= LEVEL_WITH_BUSY_MOVES and path in group.locks
+    return not (is_busy or state.children_of(path)) or len(group.shards.groups) == 1
 
 
 def why_not(state: State, group: Group, move: Move, allowed_owner: int = 0) -> str:
