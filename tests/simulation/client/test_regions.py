@@ -160,8 +160,12 @@ def seals_without_a_limit(patches):
     patches.put(mover, "TAIL_MS", 60_000)
 
 
+def decides_with_slices_under_way(patches):
+    patches.put(mover.Staging, "flush", lambda *_: ())
+
+
 @pytest.mark.long
-@catches(seals_without_a_limit)
+@catches(seals_without_a_limit, decides_with_slices_under_way)
 @in_virtual_time(groups=2, apart_ms=150)
 async def test_writers_that_outrun_the_link_are_slowed_by_short_pauses(cluster):
     """They write 0.8 MB/s, and the link carries 0.7."""

@@ -297,7 +297,7 @@ class Cutter:
             return
         begun_ms = self._context.now_ms
         yield from self._send(
-            [Send(g, Role.COMMIT, messages.forget(self._sessions[g], [], None)) for g in groups]
+            [Send(g, Role.COMMIT, messages.forget(self._sessions[g], [], 0)) for g in groups]
         )
         self._trip_ms = min(took_ms, max(self._context.now_ms - begun_ms, self._trip_ms * 3 // 2))
 
