@@ -428,3 +428,28 @@ def test_whoever_is_gone_before_it_is_refused_is_dropped(authority: DevAuthority
             protocol.connection_lost(None)
 
     run(story)
+
+
+def test_a_dial_that_is_cancelled_as_it_connects_raises_nothing_later() -> None:
+    """uvloop closes it without a word to the protocol; an error in a timer would stop the node."""
+    uvloop = pytest.importorskip("uvloop")
+    errors, refusals = [], []
+
+    async def story() -> None:
+        loop = asyncio.get_running_loop()
+        loop.set_exception_handler(lambda _, context: errors.append(context))
+
+        class Cancelling(asyncio.Protocol):
+            def connection_made(self, transport: asyncio.BaseTransport) -> None:
+                dial.cancel()
+
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        options = tls_transport.TlsOptions(context, False, 0.05, lambda *it: refusals.append(it))
+        protocol = tls_transport.TlsProtocol(Cancelling(), options)
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            dial = loop.create_task(loop.create_connection(lambda: protocol, *silent.getsockname()))
+            await eventually(lambda: refusals)
+
+    uvloop.run(story())
+    assert errors == []

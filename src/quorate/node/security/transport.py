@@ -290,7 +290,7 @@ class TlsProtocol(asyncio.Protocol):
         if not self.raw.is_closing():
             try:
                 self.raw.write_eof()
-            except OSError:  # it has reset the connection
+            except (OSError, RuntimeError):  # a reset; or uvloop has closed a cancelled dial
                 self.raw.abort()
                 return
             self._timeout = asyncio.get_running_loop().call_later(_LINGER_SECONDS, self.raw.abort)
