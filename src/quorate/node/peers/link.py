@@ -199,7 +199,10 @@ class PeerLink:
                 await loop.create_connection(self._secured, host, port)
         except (OSError, ValueError) as error:  # a timeout; a name that cannot be looked up
             self.log(f"cannot be reached ({str(error) or 'timeout'}); retrying")
-            self._failed()
+            if self._connection is None:
+                self._failed()
+            else:  # it connected as the time ran out; uvloop closes it and tells nobody
+                self._connection.connection_lost(None)
         finally:
             self._dialling = None
 
@@ -234,6 +237,7 @@ class OutgoingConnection(asyncio.Protocol):
         self._link = link
         self._receiver = PeerConnection()
         self._is_answered = False
+        self._is_lost = False
         self.is_right = False
         """Whether the expected node answered."""
         self._timeout: asyncio.TimerHandle | None = None
@@ -263,7 +267,10 @@ class OutgoingConnection(asyncio.Protocol):
             self.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
-        """Tell the link."""
+        """Tell the link, once."""
+        if self._is_lost:
+            return
+        self._is_lost = True
         if self._timeout is not None:
             self._timeout.cancel()
         self._link.lost(self)
