@@ -133,7 +133,7 @@ def _contradicts(group: Group, path: bytes, request: Reshard) -> bool:
         return request.group == STOP and is_noted and _is_unfinished(group, path)
     if request.group == PIN:
         return other.group == UNPIN or (other.group > SPREAD and not other.ranges)
-    if request.group != STOP or other.group in (PIN, COLLECT):
+    if request.group != STOP or other.group in (PIN, UNSPREAD, COLLECT):
         return False
     is_overlapping = any(number in other.ranges for number in request.ranges)
     return is_overlapping or not request.ranges or other.group == SPREAD

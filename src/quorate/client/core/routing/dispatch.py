@@ -17,7 +17,7 @@ from quorate.client.core.requests import Kind, Request
 from quorate.client.core.routing.listing import await_map
 from quorate.client.core.routing.messages import owner_of
 from quorate.client.core.routing.procedure import Context, Procedure, Role, Send
-from quorate.client.core.routing.procedures import Procedures, deletes_shared_path
+from quorate.client.core.routing.procedures import Procedures, refusal
 from quorate.client.core.routing.runner import ProcedureRunner
 from quorate.client.core.routing.sessions import Sessions
 from quorate.client.core.routing.siblings import SYNC_PATH
@@ -243,9 +243,11 @@ class Dispatch:
         return type(error) is Moved
 
     def _has_met_shard(self, request: Request[Any], call: _Call, error: QuorateError) -> bool:
-        """Whether a group has refused to delete a path that was placed or spread meanwhile."""
-        is_refused = type(error) is UsageError and call.core is not None
-        return is_refused and deletes_shared_path(self._sessions.shards, request)
+        """Whether a group has refused what, by the new map, a procedure does or explains."""
+        if type(error) is not UsageError or call.core is None:
+            return False
+        parts = request.parts if isinstance(request, requests.Multi) else [request]
+        return any(refusal(self._sessions.shards, part) for part in parts)
 
     def _is_partial(self, request: Request[Any], call: _Call) -> bool:
         """Whether one group has answered a read that, by the new map, needs several."""

@@ -49,7 +49,7 @@ def refusal(shards: ShardMap, request: Request[Any]) -> str:
     return reason and f"{request.name} {shown_path(request.path)}: {reason}"
 
 
-def deletes_shared_path(shards: ShardMap, request: Request[Any]) -> bool:
+def _deletes_shared_path(shards: ShardMap, request: Request[Any]) -> bool:
     """Whether this is a ``delete``, perhaps with a condition, that needs a change of the map."""
     if request.name != "delete":
         return False
@@ -69,7 +69,7 @@ class Procedures:
         """Return a procedure that serves or refuses a request; None if one group can answer it."""
         context, opcode = self._context, request.opcode
         shards = context.shards
-        if deletes_shared_path(shards, request):
+        if _deletes_shared_path(shards, request):
             return clear_for_delete(context, request)
         if isinstance(request, Multi):
             return self._of_multi(request)
@@ -115,8 +115,10 @@ class Procedures:
         except UsageError as error:
             if error.args != error_of(ErrorCode.ACROSS_SHARDS, "transaction", "").args:
                 raise
+            reasons = [refusal(self._context.shards, part) for part in multi.parts]  # a newer map
             raise UsageError(
-                "transaction: one across groups cannot name an object, a path below one, "
+                max(reasons)
+                or "transaction: one across groups cannot name an object, a path below one, "
                 "or one below /zookeeper; do that in a call of its own"
             ) from None
         merged = {part.position: (value, zxid) for part, value, zxid in results}.values()

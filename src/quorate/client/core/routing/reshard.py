@@ -32,13 +32,15 @@ from quorate.client.errors import (
     error_of,
     where_of,
 )
-from quorate.errors import QuorateError, UsageError
+from quorate.errors import QuorateError, Refused, UsageError
 from quorate.protocol.groups import SPREAD
 from quorate.protocol.jute import Reader
 from quorate.protocol.moves import (
+    CANCELLED,
     COLLECT,
     PIN,
     STOP,
+    TOO_OLD,
     UNPIN,
     UNSPREAD,
     WITHDRAWN,
@@ -246,15 +248,20 @@ def _require_deletable(
 
 
 def _bring_back(change: MapChange) -> Procedure[None]:
+    """Take the next step; the delete comes here again while the path is placed or spread."""
     context, caller, wire_path = change.context, change.caller, change.wire_path
-    if wire_path in context.shards.spread:
-        yield from _move(change, Reshard(change.owner, _ALL_RANGES))
-    if wire_path in context.shards.spread:
-        raise UsageError(
-            f"{where_of(caller.name, caller.path)}: it is still spread; all groups must be at "
-            "feature level 3, and nobody may spread it meanwhile"
-        )
-    yield from change.move(Reshard(context.shards.lister_of(wire_path)))
+    shards = context.shards
+    try:
+        if wire_path in shards.spread:
+            yield from _move(change, Reshard(change.owner, _ALL_RANGES))
+        else:
+            yield from change.move(Reshard(shards.lister_of(wire_path)))
+    except Refused as refusal:
+        if not str(refusal).endswith(CANCELLED):  # else another call has placed it meanwhile
+            raise
+        return
+    if wire_path in shards.spread and context.shards.version == shards.version:
+        raise UsageError(f"{where_of(caller.name, caller.path)}: it is spread, and {TOO_OLD}")
 
 
 def unpinning(wire_path: bytes, path: str) -> Request[None]:
