@@ -114,7 +114,7 @@ def test_a_stuck_rebuild_goes_elsewhere():
     fleet.machines["m4"].fill_disk()
     fleet.machines["m5"].is_barren = True
     fleet.machines["m1"].crash()
-    assert whole_on(fleet, 25) == ["m2", "m3", "m6"]
+    assert whole_on(fleet, 35) == ["m2", "m3", "m6"]
     fleet.world.run(3 * SECOND)
     assert fleet.plan.groups[1].last_node == 5
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from quorate.machines.records import Lead, Plan
 
-PATIENCE_MS_MIN: Final = 10_000
+PATIENCE_MS_MIN: Final = 20_000
 """A process needs time to start and to join, however short ``--rebuild-after`` is."""
 
 DOUBLINGS_MAX: Final = 4

@@ -95,7 +95,7 @@ def test_only_a_rebuild_without_progress_is_given_up(offset_at, is_kept):
 
 def test_each_machine_gets_a_try_and_each_try_more_time():
     """Two machines in the best zone do not pass a rebuild back and forth."""
-    group = rebuilt("abcaab", 65, lambda _second: 0)
+    group = rebuilt("abcaab", 125, lambda _second: 0)
     assert (group.leaving, group.wanted[6]) == ({1: "m1", 4: "m4", 5: "m5"}, "m6")
 
 
