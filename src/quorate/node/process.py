@@ -209,6 +209,8 @@ def _run(
                 address = str(bootstrap.peer_address or "")
                 task = check_peer_cluster(store.identity, address, map(str, others))
                 await _unless_stopped(_work(task, security), owner)
+            if settings.group is not None:
+                await _unless_stopped(partial(_hear_other_groups, settings, node), owner)
             await _unless_stopped(node.listen, owner)
             with owner.serving(node), _confirming(settings, node, disk, security):
                 return await node.run()
@@ -269,6 +271,13 @@ def _why_no_new_group(settings: NodeSettings, owner: Owner) -> str:
     from quorate.node.checks.other_groups import why_not_founded_anew  # noqa: PLC0415 - in groups
 
     return run_loop(lambda: _unless_stopped(partial(why_not_founded_anew, settings), owner))
+
+
+async def _hear_other_groups(settings: NodeSettings, node: Node) -> None:
+    from quorate.node.checks.other_groups import hear_other_groups  # noqa: PLC0415 - in groups
+
+    for heard in await hear_other_groups(settings, node.server.service.group.directory()):
+        node.server.control(heard)
 
 
 def _work(

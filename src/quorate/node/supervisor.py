@@ -1,4 +1,4 @@
-"""Runs the group's supervisor while this node leads and its tree has overdue work.
+"""Runs the group's supervisor while this node leads.
 
 The supervisor is a client of all groups (``supervisor_client.py``). It has a thread and an event
 loop of its own, so neither its imports, its handshakes nor its errors can hold up the node. That
@@ -18,6 +18,7 @@ from quorate import events
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.protocol.directory import NOWHERE
 from quorate.protocol.groups import Pending
+from quorate.protocol.reconciling import GroupReport
 from quorate.service.server import CoordinationServer
 
 CHECK_SECONDS: Final = 0.1
@@ -34,6 +35,8 @@ class SupervisorThread:
 
     Attributes:
         work: what the thread has not taken yet.
+        report, is_suspect: for its checks of the groups; None if it has to make none.
+        namespace: of the node's own group.
         hosts: the addresses of the node's own group.
         is_wanted: the node leads, and is not stopping.
     """
@@ -41,6 +44,9 @@ class SupervisorThread:
     def __init__(self, server: CoordinationServer, settings: Callable[[], NodeSettings]) -> None:
         self.settings = settings
         self.work: Pending | None = None
+        self.report: GroupReport | None = None
+        self.is_suspect = False
+        self.namespace = b""
         self.hosts = ""
         self.is_wanted = False
         self._server = server
@@ -66,12 +72,19 @@ class SupervisorThread:
         seconds = CHECK_SECONDS if self.is_wanted else FOLLOWER_CHECK_SECONDS
         self._timer = asyncio.get_running_loop().call_later(seconds, self._check)
         self.work = server.pending() if server.has_supervisor_work() else None
-        if self.work is not None:
+        self.report, self.is_suspect = server.group_report(), server.service.group.is_suspect
+        if (group := server.service.tree.state.group) is not None:
+            self.namespace = group.namespace
+        if self.work is not None or self.report is not None:
             own = server.service.group.directory().get(server.settings.service.group, NOWHERE)
             self.hosts = own.hosts
             self._wake.set()
         # The imports are done while the first transaction is still young.
-        if self._thread.ident is None and self.is_wanted and any(server.pending()):
+        if (
+            self._thread.ident is None
+            and self.is_wanted
+            and (self._wake.is_set() or any(server.pending()))
+        ):
             try:
                 self._thread.start()
             except RuntimeError as error:  # no thread can be had; the next check tries again
@@ -85,7 +98,7 @@ class SupervisorThread:
                 with asyncio.Runner() as runner:
                     while self._wake.wait() and self._timer is not None:
                         self._wake.clear()
-                        if self.work is not None:
+                        if self.work is not None or self.report is not None:
                             runner.run(supervise(self))
             except Exception:  # the node goes on, and so must its supervisor
                 events.SUPERVISOR_FAILED.log(details=traceback.format_exc())

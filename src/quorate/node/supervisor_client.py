@@ -20,10 +20,12 @@ from quorate.client.values import State
 from quorate.errors import QuorateError, SettingsError
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.protocol.groups import SUPERVISOR_SCHEME, Pending
+from quorate.protocol.reconciling import GroupReport
 
 POLL_SECONDS: Final = 0.01
+IDLE_POLL_SECONDS: Final = 0.1
 IDLE_MS: Final = 5_000
-"""Its sessions are closed after this long without work."""
+"""Its sessions are closed after this long without work or checks."""
 
 RETRY_MS: Final = 5_000
 """How long a session that has failed for good, or a certificate, is kept while work fails."""
@@ -39,6 +41,9 @@ class Post(Protocol):
     """What the node's thread offers; see ``SupervisorThread``."""
 
     work: Pending | None
+    report: GroupReport | None
+    is_suspect: bool
+    namespace: bytes
     hosts: str
     is_wanted: bool
 
@@ -113,20 +118,35 @@ class _Shift:
     async def work(self, errors: list[BaseException]) -> None:
         post, router = self._post, self._router
         supervisor = Supervisor(router, self._engine.core.group, self._report)
-        busy_ms = now_ms()
+        worked_ms = now_ms()
         while post.is_wanted and not (self._is_broken or router.is_closing):
+            if post.namespace != router.namespace:  # a reconciliation has changed it
+                return
             if errors:
                 raise errors[0]
             work, post.work = post.work, None
+            report, router.now_ms = post.report, now_ms()
             if work is not None:
-                router.now_ms = now_ms()
                 supervisor.start_due_work(work)
-                self._engine.flush()
+            if report is not None:
+                supervisor.check_groups(report, is_suspect=post.is_suspect)
+            self._engine.flush()
+            self._mend_connections()
             if work is not None or not supervisor.is_idle:
-                busy_ms = now_ms()
-            elif now_ms() - busy_ms >= IDLE_MS:
+                worked_ms = now_ms()
+            is_idle = now_ms() - worked_ms >= IDLE_MS
+            if is_idle and report is None:
                 return
-            await asyncio.sleep(POLL_SECONDS)
+            await asyncio.sleep(IDLE_POLL_SECONDS if is_idle else POLL_SECONDS)
+
+    def _mend_connections(self) -> None:
+        """Now and then, try again with what an operator may have mended or renewed."""
+        cores = self._router.cores
+        is_cut_off = any(core.failure or core.state is State.SUSPENDED for core in cores)
+        if is_cut_off and now_ms() >= self._retry_ms:
+            self._retry_ms = now_ms() + RETRY_MS
+            self._is_broken = any(core.failure for core in cores)
+            self._engine.tls = tls_for(self._post.settings(), self._post.hosts)
 
     def _report(self, subject: str, result: str, error: QuorateError | None) -> None:
         router = self._router
@@ -138,10 +158,6 @@ class _Shift:
                 if core.state is State.SUSPENDED and core.last_failure not in reason:
                     reason += f"; {core.last_failure}"
             events.SUPERVISOR_STUCK.log(subject=subject, reason=reason)
-            if now_ms() >= self._retry_ms:  # an operator may have mended the cause
-                self._retry_ms = now_ms() + RETRY_MS
-                self._is_broken = any(core.is_closing for core in router.cores)
-                self._engine.tls = tls_for(self._post.settings(), self._post.hosts)
 
 
 def _explain(error: QuorateError) -> str:

@@ -16,7 +16,7 @@ Reads:
     list       string path | buffer cursor       -> page
     count      string path                       -> long map version | long owned descendants
     roster     nothing                           -> buffer roster
-    pending    nothing                           -> pending
+    pending    nothing, or a byte                -> pending | after a byte: losses
 
 Further parts:
 

@@ -72,6 +72,7 @@ class OpCode(IntEnum):
     PUBLISH = 0x71750070
     ROSTER = 0x71750071
     REGROUP = 0x71750072
+    RECONCILE = 0x71750073  # see reconciling.py
     # quorate extensions for snapshots, see cuts.py
     CUT = 0x71750040
     IN_VIEW = 0x71750041
@@ -109,6 +110,7 @@ WRITES: Final = frozenset(
         OpCode.DECIDE,
         OpCode.FINISH,
         OpCode.PUBLISH,
+        OpCode.RECONCILE,
         OpCode.OUTCOME,
         OpCode.FORGET,
         OpCode.RESHARD,

@@ -75,6 +75,9 @@ LEVEL_WITH_DISMISSALS: Final = 3
 LEVEL_WITH_LONG_CUTS: Final = 3
 """From this level on, the commit wait of a cut may be longer than ``SHORT_WAIT_MS``."""
 
+LEVEL_WITH_RECONCILING: Final = 3
+"""Groups have doubts about their maps, and reconcile them."""
+
 LEVEL_WITH_MARKS: Final = 3
 """From this level on, the log records what each member has acknowledged (``marks.py``)."""
 

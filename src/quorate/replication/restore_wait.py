@@ -16,7 +16,7 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 from quorate.replication.batch import encode_sub_batch
-from quorate.replication.log_state import LogState
+from quorate.replication.log_state import LEVEL_WITH_RECONCILING, LogState
 from quorate.replication.zxid_floor import BLIND_STEP, END_OF_WAIT, encode_floor, floor_in
 
 _END: Final = encode_sub_batch(0, 0, 0, END_OF_WAIT)
@@ -33,6 +33,9 @@ class Restorable(Protocol):
 
     def disown_sessions(self) -> None:
         """Keep the clients of the old cluster from resuming their sessions."""
+
+    def doubt_map(self) -> None:
+        """In a group, serve no client until the other groups have confirmed what it owns."""
 
     def end_old_sessions(self) -> None:
         """End those that have not timed out yet."""
@@ -97,6 +100,8 @@ class RestoreWait:
             if wait_ms is not None:
                 self._machine.disown_sessions()
                 state.wait_ms = wait_ms
+                if state.level >= LEVEL_WITH_RECONCILING:
+                    self._machine.doubt_map()
         else:
             return False
         self.follow(state)
@@ -109,7 +114,9 @@ class RestoreWait:
         zxid tells it of one. During the wait no node can have lost them.
         """
         zxid = self._machine.last_zxid()
-        if zxid > BLIND_STEP and not state.wait_ms:
+        if state.wait_ms:  # the floor came at a level without doubts
+            self._machine.doubt_map()
+        elif zxid > BLIND_STEP:
             state.skip(zxid, zxid)
             self.follow(state)
 

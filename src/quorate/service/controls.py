@@ -105,9 +105,18 @@ class BackupStep(NamedTuple):
     wait_ms: int = SHORT_WAIT_MS
 
 
+class OtherGroup(NamedTuple):
+    """What a node of another group, which serves clients, has said at this node's start."""
+
+    namespace: bytes
+    last_group: int
+    map_version: int
+
+
 Control: TypeAlias = (
     ClientRefused
     | BackupStep
+    | OtherGroup
     | ClientCertified
     | ClientCongested
     | CommitWaitOver

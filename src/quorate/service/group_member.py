@@ -4,7 +4,7 @@ A node is told its group by its settings, but the tree decides: the leader propo
 the first that applies makes the tree a group for good. A cluster that has been in use goes on
 serving as a single one until then, so it becomes the root group without a pause.
 
-Invariant: a node has clients with sessions only while ``why_not_serving`` is empty.
+Invariant: a node has clients with sessions only while ``why_refused`` is empty for them.
 """
 
 from __future__ import annotations
@@ -13,15 +13,20 @@ from hashlib import sha256
 from typing import Final
 
 from quorate.protocol.directory import Directory, from_settings
+from quorate.protocol.extensions import OWN_SUPERVISOR
+from quorate.protocol.reconciling import Doubt
 from quorate.protocol.shards import LAYOUT_EVENT, ROOT_GROUP, Layout, encode_layout
 from quorate.protocol.zookeeper import encode_event
 from quorate.replication.log_state import LEVEL_WITH_GROUPS
 from quorate.service.batch import Found
 from quorate.service.client import Client
 from quorate.service.connections import Connections
+from quorate.service.controls import OtherGroup
 from quorate.service.group_client import GroupClient
+from quorate.service.group_doubts import describe_doubt, describe_suspicion
 from quorate.service.settings import ServiceSettings
 from quorate.tree.cuts import cut
+from quorate.tree.group import reconciling
 from quorate.tree.group.backup import awaits_others
 from quorate.tree.sessions import Owner
 from quorate.tree.tree import Tree
@@ -30,6 +35,12 @@ NAMESPACE_BYTES: Final = 4
 """Every client learns the namespace, so it is too short to confirm a guess of the secret."""
 
 FOUND_RETRY_MS: Final = 1_000
+START_MS: Final = 10_000
+"""With a leader, the supervisor has confirmed or dismissed by then what a node heard at its start."""
+
+SUPERVISOR_SUFFIX: Final = b"sv"  # of its session's password; leaves 72 random bits
+NOT_IN_GROUP: Final = "this node is not in its group"
+_NOT_ADDED: Final = "its group waits for `quorate groups add`, or for other restored groups"
 
 
 def namespace_of(secret: bytes) -> bytes:
@@ -38,7 +49,11 @@ def namespace_of(secret: bytes) -> bytes:
 
 
 class GroupMember:
-    """Compares settings and tree; on a single cluster neither names a group."""
+    """Compares settings and tree; on a single cluster neither names a group.
+
+    Attributes:
+        heard: from other groups at this node's start; forgotten after ``START_MS``.
+    """
 
     def __init__(
         self,
@@ -57,15 +72,62 @@ class GroupMember:
         self._tree = tree
         self._connections = connections
         self._found_due_ms = 0
+        self._led_since_ms: int | None = None
+        self._has_started = False
+        self._doubt = 0
+        self.heard: list[OtherGroup] = []
+
+    def tick(self, now_ms: int, *, has_leader: bool) -> None:
+        """End the start in time, and the connections that a new doubt excludes."""
+        if not has_leader:
+            self._led_since_ms = None
+        elif self._led_since_ms is None:
+            self._led_since_ms = now_ms
+        elif not self._has_started and now_ms >= self._led_since_ms + START_MS:
+            self._has_started, self.heard = True, []
+        group = self._tree.state.group
+        if group is not None and group.trust.doubt != self._doubt:
+            self._doubt = group.trust.doubt
+            for client in list(self._connections.clients.values()):
+                if client.session and (why_not := self.why_refused(client.session.password)):
+                    self._connections.close(client, NOT_IN_GROUP, why_not)
+
+    def why_refused(self, password: bytes) -> str:
+        """Why a client gets no session; empty if it does. A supervisor has yet to show the secret."""
+        if password == OWN_SUPERVISOR or password.endswith(SUPERVISOR_SUFFIX):
+            return self.why_misplaced()
+        return self.why_not_serving() or (_NOT_ADDED if self.awaits_adding else "")
 
     def why_not_serving(self) -> str:
-        """Why this node must give no client a session; empty if it may."""
+        """What is wrong with this node's settings, or with its group; empty if nothing is."""
+        group, reason = self._tree.state.group, self.why_misplaced()
+        if reason or group is None:
+            return reason
+        return describe_doubt(group) or describe_suspicion(group, self.heard)
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether this node heard something at its start that does not fit its tree."""
+        group = self._tree.state.group
+        return group is not None and bool(describe_suspicion(group, self.heard))
+
+    @property
+    def awaits_founders(self) -> bool:
+        """Whether this new group has long been waiting for the other first groups.
+
+        It counts as ready then, since a deployment may start them only after this one.
+        """
+        group = self._tree.state.group
+        return self._has_started and group is not None and group.trust.doubt == Doubt.NEW
+
+    def why_misplaced(self) -> str:
+        """Why this node must give nobody a session, not even a supervisor; empty if it may."""
         group, number = self._tree.state.group, self._wanted.number
         if group is not None:
             if not group.namespace:
                 return (
                     f"group {group.number} was restored alone, and the others have gone on since "
-                    "that backup; restore all groups together (docs/backups.md)"
+                    "that backup; restore it again with --alone (docs/backups.md#groups)"
                 )
             if group.number == number:
                 return ""
@@ -103,9 +165,12 @@ class GroupMember:
     def found(self, run: Found) -> None:
         """Apply the founding; a node with other settings loses its clients."""
         is_new = self._tree.found_group(run.number, run.groups, run.namespace)
-        if is_new and (why_not := self.why_not_serving()):
+        state = self._tree.state
+        if is_new and state.group is not None:
+            reconciling.doubt_founding(state, state.group)
+        if is_new and (why_not := self.why_misplaced()):
             for client in list(self._connections.clients.values()):
-                self._connections.close(client, "this node is not in its group", why_not)
+                self._connections.close(client, NOT_IN_GROUP, why_not)
         elif is_new:
             self.tell_layout(None, 0)
 
@@ -135,7 +200,7 @@ class GroupMember:
 
     def _layout(self) -> Layout | None:
         group = self._tree.state.group
-        if group is None or self.why_not_serving():
+        if group is None or self.why_misplaced():
             return None
         return Layout(group.number, group.namespace, self.directory(), group.shards)
 

@@ -33,7 +33,7 @@ from quorate.service.client import Client, RequestHandler
 from quorate.service.connections import Connections
 from quorate.service.counters import ChangedTimeout
 from quorate.service.four_letter_words import FourLetterWords
-from quorate.service.group_member import GroupMember
+from quorate.service.group_member import NOT_IN_GROUP, SUPERVISOR_SUFFIX, GroupMember
 from quorate.service.lost_history import LostHistory
 from quorate.service.settings import ServiceSettings
 from quorate.service.submissions import Submissions
@@ -42,14 +42,6 @@ from quorate.tree.tree import Tree
 
 _CHANGED_TIMEOUTS_MAX: Final = 100  # between two ticks; the log is rate-limited anyway
 _OWN: Final = (OWN_CLIENT, OWN_SUPERVISOR)
-_SUPERVISOR_SUFFIX: Final = b"sv"  # of its session's password; leaves 72 random bits
-_NOT_ADDED: Final = "its group waits for `quorate groups add`"
-
-
-def _is_supervisor(password: bytes) -> bool:
-    """Whether a client says so; it has yet to show the secret."""
-    return password == OWN_SUPERVISOR or password.endswith(_SUPERVISOR_SUFFIX)
-
 
 SUPERVISOR_SESSIONS: Final = 8
 """Above ``sessions_max``, for each group. A supervisor needs two, and may leave some to expire."""
@@ -124,10 +116,8 @@ class Handshakes:
         )
         self._connections.handshake_due_ms.pop(client.number, None)
         seen = request.last_zxid_seen
-        if why_not := self._group.why_not_serving():
-            self._connections.close(client, "this node is not in its group", why_not)
-        elif self._group.awaits_adding and not _is_supervisor(request.password):
-            self._connections.close(client, "this node is not in its group", _NOT_ADDED)
+        if why_not := self._group.why_refused(request.password):
+            self._connections.close(client, NOT_IN_GROUP, why_not)
         elif request.session_id and self.is_skipped is not None and self.is_skipped(seen):
             self._refuse_lost_history(client, seen)
         elif self._availability.read_only.accepts(request, self._tree.zxid):
@@ -183,7 +173,7 @@ class Handshakes:
         if excess < 0 or password != OWN_SUPERVISOR:
             return excess < 0
         newest = islice(reversed(sessions.values()), excess)
-        used = sum([each.password.endswith(_SUPERVISOR_SUFFIX) for each in newest])
+        used = sum([each.password.endswith(SUPERVISOR_SUFFIX) for each in newest])
         machines = len(list(islice(self._tree.state.children_of(_LIVE_MACHINES), MACHINES_MAX)))
         return used < SUPERVISOR_SESSIONS * len(self._group.directory()) + machines
 
@@ -194,7 +184,7 @@ class Handshakes:
             prefix = OWN_SESSION_PREFIX if request.password in _OWN else b""
             password = prefix + self._random_bytes(PASSWORD_BYTES - len(prefix))
             if request.password == OWN_SUPERVISOR:
-                password = password[: -len(_SUPERVISOR_SUFFIX)] + _SUPERVISOR_SUFFIX
+                password = password[: -len(SUPERVISOR_SUFFIX)] + SUPERVISOR_SUFFIX
             self._submissions.add_run(Open(number, timeout_ms, password, identities))
             changed = self.changed_timeouts
             if timeout_ms != request.timeout_ms and len(changed) < _CHANGED_TIMEOUTS_MAX:
@@ -219,6 +209,9 @@ class Handshakes:
     def finish(self, client: Client, session: Session) -> None:
         """Answer the handshake and the requests pipelined behind it."""
         assert client.session is None
+        if why_not := self._group.why_refused(session.password):  # the log has brought a doubt
+            self._connections.close(client, NOT_IN_GROUP, why_not)
+            return
         client.session = session
         client.notify(
             encode_connected(

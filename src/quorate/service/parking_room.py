@@ -30,7 +30,7 @@ _ONCE_BYTES: Final = 20  # from its opcode to that of the write inside
 _STEPS: Final = frozenset(
     {OpCode.PREPARE, OpCode.DECIDE, OpCode.FINISH, OpCode.OUTCOME, OpCode.FORGET, OpCode.RESHARD}
     | {OpCode.CLAIM, OpCode.PUBLISH, OpCode.CUT, OpCode.TURN, OpCode.END_TURN}
-    | {OpCode.BEGIN_MOVE, OpCode.NOTE_MOVE, OpCode.STAGE, OpCode.SWEEP}
+    | {OpCode.BEGIN_MOVE, OpCode.NOTE_MOVE, OpCode.STAGE, OpCode.SWEEP, OpCode.RECONCILE}
 )
 
 

@@ -12,6 +12,7 @@ from hashlib import sha256
 from quorate.protocol.extensions import OWN_SESSION_PREFIX
 from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.service.data_cap import DataCap
+from quorate.tree.group import reconciling
 from quorate.tree.sessions import STAGED
 from quorate.tree.tree import Tree
 
@@ -53,6 +54,11 @@ class RestoreGap:
             state.touch_session(session)
             kind = session.password[: len(OWN_SESSION_PREFIX)]
             session.password = (kind + sha256(session.password).digest())[:PASSWORD_BYTES]
+
+    def doubt_map(self) -> None:
+        """In a group, serve no client until the other groups have confirmed what it owns."""
+        if self._tree.state.group is not None:
+            reconciling.doubt_recovery(self._tree.state.group)
 
     def end_old_sessions(self) -> None:
         """Each new leader restarts their timeouts, but their leases are over by now."""

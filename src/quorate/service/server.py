@@ -27,10 +27,15 @@ from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.protocol.extensions import SocketAddress
 from quorate.protocol.groups import Pending
+from quorate.protocol.reconciling import Doubt, GroupReport
 from quorate.replication.batch import decode_entry
 from quorate.replication.controls import LinkClosed, LinkOpened, ReplicaControl
 from quorate.replication.health import JUST_STARTED, describe
-from quorate.replication.log_state import LEVEL_WITH_FLOORS, refuse_later_levels
+from quorate.replication.log_state import (
+    LEVEL_WITH_FLOORS,
+    LEVEL_WITH_RECONCILING,
+    refuse_later_levels,
+)
 from quorate.replication.replica import Replica
 from quorate.replication.restore_wait import RestoreWait
 from quorate.replication.timekeeper import is_for_timekeeper
@@ -46,6 +51,7 @@ from quorate.service.controls import (
     CommitWaitOver,
     Control,
     NodeAddresses,
+    OtherGroup,
     ReconfigDone,
     ReconfigLines,
     ResetCounters,
@@ -72,6 +78,7 @@ from quorate.service.status import (
     membership_fields,
     object_fields,
 )
+from quorate.tree.group import reconciling
 from quorate.tree.group.backup import Armed
 from quorate.tree.quotas import Excess
 
@@ -189,7 +196,7 @@ class CoordinationServer:
         self._state = self.service.tree.state
         self._commit_wait = self._state.commit_wait
         self._is_in_group = settings.service.group > 0
-        self._why_not_group = self.service.group.why_not_serving()
+        self._why_not_group = self.service.group.why_misplaced()
         self._tracker = self.service.expiry.tracker
         self._excesses = self.service.tree.excesses
         self._reconfigurations = self.service.reconfigurations
@@ -281,7 +288,8 @@ class CoordinationServer:
         member, replica = self.service.group, self.replica
         if self._state.group is None:
             replica.timekeeper.hurry()
-        reason = member.why_not_serving()
+        member.tick(self._now_ms, has_leader=replica.leadership.leader != NO_LEADER)
+        reason = member.why_misplaced()
         if self._state.group is None and replica.leadership.established and not self._is_disk_full:
             run = member.founding(replica.log_state.level, self._now_ms)
             if run is not None:
@@ -294,11 +302,25 @@ class CoordinationServer:
             self._update_cap()
 
     def has_supervisor_work(self) -> bool:
-        """Whether this node leads a group with an overdue transaction or a request to reshard."""
+        """Whether this node leads a group with an overdue transaction, a move or a doubt."""
         group = self._state.group
         if group is None or not self.replica.leadership.established or self._why_not_group:
             return False
+        if group.trust.doubt or group.trust.ballot or self.service.group.is_suspect:
+            return group.trust.doubt != Doubt.WRITTEN_OFF
         return group.has_work(self.replica.timekeeper.clock.time_ms)
+
+    def group_report(self) -> GroupReport | None:
+        """For the supervisor's checks; None unless this node leads a group that has to make them."""
+        group = self._state.group
+        if group is None or not self.replica.leadership.established or self._why_not_group:
+            return None
+        groups, trust = group.shards.groups, group.trust
+        is_member = group.number in groups and trust.doubt != Doubt.WRITTEN_OFF
+        is_able = self.replica.log_state.level >= LEVEL_WITH_RECONCILING
+        if not (is_member and is_able and (len(groups) > 1 or trust.doubt or trust.ballot)):
+            return None
+        return reconciling.report(self._state, group, is_whole=False)
 
     def pending(self) -> Pending:
         """The work for supervisors in this node's tree; ages rise also while the log is idle."""
@@ -381,6 +403,8 @@ class CoordinationServer:
                     service.submissions.add_run(BackupCut(event.number, event.wait_ms))
                 elif self._state.group is not None:
                     self._state.group.armed = Armed(event.number)
+            case OtherGroup():
+                service.group.heard.append(event)
             case ReconfigLines():
                 service.members.note(event.lines)
             case ReconfigDone():
@@ -461,6 +485,8 @@ class CoordinationServer:
     def _publish_members(self) -> None:
         """Publish the membership once it is committed; retried on every tick until done."""
         service, engine = self.service, self.replica.engine
+        if self._is_in_group and self._state.group is None and not self._state.zxid:
+            return  # an empty cluster is told from one in use by its zxid
         wanted = None
         if self.replica.leadership.established and service.members.is_used:
             configuration, membership = engine.configuration(), engine.statistics().membership
@@ -655,7 +681,8 @@ class CoordinationServer:
     def why_not_ready(self) -> str:
         """Why clients should prefer other nodes; empty if this one is ready for them."""
         health, node = self.replica.reporter.health, self.node_id
-        reason = self.why_not_serving()
+        is_excused = self.is_serving() and self.service.group.awaits_founders
+        reason = "" if is_excused else self.why_not_serving()
         if reason and not (self._awaits_only_leader() and health.outlasts_election(node)):
             return reason
         return describe(node, health.conditions[node]) if node in health.unready else ""

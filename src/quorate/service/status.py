@@ -81,6 +81,11 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
         "namespace": group.namespace.hex(),
         "mark": service.tree.state.mark,
         "why_not_serving": service.group.why_not_serving(),
+        "awaits_others": service.group.awaits_adding,
+        "losses": [
+            {**each._asdict(), "paths": [path.decode(errors="replace") for path in each.paths]}
+            for each in group.trust.losses
+        ],
         "map_version": group.shards.version,
         "shards": len(group.shards.placed) + len(group.shards.spread),
         "transactions": transactions,

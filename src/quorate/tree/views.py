@@ -227,6 +227,11 @@ class Views(ChangeListener):
         self.size_bytes = sum([view.size_bytes for view in staying])
         self._keeper = staying[-1] if staying else None
 
+    def drop_all(self) -> None:
+        """Drop every view."""
+        while self.open:
+            self._drop_oldest()
+
     def _drop_oldest(self) -> None:
         view = self.open.pop(0)
         self.size_bytes -= view.size_bytes

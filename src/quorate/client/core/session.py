@@ -466,7 +466,8 @@ class SessionCore(SessionState):
 
     def _limit_backoff(self) -> None:
         """A long backoff would cost holds, and keep other clients waiting."""
-        if (self.participants or self.settings.is_relay) and self._phase is Phase.BACKOFF:
+        is_awaited = self.settings.is_relay or self.settings.is_supervisor
+        if (self.participants or is_awaited) and self._phase is Phase.BACKOFF:
             due_ms = self.now_ms + self.session.timeout_ms // 16
             self._phase_due_ms = min(self._phase_due_ms, due_ms)
 

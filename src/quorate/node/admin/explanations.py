@@ -86,6 +86,11 @@ def _group(status: Status) -> list[str]:
         return [f"node {status['node_id']} serves no client: {group['why_not_serving']}"]
     if group.get("map_version", 0) < 0:
         return [f"group {group['number']} serves no client until `quorate groups add` takes it in"]
+    if group.get("awaits_others"):
+        return [
+            f"group {group['number']} was restored, and serves no client until all other groups "
+            "are restored or written off. To restore only this one, pass --alone"
+        ]
     if group["oldest_transaction_ms"] > STUCK_SECONDS * 1000:
         return [f"a transaction has waited for another group for over {STUCK_SECONDS} s"]
     return []

@@ -104,6 +104,12 @@ def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
             state["quorate.groups.map"] = str(status["group"]["map_version"])
             state["quorate.groups.last"] = str(status["group"]["last_group"])
             state["quorate.groups.numbers"] = ",".join(map(str, status["group"]["groups"]))
+        if (
+            status["serving"]
+            and status["group"]["founded"]
+            and not status["group"]["awaits_others"]
+        ):
+            state["quorate.groups.namespace"] = status["group"]["namespace"]
         if status["group"]["why_not_serving"] and status["leader"]:
             state["quorate.group.refused"] = "1"
     if notes := _notes(status):

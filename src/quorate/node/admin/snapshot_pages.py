@@ -116,7 +116,7 @@ class SnapshotPages:
         """A step of the backup of all groups. A cut is answered once its snapshot has begun."""
         state = self._server.service.tree.state
         group = state.group
-        if group is None or self._server.service.group.awaits_adding:
+        if group is None or self._server.service.group.why_refused(b""):
             return 409, "text/plain", b"this node is in no group that serves clients\n"
         longest_ms = wait_ms_max(self._server.replica.log_state.level)
         if not SHORT_WAIT_MS <= wait_ms <= longest_ms:

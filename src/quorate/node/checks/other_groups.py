@@ -1,4 +1,4 @@
-"""Before a group is founded: have the other groups worked with an earlier one of this number?
+"""What a node asks the other groups when it starts, before its own can have a supervisor.
 
 Every change of the shard map involves all groups. So once any map has changed, a group with empty
 directories has lost its data, and would answer for paths that it no longer knows. And a number that
@@ -11,34 +11,29 @@ from __future__ import annotations
 import asyncio
 import re
 import ssl
+from collections.abc import Awaitable
 from contextlib import closing, suppress
 from typing import Final
 
 from quorate.cluster.addresses import Address
+from quorate.errors import QuorateError
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.units import parse_addresses
+from quorate.protocol.directory import NOWHERE, Directory, from_settings
+from quorate.service.controls import OtherGroup
 
 _ASK_SECONDS: Final = 2.0
-_KEY: Final = b"\nquorate.groups.map="
-_FACTS: Final = re.compile(rb"(\d{1,19})\nquorate.groups.last=(\d{1,3})")
+_FURTHER_SECONDS: Final = 0.1
+_ANSWER_BYTES_MAX: Final = 1 << 20
+_NAMESPACE: Final = re.compile(rb"\nquorate.groups.namespace=((?:[0-9a-f]{2})+)\n")
+_FACTS: Final = re.compile(rb"\nquorate.groups.map=(\d{1,19})\nquorate.groups.last=(\d{1,3})")
 
 
 async def why_not_founded_anew(settings: NodeSettings) -> str:
     """The reason why this node must not found its group; empty if none is known."""
-    context = None
-    if settings.tls.client_tls_listen:
-        from quorate.node.supervisor_client import tls_for  # noqa: PLC0415 - imports the client
-
-        context = tls_for(settings)
-    others = [
-        address
-        for group, servers in enumerate(settings.groups or (), 1)
-        if group != settings.group and servers
-        for address in parse_addresses(servers)
-    ]
     number, count = settings.group or 0, len(settings.groups or ())
-    facts = await asyncio.gather(*(_ask(address, context) for address in others))
-    for address, (version, last_group) in zip(others, facts, strict=True):
+    asking = _ask_others(settings, from_settings(settings.groups or ()))
+    for address, (_, last_group, version) in await asyncio.gather(*asking):
         if 0 < last_group < number <= count:
             return (
                 f"--groups makes group {number} one of the first groups, but {address} was founded "
@@ -49,22 +44,52 @@ async def why_not_founded_anew(settings: NodeSettings) -> str:
             return (
                 f"{settings.data} is empty, but group {settings.group} exists already: {address} "
                 "has worked with it. Is the volume of this node mounted? If only "
-                "this node lost its data, replace it (--join). If the whole group did, restore all "
-                "groups from their backups, or empty them all. A new group needs a number "
+                "this node lost its data, replace it (--join). If the whole group did, restore "
+                "it or write it off (docs/groups.md#a-lost-group). A new group needs a number "
                 f"above {last_group}"
             )
     return ""
 
 
-async def _ask(address: Address, context: ssl.SSLContext | None) -> tuple[int, int]:
-    """The version of a node's map, and the highest number of a group; zeros if not known."""
-    with suppress(OSError, EOFError, asyncio.LimitOverrunError):
+async def hear_other_groups(settings: NodeSettings, directory: Directory) -> list[OtherGroup]:
+    """What the other groups that serve say of their maps. The first answer ends most of the wait."""
+    asking = [asyncio.ensure_future(each) for each in _ask_others(settings, directory)]
+    for answer in asyncio.as_completed(asking):
+        if (await answer)[1].namespace:
+            await asyncio.wait(asking, timeout=_FURTHER_SECONDS)
+            break
+    heard = [each.result()[1] for each in asking if not each.cancel()]
+    return [each for each in dict.fromkeys(heard) if each.namespace]
+
+
+def _ask_others(
+    settings: NodeSettings, directory: Directory
+) -> list[Awaitable[tuple[Address, OtherGroup]]]:
+    context = None
+    if settings.tls.client_tls_listen:
+        from quorate.node.supervisor_client import tls_for  # noqa: PLC0415 - imports the client
+
+        context = tls_for(settings, directory.get(settings.group or 0, NOWHERE).hosts)
+    others: list[Address] = []
+    for group, servers in directory.items():
+        if group != settings.group and servers.hosts:
+            with suppress(QuorateError, ValueError):  # clients accept more forms than settings do
+                others += parse_addresses(servers.hosts)
+    return [_ask(address, context) for address in others]
+
+
+async def _ask(address: Address, context: ssl.SSLContext | None) -> tuple[Address, OtherGroup]:
+    """What a node knows of its group; zeros if nothing, and no namespace unless it serves."""
+    text = b""
+    with suppress(OSError, UnicodeError):
         async with asyncio.timeout(_ASK_SECONDS):
             reader, writer = await asyncio.open_connection(*address, ssl=context)
             with closing(writer):
                 writer.write(b"envi")
-                await reader.readuntil(_KEY)
-                lines = await reader.readuntil(b"\n") + await reader.readuntil(b"\n")
-                if found := _FACTS.match(lines):
-                    return int(found[1]), int(found[2])
-    return 0, 0
+                while len(text) < _ANSWER_BYTES_MAX and (chunk := await reader.read(1 << 16)):
+                    text += chunk
+    facts, namespace = _FACTS.search(text), _NAMESPACE.search(text)
+    if facts is None:
+        return address, OtherGroup(b"", 0, 0)
+    known = bytes.fromhex(namespace[1].decode()) if namespace else b""
+    return address, OtherGroup(known, int(facts[2]), int(facts[1]))

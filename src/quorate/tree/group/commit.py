@@ -23,11 +23,13 @@ from quorate.protocol.groups import TransactionId, encode_mark, read_id, read_lo
 from quorate.protocol.jute import Reader
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
+from quorate.replication.log_state import LEVEL_WITH_RECONCILING
 from quorate.tree import cuts
 from quorate.tree.group import (
     adoption,
     amendments,
     hand_over,
+    reconciling,
     roster,
     strays,
     transfer_in,
@@ -69,6 +71,7 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if txn_id in ledger.prepared or ledger.is_full:
         raise Refused(ErrorCode.CONFLICT)
+    admit_step(group, parts)
     encoded = reader.data[parts_at : reader.at]
     asker = (session.session_id, session.identities, state.time_ms)
     if (change := _regroup_in(parts)) is not None:
@@ -93,6 +96,20 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     locks = (list(exclusive), shared)
     ledger.add(txn_id, Prepared(*asker, encoded, *locks, moving is not None, state.mark))
     return False, results + encode_mark(state.mark)
+
+
+def admit_step(group: Group, parts: list[Part]) -> None:
+    """A group in doubt begins no transaction, and one that has promised no change of the map."""
+    is_promised = group.trust.ballot and any(isinstance(it, (HandOver, Regroup)) for it in parts)
+    if is_promised or (group.trust.doubt and not group.shards.is_blank):
+        raise Refused(ErrorCode.CONFLICT)
+
+
+def require_memory(state: State, group: Group) -> None:
+    """Refuse to speak of a transaction that this group may know only on another volume."""
+    is_wiped = group.shards.is_blank and not group.trust.ballot
+    if not group.trust.knows_outcomes or (is_wiped and state.level >= LEVEL_WITH_RECONCILING):
+        raise Refused(ErrorCode.CONFLICT)
 
 
 def _regroup_in(parts: list[Part]) -> Regroup | None:
@@ -174,6 +191,7 @@ def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         raise Refused(ErrorCode.CONFLICT)
     if len(ledger.committed) >= COMMITTED_MAX:
         raise Refused(ErrorCode.CONFLICT)
+    admit_step(group, parts)
     if (change := _regroup_in(parts)) is not None:
         if roster.admit(state, group, session, change, group.number)[1:] != sorted(others):
             raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -203,6 +221,8 @@ def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
 def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     txn_id, is_commit, mark = read_id(reader), reader.boolean(), read_mark(reader)
     prepared = group.ledger.prepared.get(txn_id)
+    if prepared is None or not group.shards.is_blank:
+        require_memory(state, group)
     if prepared is None:
         return False, b""
     if prepared.session_id != txn.session.session_id:
@@ -213,6 +233,8 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         else:
             group.namespace = b""
         return False, b""
+    if prepared.is_hand_over and group.trust.ballot:
+        raise Refused(ErrorCode.CONFLICT)
     if is_commit and prepared.is_hand_over and _seal_awaits_transactions(group):
         raise Refused(ErrorCode.CONFLICT)
     group.ledger.release(txn_id)
@@ -279,6 +301,7 @@ def _outcome(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     require_supervisor(txn.session)
     if txn_id.home != group.number:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
+    require_memory(state, group)
     if txn_id in group.ledger.committed:
         return False, b"\1" + encode_mark(group.ledger.committed[txn_id].mark)
     if txn_id.session in state.sessions:  # else nobody can decide it any more
@@ -307,6 +330,23 @@ def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> t
     claimed = reader.int32() if reader.at < reader.end else 0
     roster.publish(group, txn.session, directory, claimed)
     return False, b""
+
+
+def _begin_move(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    if keeps_shards(state, group):
+        raise Refused(ErrorCode.CONFLICT)
+    return hand_over.begin(state, group, txn, reader)
+
+
+def keeps_shards(state: State, group: Group) -> bool:
+    """Whether it waits for old leases alone, so that a target would grant their locks again."""
+    return state.withholds and group.trust.rejoined_floor == state.floor
+
+
+def _stage(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    if group.trust.doubt or group.trust.ballot:
+        raise Refused(ErrorCode.CONFLICT)
+    return transfer_in.stage(state, group, txn, reader)
 
 
 def _turn(state: State, group: Group, _txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
@@ -358,9 +398,10 @@ HANDLERS: Final[dict[int, Handler]] = {
     OpCode.OUTCOME: _handler(_outcome),
     OpCode.FORGET: _handler(_forget),
     OpCode.RESHARD: _handler(hand_over.reshard),
-    OpCode.BEGIN_MOVE: _handler(hand_over.begin),
+    OpCode.BEGIN_MOVE: _handler(_begin_move),
     OpCode.NOTE_MOVE: _handler(hand_over.note),
-    OpCode.STAGE: _handler(transfer_in.stage),
+    OpCode.STAGE: _handler(_stage),
+    OpCode.RECONCILE: _handler(reconciling.apply),
     OpCode.SWEEP: _handler(strays.sweep),
     OpCode.CLAIM: _handler(adoption.claim),
 }

@@ -29,6 +29,7 @@ from quorate.tree.group.cut_turns import CutTurns
 from quorate.tree.group.ledger import EXCLUSIVE, Ledger
 from quorate.tree.group.listings import Listings
 from quorate.tree.group.moves import Moves, overlap
+from quorate.tree.group.trust import Trust
 from quorate.tree.parking import Parking
 from quorate.tree.paths import parent_of
 from quorate.tree.refused import Blocked, Misplaced, Refused
@@ -66,6 +67,7 @@ class Group:
         number, namespace: as founded.
         shards: replaced by each hand-over.
         directory: the addresses that were published; replaced when they change.
+        trust: whether it can be sure of its map.
         locks: those of the ledger.
         moves: from and to this group; ``reshards`` are its requests.
         is_moving: there is a seal, or there may be strays; it follows from ``moves``.
@@ -89,6 +91,7 @@ class Group:
         self.number = number
         self.namespace = namespace
         self.directory: Directory = {}
+        self.trust = Trust()
         self.ledger = Ledger()
         self.locks = self.ledger.locks
         self.moves = Moves()
@@ -252,8 +255,11 @@ class Group:
 
     def pending(self, time_ms: int) -> Pending:
         """The work for supervisors, at this time of the log."""
-        if awaits_others(self.ledger):  # it may be outdated, so it must move nothing
-            return Pending(self.ledger.open_transactions(time_ms), {}, False)
+        if not self.trust.knows_outcomes:
+            return Pending([], {})
+        if self.trust.ballot or awaits_others(self.ledger):  # its map may be outdated
+            must_sweep = self.trust.ballot > 0 and self._has_strays(time_ms)
+            return Pending(self.ledger.open_transactions(time_ms), {}, must_sweep)
         reshards = {path: request.group for path, request in self.reshards.items()}
         return Pending(self.ledger.open_transactions(time_ms), reshards, self._has_strays(time_ms))
 
@@ -280,7 +286,7 @@ class Group:
         rows += self.moves.rows(for_digest=for_digest)
         rows.append(INT.pack(len(self.lapsed)))
         rows += [encode_buffer(key) + LONG.pack(zxid) for key, zxid in self.lapsed.items()]
-        return rows + self.parking.rows(for_digest=for_digest)
+        return rows + self.parking.rows(for_digest=for_digest) + self.trust.rows()
 
     def check(self, znodes: Table) -> bool:
         """Whether the tree has the shells, empty, strays, and what it owns. Slow: for tests."""
@@ -317,4 +323,5 @@ def read_group(znodes: Table, parking: Parking, reader: Reader) -> Group:
         key = reader.string()
         group.lapsed[key] = reader.int64()
     group.parking.read(reader)
+    group.trust.read(reader)
     return group

@@ -8,12 +8,14 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.groups import STAT_CURSOR, Page, encode_page, encode_pending
 from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.reconciling import encode_losses, encode_report
 from quorate.protocol.shards import RANGES, ROOT_GROUP, is_within, range_of
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode, encode_reply
+from quorate.replication.log_state import LEVEL_WITH_RECONCILING
 from quorate.tree import reads
 from quorate.tree.acl import READ
-from quorate.tree.group import roster, strays
-from quorate.tree.group.group import Group, moved
+from quorate.tree.group import reconciling, roster, strays
+from quorate.tree.group.group import Group, moved, require_supervisor
 from quorate.tree.group.hand_over import encode_moves, existing
 from quorate.tree.group.transfer_out import export
 from quorate.tree.paths import SYSTEM
@@ -121,7 +123,7 @@ def _answer(state: State, group: Group, session: Session, frame: bytes) -> bytes
         if opcode == OpCode.LIST:
             return _list(state, group, session, reader.string(), reader.string())
         if opcode == OpCode.ROSTER:
-            return encode_buffer(roster.export(state, group, session))
+            return _roster(state, group, session, reader)
         if opcode == OpCode.COUNT:
             count = _count(state, group, session, reader.string())
             return LONG.pack(group.shards.version) + LONG.pack(count)
@@ -133,7 +135,22 @@ def _answer(state: State, group: Group, session: Session, frame: bytes) -> bytes
             return encode_moves(state, group, session)
     except RemoteProtocolError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
-    return encode_pending(group.pending(state.time_ms))
+    return _pending(state, group, with_losses=reader.at < reader.end)
+
+
+def _roster(state: State, group: Group, session: Session, reader: Reader) -> bytes:
+    if reader.at == reader.end or state.level < LEVEL_WITH_RECONCILING:
+        return encode_buffer(roster.export(state, group, session))
+    require_supervisor(session)
+    is_whole = reader.boolean()
+    return encode_report(reconciling.report(state, group, is_whole=is_whole), is_whole=is_whole)
+
+
+def _pending(state: State, group: Group, *, with_losses: bool) -> bytes:
+    reply = encode_pending(group.pending(state.time_ms))
+    if with_losses:  # any client may ask, so it gets no path that an ACL could hide
+        reply += encode_losses([each._replace(paths=[]) for each in group.trust.losses])
+    return reply
 
 
 def _list(state: State, group: Group, session: Session, path: bytes, cursor: bytes) -> bytes:

@@ -16,6 +16,7 @@ from __future__ import annotations
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.directory import GROUP_NUMBER_MAX, NOWHERE, Directory, Servers, is_fit, merged
 from quorate.protocol.jute import INT, Reader, encode_buffer
+from quorate.protocol.reconciling import Doubt
 from quorate.protocol.shards import (
     GROUPS_MAX,
     ROOT_GROUP,
@@ -126,12 +127,19 @@ def admit_acls(group: Group, parts: list[Part], others: int) -> None:
         raise Refused(ErrorCode.CONFLICT)
 
 
+def map_after(part: Regroup) -> ShardMap:
+    """The map once this change is applied."""
+    shards = read_map(Reader(part.roster))
+    return shards.with_groups(sorted({*shards.groups} ^ {part.group}))
+
+
 def regroup(state: State, group: Group, txn: Transaction, part: Regroup) -> None:
     """Apply a change that was admitted. Only a group that joins lacks any shell."""
-    shards, namespace, acls = _read(part.roster)
+    _, namespace, acls = _read(part.roster)
     if is_new(group):  # after a restore, the namespace no longer follows from the secret
         group.namespace = namespace
-    group.adopt(shards.with_groups(sorted({*shards.groups} ^ {part.group})))
+        group.trust.reset(Doubt.NONE)
+    group.adopt(map_after(part))
     for path in group.shells:
         if path not in state.znodes:
             shell = Znode(b"", OPEN_ACL, txn.zxid, txn.time_ms, 0)
@@ -149,9 +157,14 @@ def _read(roster: bytes) -> tuple[ShardMap, bytes, dict[bytes, tuple[int, tuple[
         if not entries:
             raise RemoteProtocolError("a roster has a spread path without an ACL")
         acls[path] = (aversion, entries)
+    require_possible(shards)
+    return shards, namespace, acls
+
+
+def require_possible(shards: ShardMap) -> None:
+    """Raise ``RemoteProtocolError`` for a map that no change could have made."""
     if shards.is_blank or not all(_is_top(path) for path in [*shards.placed, *shards.spread]):
         raise RemoteProtocolError("a roster has an impossible map")
-    return shards, namespace, acls
 
 
 def _is_top(path: bytes) -> bool:

@@ -111,7 +111,7 @@ class Claims:
         core = sessions.main(group)
         yield []  # let the caller finish transferring participants first
         while core.state is not State.CLOSED and not sessions.is_over:
-            if sessions.shards.has_removed(group):
+            if sessions.is_gone(group):
                 break
             wanted, passwords = self._wanted[group], []
             # With a stale lease, the claim could move znodes into a session that is about to

@@ -25,6 +25,7 @@ from quorate.protocol.groups import (
 )
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.moves import Progress, Reshard, encode_reshard, read_progress
+from quorate.protocol.reconciling import Loss, read_losses
 from quorate.protocol.shards import ShardMap
 from quorate.protocol.zookeeper import MULTI_END, REPLY_HEADER, STAT, ErrorCode, OpCode
 
@@ -207,6 +208,17 @@ def count(caller: Request[Any], wire_path: bytes) -> Request[tuple[int, int]]:
 def pending() -> Request[Pending]:
     """Build the request for a group's unfinished work: transactions, moves and clean-up."""
     return Request("pending", "", (OpCode.PENDING, b""), _pending)
+
+
+def losses() -> Request[list[Loss]]:
+    """Build the request for what losses of groups have cost; earlier releases know of none."""
+    return Request("pending", "", (OpCode.PENDING, b"\1"), _losses)
+
+
+def _losses(frame: bytes, at: int) -> list[Loss]:
+    reader = Reader(frame, at)
+    read_pending(reader)
+    return read_losses(reader) if reader.at < reader.end else []
 
 
 def _request(

@@ -20,10 +20,11 @@ T = TypeVar("T")
 
 
 class Role(IntEnum):
-    """Which of a client's two sessions in a group."""
+    """Which of a client's sessions in a group."""
 
     MAIN = 0  # a caller's requests, which may wait at a locked path
     COMMIT = 1  # those that never wait; a finish must not queue behind the write that it frees
+    CHECK = 2  # a supervisor's, to a group that may have another namespace
 
 
 class Send(NamedTuple):

@@ -71,7 +71,7 @@ class Router:
     def _take_over(self) -> None:
         """Take over the watches, recipes and requests that the first session already has."""
         entry = self.entry
-        self._sessions.follow_map()
+        self._sessions.follow_map(self.shards)
         self._note_ephemerals(entry)
         for inbox in list(entry.watching):
             entry.watching.remove(inbox)
@@ -120,6 +120,11 @@ class Router:
     def shards(self) -> ShardMap:
         """The newest shard map that any node has sent."""
         return self._sessions.shards
+
+    @property
+    def namespace(self) -> bytes:
+        """What tells the groups that this client uses from others."""
+        return self._sessions.namespace
 
     @property
     def expiries(self) -> int:
@@ -326,7 +331,9 @@ class Router:
 
     def _on_states(self, core: SessionCore, states: list[State]) -> list[State]:
         self._runner.on_state()
-        if all(main.state is _CLOSED for main in self._sessions.mains.values()):
+        if core.failure is self._sessions.failure is not None or all(
+            main.state is _CLOSED for main in self._sessions.mains.values()
+        ):
             if not self.is_closing:
                 self.failure = core.failure
                 self.end()
@@ -336,7 +343,7 @@ class Router:
     def _follow_map(self) -> None:
         old, self._sessions.followed = self._sessions.followed, self._sessions.shards
         self._claims.follow(old)
-        self._states += self._sessions.follow_map() + self._sessions.report_unreached()
+        self._states += self._sessions.follow_map(old) + self._sessions.report_unreached()
         self._watches.remap(old)
         self._dispatch.release(is_new_map=True)
 

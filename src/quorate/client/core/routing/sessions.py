@@ -7,7 +7,7 @@ from quorate.client.core.routing.siblings import Siblings, nodes_in
 from quorate.client.core.session import SessionCore
 from quorate.client.values import State
 from quorate.protocol.directory import NOWHERE
-from quorate.protocol.shards import GROUPS_MAX, OWN_GROUP, ROOT_GROUP, Layout
+from quorate.protocol.shards import GROUPS_MAX, OWN_GROUP, ROOT_GROUP, Layout, ShardMap
 
 
 class Sessions(Siblings):
@@ -34,6 +34,7 @@ class Sessions(Siblings):
         self.is_over = False
         self.claims: dict[int, int] = {}
         self._commits: dict[int, SessionCore] = {}
+        self._checks: dict[int, SessionCore] = {}
         self._states = {entry: entry.state}  # of the main sessions that have been connected
         self._reported: State | None = None
         self._retiring: dict[SessionCore, int] = {}  # of removed groups, with when to close them
@@ -50,10 +51,11 @@ class Sessions(Siblings):
         return core
 
     def session_for(self, group: int, role: Role) -> SessionCore:
-        """Return a group's main or commit session, opened if needed and marked as changed."""
+        """Return a group's session of this role, opened if needed and marked as changed."""
         if role is Role.MAIN:
             return self.main(group)
-        core = self._commits.get(group) or self._open(group, role, self._commits)
+        by_group = self._commits if role is Role.COMMIT else self._checks
+        core = by_group.get(group) or self._open(group, role, by_group)
         self.touched[core] = None
         return core
 
@@ -87,21 +89,27 @@ class Sessions(Siblings):
 
     # ---- groups that leave, or change their addresses ------------------------------------------
 
-    def follow_map(self) -> list[State]:
+    def follow_map(self, old: ShardMap) -> list[State]:
         """Stop relying on removed groups; return the resulting changes of the client's state."""
-        if self.shards.has_removed(self.entry_group) and not self.is_over:
+        if self.is_gone(self.entry_group) and not self.is_over:
             self.entry, self.entry_group = self.main(ROOT_GROUP), ROOT_GROUP
-        for core in [core for core in self._states if self.shards.has_removed(core.group)]:
+        lost = []
+        for core in [core for core in self._states if self.is_gone(core.group)]:
             del self._states[core]
-        if self.state is State.CLOSED or self._worst_state() is self.state:
+            # A group that is written off hands no ephemeral znode on.
+            is_over = core.state is not State.CONNECTED and core.lease.left_ms(self.now_ms) <= 0
+            if is_over and core.traffic.has_ephemerals and core.group in old.groups_within(b"/"):
+                self.by_core[core].report_loss()
+                lost = [State.LOST]
+        if self.state is State.CLOSED or (self._worst_state() is self.state and not lost):
             return []
         self.state = self._reported = self._worst_state()
-        return [self.state]
+        return [*lost, self.state]
 
     def tick(self) -> None:
         """Close sessions in removed groups; if cut off for long, connect to another group."""
-        for by_group in (self.mains, self._commits):
-            for group in [group for group in by_group if self.shards.has_removed(group)]:
+        for by_group in (self.mains, self._commits, self._checks):
+            for group in [group for group in by_group if self.is_gone(group)]:
                 core = by_group[group]
                 due_ms = self._retiring.setdefault(core, self.now_ms + core.session.timeout_ms)
                 if due_ms <= self.now_ms and not (len(core.traffic) or core.participants):
@@ -125,7 +133,7 @@ class Sessions(Siblings):
     def report(self, core: SessionCore, states: list[State]) -> list[State]:
         """Map one session's state changes to those of the whole client; never yields CLOSED."""
         reported = []
-        counts = self.mains.get(core.group) is core and not self.shards.has_removed(core.group)
+        counts = self.mains.get(core.group) is core and not self.is_gone(core.group)
         for state in states if counts else ():
             if state is not State.CONNECTED and core not in self._states:
                 continue
@@ -150,7 +158,7 @@ class Sessions(Siblings):
             if core.traffic.has_ephemerals and core not in self._states and not core.is_closing:
                 waited_ms = self.now_ms - self._unreached.setdefault(core, self.now_ms)
                 is_late = waited_ms >= self.entry.session.timeout_ms // 4
-                if is_late and not self.shards.has_removed(core.group):
+                if is_late and not self.is_gone(core.group):
                     self._states[core] = State.SUSPENDED
                     reported += self.report(core, [State.SUSPENDED])
         return reported

@@ -20,11 +20,13 @@ from quorate.client.core.routing.hold_leases import HoldLeases
 from quorate.client.core.routing.procedure import Role
 from quorate.client.core.session import SessionCore
 from quorate.client.core.traffic import Reconnect
+from quorate.client.errors import ClientClosed
+from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.directory import NOWHERE, Directory, merged
 from quorate.protocol.groups import TRANSACTION_AGE_MS_MAX
 from quorate.protocol.jute import INT
-from quorate.protocol.shards import Layout
+from quorate.protocol.shards import ROOT_GROUP, Layout
 from quorate.protocol.zookeeper import OpCode, Xid
 
 SYNC_PATH: Final = b"/zookeeper"
@@ -33,6 +35,12 @@ SYNC_PATH: Final = b"/zookeeper"
 BLOCKED_MS: Final = 2 * TRANSACTION_AGE_MS_MAX
 """A request blocked for longer by a transaction's lock is waiting for a group that is down."""
 
+_FOREIGN: Final = (
+    "it belongs to groups that were founded with another secret, or restored apart; check --groups"
+)
+_SINGLE_NOW: Final = (
+    "the groups have been replaced by a single cluster, perhaps from an older backup; connect again"
+)
 _CHECK_MS: Final = 250
 _PING_XID: Final = INT.pack(Xid.PING)
 _SYNC: Final = int(OpCode.SYNC)
@@ -57,6 +65,7 @@ class Siblings:
         touched: the sessions that may have effects.
         lost: main sessions that have just expired, or whose lease has run out under a hold.
         expiries: how often that has happened.
+        failure: ends the whole client, where other failures end one session.
     """
 
     def __init__(self, layout: Layout, now_ms: int) -> None:
@@ -71,6 +80,23 @@ class Siblings:
         self.receipts = self.milestones = self.expiries = 0
         self.touched: dict[SessionCore, None] = {}
         self.lost: list[SessionCore] = []
+        self.failure: QuorateError | None = None
+        self._former_groups: set[int] = set()
+
+    def is_gone(self, group: int) -> bool:
+        """Whether a group has been removed, or was added after the backup that is now restored."""
+        is_former = group in self._former_groups and group not in self.shards.groups
+        return is_former or self.shards.has_removed(group)
+
+    def begin_anew(self, namespace: bytes, finder: SessionCore) -> None:
+        """Forget all that the groups have said, since they have been restored."""
+        self.namespace = namespace
+        self._former_groups.update(self.shards.groups)
+        self.told.clear()
+        for core in self.cores:
+            if core is not finder and core.state is State.CONNECTED:
+                core.reconnect("the other groups have been restored")
+                self.touched[core] = None
 
     def add(self, core: SessionCore, group: int, role: Role) -> None:
         """Register a session, which reports to its new ``Sibling`` from now on."""
@@ -156,18 +182,40 @@ class Sibling:
 
     def objection_to(self, layout: Layout | None) -> str:
         """Why a node with this layout must not be used; empty if it may."""
-        shards = self._siblings.shards
+        siblings, shards = self._siblings, self._siblings.shards
         if layout is None:
+            if self._may_begin_anew() and not self._are_others_connected():
+                siblings.failure = self._core.failure = ClientClosed(_SINGLE_NOW)
+                self._core.end()
             return "it belongs to a single cluster, not to a group; check --groups"
+        if layout.group != self.group:
+            return f"it belongs to group {layout.group}; check --groups"
         # A group that waits to be added serves only those with its secret, and gets the namespace.
-        if layout.namespace != self._siblings.namespace and not layout.shards.is_blank:
-            return "it belongs to groups that were founded with another secret; check --groups"
+        if layout.namespace != siblings.namespace and not layout.shards.is_blank:
+            if self._may_begin_anew():
+                siblings.begin_anew(layout.namespace, self._core)
+            elif self.role is not Role.CHECK:
+                return _FOREIGN
+            return ""
         if layout.shards.version == shards.version == 0 and layout.shards.groups != shards.groups:
             counts = f"{len(layout.shards.groups)} groups, not {len(shards.groups)}"
             return f"it knows {counts}; check --groups"
-        if layout.group != self.group:
-            return f"it belongs to group {layout.group}; check --groups"
         return ""
+
+    def _may_begin_anew(self) -> bool:
+        """Whether this session stands where a restarted program would learn of the groups.
+
+        A supervisor's work belongs to the old groups, so it never follows.
+        """
+        first = self._siblings.cores[0]
+        if first.settings.is_supervisor:
+            return False
+        stands_in = self.group == ROOT_GROUP and not self._are_others_connected()
+        return self._core is first or stands_in
+
+    def _are_others_connected(self) -> bool:
+        others = (each for each in self._siblings.cores if each is not self._core)
+        return any(each.state is State.CONNECTED for each in others)
 
     def on_layout(self, layout: Layout) -> None:
         """Record the shard map and addresses that a node sent; share them if they are newest."""
@@ -175,6 +223,8 @@ class Sibling:
         self._connected_ms = core.now_ms
         self.leases.shorten(core.now_ms)
         former = siblings.told.pop(core, None)
+        if layout.namespace != siblings.namespace and not layout.shards.is_blank:
+            return
         siblings.told[core] = layout
         # Not the newest ever: after a restore of all groups, versions go back and are used again.
         newest = max(reversed(siblings.told.values()), key=lambda each: each.shards.version).shards

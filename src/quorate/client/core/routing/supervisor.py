@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import Final
 
 from quorate.client.core.routing import commit, messages
+from quorate.client.core.routing.inspector import Inspector
 from quorate.client.core.routing.mover import SLICE_BYTES, Mover
 from quorate.client.core.routing.procedure import (
     Context,
@@ -27,6 +28,7 @@ from quorate.client.core.routing.procedure import (
 )
 from quorate.errors import QuorateError
 from quorate.protocol.groups import TRANSACTION_AGE_MS_MAX, Pending, TransactionId, name_of
+from quorate.protocol.reconciling import GroupReport
 
 LANE_TASKS_MAX: Final = 256
 """The most transactions resolved at once per *lane*: the set of groups that they need. So a group
@@ -41,6 +43,8 @@ Report = Callable[[str, str, QuorateError | None], None]
 
 _RESHARDS: Final = b""
 _SWEEPS: Final = b"\0"
+_CHECKS: Final = b"\0\0"
+CHECKING: Final = "the other groups"
 
 
 class Supervisor:
@@ -62,14 +66,20 @@ class Supervisor:
     ) -> None:
         self._context, self._group, self._report = context, group, report
         self._mover = Mover(context, group, slice_bytes)
+        self._inspector = Inspector(context, group)
         self._begun: set[str] = set()
         self._lanes: Counter[bytes] = Counter()
         self._turn = 0
 
     @property
     def is_idle(self) -> bool:
-        """Whether no work is in progress."""
-        return not self._begun
+        """Whether no work is in progress, apart from checks."""
+        return self._begun <= {CHECKING}
+
+    def check_groups(self, own: GroupReport, *, is_suspect: bool) -> None:
+        """Start a round of ``Inspector.check``, unless one is in progress."""
+        if not own.is_pledged or own.ballot:
+            self._begin(CHECKING, _CHECKS, self._inspector.check(own, is_suspect=is_suspect))
 
     def start_due_work(self, pending: Pending) -> None:
         """Start tasks for overdue transactions, moves and clean-up, within concurrency limits."""

@@ -8,7 +8,7 @@ from itertools import product
 from typing import Final
 
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.routing.supervisor import Supervisor
+from quorate.client.core.routing.supervisor import CHECKING, Supervisor
 from quorate.client.values import State
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.client_process import ClientProcess
@@ -177,11 +177,21 @@ def opcodes_in(data: bytes) -> Iterator[int]:
 
 
 class NodeSupervisor:
-    """The counterpart of ``node/supervisor.py``: it pauses and dies with its node's process."""
+    """The counterpart of ``node/supervisor.py``: it pauses and dies with its node's process.
+
+    Unless it ``watches``, it checks the other groups only while its own is in doubt. That saves
+    time in the runs in which no group loses its disks.
+    """
 
     def __init__(
-        self, host: Host, space: Namespace, on_settled: Callable[[str, str], None]
+        self,
+        host: Host,
+        space: Namespace,
+        on_settled: Callable[[str, str], None],
+        *,
+        watches: bool = False,
     ) -> None:
+        self._watches = watches
         self._host, self._space, self._on_settled = host, space, on_settled
         name = f"supervisor {host.group}.{host.number}"
         settings = SessionSettings(
@@ -211,21 +221,33 @@ class NodeSupervisor:
 
     def _attend(self) -> None:
         router, server, world = self.process.router, self._host.core, self._space.world
-        if router is not None and server.has_supervisor_work():
+        own, is_suspect = server.group_report(), server.service.group.is_suspect
+        if own is not None and not (self._watches or own.doubt or own.ballot or is_suspect):
+            own = None
+        if router is not None and (own is not None or server.has_supervisor_work()):
             self._attended_us = self._busy_us = world.now_us
             router.now_ms = world.now_ms
             self._supervisor = self._supervisor or Supervisor(
                 router, self._host.group, self._tell, self._space.slice_bytes
             )
             self._supervisor.start_due_work(server.pending())
+            if own is not None:
+                self._supervisor.check_groups(own, is_suspect=is_suspect)
         elif router is None or not (self._supervisor is None or self._supervisor.is_idle):
             self._busy_us = world.now_us
-        if world.now_us - self._busy_us >= IDLE_US or not server.replica.leadership.established:
+        group = server.service.tree.state.group
+        is_outdated = router and group and router.namespace != group.namespace
+        if (
+            is_outdated
+            or world.now_us - self._busy_us >= IDLE_US
+            or not server.replica.leadership.established
+        ):
             self.process.front.close(world.now_ms)
 
     def _tell(self, subject: str, result: str, error: Exception | None) -> None:
         self._space.report(self.process.name, f"settles {subject}: {error or result}")
         if subject.startswith("/"):
             self._space.counts["reshards"] += result.startswith(("spread", "placed"))
-        elif result:  # not within the procedure, whose router would catch a violation
+        elif result and subject != CHECKING:
+            # Not within the procedure, whose router would catch a violation.
             self._space.world.after(0, partial(self._on_settled, subject, result))

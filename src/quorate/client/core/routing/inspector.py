@@ -1,0 +1,164 @@
+"""A supervisor's checks of its own group and of the others (docs/groups-protocol.md#losses).
+
+The root group watches all others, and each of them the root. That takes one short read a second
+on a connection that stays open. Only if something differs are all groups surveyed.
+
+Invariant: only a sound group's map stops another group, and a foreign group only stops itself.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.client.core.routing import reconciling
+from quorate.client.core.routing.procedure import Context, Pause, Procedure, raise_if_failed
+from quorate.client.core.routing.reconciling import Answers, Reports, reports_in, step
+from quorate.protocol.jute import INT
+from quorate.protocol.reconciling import Doubt, GroupReport, Rank, Step, encode_rank, is_sound
+from quorate.protocol.shards import ROOT_GROUP
+
+WATCH_MS: Final = 1_000
+LISTEN_MS: Final = 3_000
+"""A group in doubt that knows no other gives them so long to find it."""
+
+PATIENCE_MS: Final = 4_000
+"""What another group should mend by itself is left to it for so long."""
+
+
+class Inspector:
+    """Finds groups that are empty, foreign, behind or recovered, and stops or reconciles them.
+
+    Args:
+        context: a router whose sessions have the identity ``supervisor``.
+        group: the one that it works for.
+    """
+
+    def __init__(self, context: Context, group: int) -> None:
+        self._context, self._group = context, group
+        self._began_ms = context.now_ms
+        self._trouble: object = None
+        self._trouble_ms = 0
+
+    def check(self, own: GroupReport, *, is_suspect: bool) -> Procedure[str]:
+        """One round; returns what it has done, if anything.
+
+        Args:
+            own: the leader's report of its group.
+            is_suspect: what that node heard at its start does not fit its group.
+        """
+        if is_suspect or own.doubt or own.ballot or not (yield from self._is_in_step(own)):
+            answers = yield from reconciling.survey(self._context)
+            raise_if_failed(self._group, answers[self._group])
+            if done := (yield from self._mend(answers, is_suspect=is_suspect)):
+                return done
+        else:
+            self._trouble = None
+        yield Pause(WATCH_MS)
+        return ""
+
+    def _is_in_step(self, own: GroupReport) -> Procedure[bool]:
+        groups = own.details.shards.groups
+        watched = groups[1:] if self._group == ROOT_GROUP else [ROOT_GROUP]
+        answers = yield from reconciling.ask_reports(self._context, watched, is_whole=False)
+        if not reports_in(answers) and self._group != ROOT_GROUP:  # the next one stands in
+            watched = [each for each in groups[1:] if each != self._group][:1]
+            answers = yield from reconciling.ask_reports(self._context, watched, is_whole=False)
+        return all(
+            each.is_pledged
+            or (each.namespace, each.rank, each.doubt) == (own.namespace, own.rank, Doubt.NONE)
+            for each in reports_in(answers).values()
+        )
+
+    def _mend(self, answers: Answers, *, is_suspect: bool) -> Procedure[str]:
+        reports = reports_in(answers)
+        own = reports[self._group]
+        trouble = [(n, r.doubt, r.ballot, r.namespace) for n, r in reports.items()]
+        if trouble != self._trouble:
+            self._trouble, self._trouble_ms = trouble, self._context.now_ms
+        # Each waits for another time, so that the supervisors do not outbid each other.
+        waited_ms = self._context.now_ms - self._trouble_ms
+        is_late = waited_ms >= PATIENCE_MS + self._context.rng.randrange(PATIENCE_MS)
+        found = accusations(reports)
+        if is_foreign(reports, self._group, yields=is_suspect or (is_late and self._group > 1)):
+            found[self._group] = (Doubt.FOREIGN, own.rank)
+        if found:
+            return (yield from self._accuse(found))
+        if own.doubt and len(answers) == 1 and not has_listened(self._context, self._began_ms):
+            return ""
+        if own.doubt == Doubt.NEW and not own.ballot:
+            return (yield from self._confirm(answers))
+        if not _needs_reconciling(reports, self._group, is_late=is_late):
+            return ""
+        self._trouble = None
+        yield from reconciling.reconcile(self._context)
+        return "the shard maps are reconciled; `quorate groups show` lists what is lost"
+
+    def _accuse(self, found: dict[int, tuple[Doubt, Rank]]) -> Procedure[str]:
+        """The accused log it themselves, since a report may only have been late."""
+        yield [
+            step(self._context, group, Step.ACCUSE, INT.pack(doubt) + encode_rank(rank))
+            for group, (doubt, rank) in found.items()
+        ]
+        return ""
+
+    def _confirm(self, answers: Answers) -> Procedure[str]:
+        for group, answer in answers.items():
+            raise_if_failed(group, answer)
+        if not may_begin(reports_in(answers), self._group):
+            return ""
+        (answer,) = yield [step(self._context, self._group, Step.CONFIRM)]
+        raise_if_failed(self._group, answer)
+        return "none of them has known an earlier group of this number"
+
+
+def has_listened(context: Context, began_ms: int) -> bool:
+    """Whether a group that this one has forgotten would have found it by now."""
+    return context.now_ms - began_ms >= LISTEN_MS
+
+
+def may_begin(reports: Reports, group: int) -> bool:
+    """Whether all first groups are as new as this one. A move would be from an earlier root."""
+    own = reports[group]
+    return all(
+        (each.namespace, each.rank) == (own.namespace, own.rank)
+        and not (group == ROOT_GROUP and (each.is_moving or each.withholds))
+        for each in reports.values()
+    )
+
+
+def accusations(reports: Reports) -> dict[int, tuple[Doubt, Rank]]:
+    """The groups that seem to have missed a change of the map, and do not know it yet."""
+    found: dict[int, tuple[Doubt, Rank]] = {}
+    sound = [each for each in reports.values() if is_sound(each)]
+    for group, report in reports.items():
+        is_open = report.doubt == Doubt.RECOVERED or report.rank[1] <= 0
+        witnesses = [each for each in sound if is_open or each.namespace == report.namespace]
+        witness = max(witnesses, key=lambda each: each.rank, default=report)
+        if witness.rank <= report.reach or report.is_released or report.is_pledged:
+            continue
+        if group in witness.details.shards.groups:
+            if witness.rank[1] and report.groups_heard < witness.rank[0]:
+                found[group] = (Doubt.BEHIND, witness.rank)
+        elif report.doubt != Doubt.WRITTEN_OFF and group in report.details.shards.groups:
+            found[group] = (Doubt.WRITTEN_OFF, witness.rank)
+    return found
+
+
+def is_foreign(reports: Reports, group: int, *, yields: bool) -> bool:
+    """Whether the other sound groups have another namespace. Against one, only if it ``yields``."""
+    own = reports[group]
+    others = [each.namespace for n, each in reports.items() if n != group and is_sound(each)]
+    if own.doubt not in (Doubt.NONE, Doubt.NEW) or own.namespace in others:
+        return False
+    return len(others) >= (1 if yields or own.doubt else 2)
+
+
+def _needs_reconciling(reports: Reports, group: int, *, is_late: bool) -> bool:
+    """The first recovered group begins at once. A doubt may also have lost its cause."""
+    recovered = [n for n, each in sorted(reports.items()) if each.doubt == Doubt.RECOVERED]
+    own, witness = reports[group], reconciling.witness_in(reports)
+    if recovered[:1] == [group] and not own.ballot:
+        return True
+    is_cleared = own.reach >= witness.rank and own.namespace == witness.namespace
+    is_wronged = is_cleared and own.doubt and len(reports) > 1
+    return is_late and bool(recovered or own.ballot or is_wronged)

@@ -1,0 +1,234 @@
+"""Gives all groups one map again after a loss (docs/groups-protocol.md#losses).
+
+    survey  ->  promise at the sound groups, then at the others  ->  survey  ->  install at all
+
+Any supervisor or operator may coordinate, several at once, and may die at any step: the next one
+begins again with a higher ballot, which becomes the version of the map.
+
+Invariants:
+    * a sound group keeps every path that it serves
+    * a path gets another owner only when no holder at the former one can be sure any more
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from itertools import cycle
+from typing import Final, TypeAlias
+
+from quorate.client.core.requests import Kind, Request
+from quorate.client.core.routing.procedure import (
+    Context,
+    Pause,
+    Procedure,
+    Role,
+    Send,
+    raise_if_failed,
+)
+from quorate.client.core.routing.reshard import barrier
+from quorate.client.errors import BadVersion, Conflict
+from quorate.errors import QuorateError, Refused
+from quorate.protocol.directory import encode_directory
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.reconciling import (
+    Acls,
+    Doubt,
+    GroupReport,
+    Step,
+    encode_acls,
+    is_sound,
+    read_report,
+)
+from quorate.protocol.shards import ShardMap, encode_map
+from quorate.protocol.zookeeper import OpCode
+
+STEP_MS: Final = 3_000
+_POLL_MS: Final = 100
+_BLIND_VERSIONS: Final = 1_000_000
+"""Without a sound group nobody knows the versions that clients have seen, and they keep the highest."""
+
+Reports: TypeAlias = dict[int, GroupReport]
+Answers: TypeAlias = dict[int, GroupReport | QuorateError]
+
+
+def ask_reports(context: Context, groups: Iterable[int], *, is_whole: bool) -> Procedure[Answers]:
+    """Each group's report, or why there is none. A whole one has all that the group has committed."""
+    sends: list[Send] = []
+    due_ms, part = context.now_ms + STEP_MS, (OpCode.ROSTER, bytes([is_whole]))
+    for group in groups:
+        request = Request("check", "", part, lambda frame, at: read_report(Reader(frame, at)))
+        request.due_ms = due_ms
+        sends += [Send(group, Role.CHECK, barrier(due_ms))] * is_whole
+        sends.append(Send(group, Role.CHECK, request))
+    answers: Answers = {}
+    for send, answer in zip(sends, (yield sends), strict=True):
+        if not isinstance(answers.get(send.group), QuorateError):
+            answers[send.group] = answer
+    return answers
+
+
+def step(context: Context, group: int, kind: Step, body: bytes = b"") -> Send:
+    """A ``reconcile`` request for a group."""
+    part = (OpCode.RECONCILE, INT.pack(kind) + body)
+    request = Request("reconcile", "", part, lambda _frame, _at: None, Kind.WRITE)
+    request.due_ms = context.now_ms + STEP_MS
+    return Send(group, Role.CHECK, request)
+
+
+def reports_in(answers: Answers) -> Reports:
+    """Those of the groups that have answered."""
+    return {group: each for group, each in answers.items() if isinstance(each, GroupReport)}
+
+
+def survey(context: Context, lost: Collection[int] = ()) -> Procedure[Answers]:
+    """Ask all groups but the ``lost`` ones, also those that only the others know of."""
+    answers: Answers = {}
+    wanted = {context.entry_group, *context.shards.groups}
+    while missing := sorted(wanted - {*answers, *lost}):
+        answers |= yield from ask_reports(context, missing, is_whole=True)
+        if reports := reports_in(answers):
+            wanted = set(witness_in(reports).details.shards.groups)
+    return answers
+
+
+def witness_in(reports: Reports) -> GroupReport:
+    """The report with the map that counts.
+
+    A recovered group may have applied a change that was never committed. Its map counts only if all
+    sound groups still wait for that very change.
+    """
+    newest = max(reports.values(), key=lambda each: each.rank)
+    sound = [each for each in reports.values() if is_sound(each)]
+    if all(
+        each.details.home and each.details.next_shards.equals(newest.details.shards)
+        for each in sound
+    ):
+        return newest
+    return max(sound, key=lambda each: each.rank)
+
+
+def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) -> Procedure[Reports]:
+    """Install one map in all groups; return their reports from before that.
+
+    Args:
+        context: a router whose sessions have the identity ``supervisor``.
+        lost: groups to take out. The caller has waited for their leases.
+        emptied: a group that goes on with whatever it has. Likewise.
+
+    Raises:
+        Conflict: it may succeed later.
+        Refused: it needs an operator.
+    """
+    reports = _members((yield from survey(context, lost)), lost, emptied)
+    ballot = max(each.reach[1] for each in reports.values()) + 2  # a lost group may be one ahead
+    if lost and not any(map(is_sound, reports.values())):
+        ballot += _BLIND_VERSIONS
+    harmed = [group for group, each in reports.items() if each.doubt]
+    body = LONG.pack(ballot) + encode_buffer(_namespace_of(reports))
+    body += encode_buffer(bytes([*harmed, *lost]))
+    yield from _tell(context, [each for each in reports if each not in harmed], Step.PROMISE, body)
+    yield from _tell(context, harmed, Step.PROMISE, body)
+    reports = _members((yield from ask_reports(context, reports, is_whole=True)), lost, emptied)
+    if any(each.ballot != ballot for each in reports.values()):
+        raise _outbid()
+    shards = without(witness_in(reports).details.shards, lost, ballot)
+    directory = {group: each for group, each in context.directory.items() if each.version}
+    body = encode_map(shards) + encode_directory(directory) + encode_acls(_acls_of(reports))
+    yield from _tell(context, list(reports), Step.INSTALL, body)
+    return reports
+
+
+def _members(answers: Answers, lost: Collection[int], emptied: int) -> Reports:
+    """The reports of all groups that will have the new map; raises unless each may take part."""
+    found = reports_in(answers)
+    groups = witness_in(found).details.shards.groups if found else list(answers)
+    for group in groups:
+        if group not in found and group not in lost:
+            raise Conflict(
+                f"group {group} does not answer; start it, restore it or write it off "
+                f"({answers.get(group, 'it has just been added')})"
+            )
+    reports = {group: found[group] for group in groups if group not in lost}
+    for group in reports:
+        if reason := _why_not(reports, group, is_emptied=group == emptied):
+            raise Refused(f"group {group} {reason}")
+    if waiting := awaited_for_leases(reports):
+        raise Conflict(f"group {waiting[0]} still waits for the leases from before its recovery")
+    return reports
+
+
+def _why_not(reports: Reports, group: int, *, is_emptied: bool) -> str:
+    report, rank = reports[group], witness_in(reports).rank
+    if report.is_released:
+        return "is below feature level 3; upgrade it"
+    if report.groups_heard > rank[0]:
+        return f"has heard of a group {report.groups_heard}, which no group that answers knows"
+    if report.doubt == Doubt.RECOVERED or (is_emptied and report.doubt):
+        return ""
+    if report.namespace != _namespace_of(reports):
+        return "belongs to another set of groups; to restore one group, pass --alone"
+    if report.reach < rank and not report.is_pledged:
+        return "is empty or on an old volume; stop it, and restore it or write it off"
+    return ""
+
+
+def awaited_for_leases(reports: Reports) -> list[int]:
+    """The recovered groups that may have granted holds on paths which another group gets."""
+    sound = [each for each in reports.values() if is_sound(each)]
+    homes = {each.details.home for each in sound}
+    is_blind = not sound and len(reports) > 1
+    return [
+        group
+        for group, each in reports.items()
+        if each.doubt and each.withholds and (is_blind or group in homes)
+    ]
+
+
+def _namespace_of(reports: Reports) -> bytes:
+    trusted = max(reports.values(), key=lambda each: (is_sound(each), not each.doubt, each.rank))
+    return trusted.namespace
+
+
+def _acls_of(reports: Reports) -> Acls:
+    """For each path the ACL of a sound group, if there is one, and of those the newest."""
+    known = [
+        (is_sound(each), acl, path)
+        for each in reports.values()
+        for path, acl in each.details.acls.items()
+    ]
+    return {path: acl for _, acl, path in sorted(known)}
+
+
+def without(shards: ShardMap, lost: Collection[int], version: int) -> ShardMap:
+    """This map without some groups: their subtrees fall to the parents', their ranges to all."""
+    groups = [each for each in shards.groups if each not in lost]
+    placed = {top: owner for top, owner in shards.placed.items() if owner not in lost}
+    heirs = cycle(groups)
+    spread = {
+        path: bytes([next(heirs) if owner in lost else owner for owner in owners])
+        for path, owners in sorted(shards.spread.items())
+    }
+    return ShardMap(version, placed, spread, groups, shards.last_group)
+
+
+def _tell(context: Context, groups: list[int], kind: Step, body: bytes) -> Procedure[None]:
+    """Have these groups apply a step. One that answers CONFLICT has work to finish first."""
+    due_ms = context.now_ms + 2 * STEP_MS
+    while groups:
+        answers = yield [step(context, group, kind, body) for group in groups]
+        busy = []
+        for group, answer in zip(groups, answers, strict=True):
+            if isinstance(answer, BadVersion):
+                raise _outbid()
+            if isinstance(answer, Conflict):
+                busy.append(group)
+            else:
+                raise_if_failed(group, answer)
+        if groups := busy:
+            if context.now_ms >= due_ms or context.is_closing:
+                raise Conflict(f"group {busy[0]} still finishes transactions, or sweeps")
+            yield Pause(_POLL_MS)
+
+
+def _outbid() -> Conflict:
+    return Conflict("another reconciliation or a move has come between")

@@ -1,0 +1,119 @@
+"""Takes groups out that are lost for good; for operators (docs/groups.md#a-lost-group)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from typing import Final
+
+from quorate.client.core.routing import messages, reconciling
+from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, ask
+from quorate.client.core.routing.reconciling import Reports, reports_in, witness_in
+from quorate.client.core.routing.reshard import no_such_group
+from quorate.client.errors import ClientClosed, Conflict
+from quorate.errors import Refused, UsageError
+from quorate.protocol.reconciling import Doubt, Loss, is_sound
+from quorate.protocol.shards import RANGES, ROOT_GROUP, ShardMap
+
+_TRIES: Final = 5
+_PAUSE_MS: Final = 500
+
+
+def stakes_of(context: Context, groups: Collection[int]) -> Procedure[list[str]]:
+    """What a write-off of these groups would lose, a line for each shard or kind of work."""
+    lost = [each for each in groups if each != ROOT_GROUP]
+    reports = yield from _survivors(context, lost)
+    shards = witness_in(reports).details.shards
+    for group in groups:
+        if not 1 <= group <= shards.last_group:
+            raise UsageError(no_such_group(shards, group))
+    lines = _shards_of(shards, groups)
+    for group in reports:
+        request = messages.pending()
+        request.due_ms = context.now_ms + reconciling.STEP_MS
+        pending = yield from ask(group, Role.CHECK, request)
+        if count := sum(each.txn.home in groups for each in pending.transactions):
+            lines.append(f"the outcomes of transactions that are open in group {group} ({count})")
+    if not any(map(is_sound, reports.values())):
+        lines.append("whatever was moved there lately: no group that answers has a current map")
+    return lines
+
+
+def _shards_of(shards: ShardMap, groups: Collection[int]) -> list[str]:
+    owners = {b"/": ROOT_GROUP, **shards.placed}
+    lines = [top.decode() for top, owner in sorted(owners.items()) if owner in groups]
+    for path, ranges in sorted(shards.spread.items()):
+        if count := sum(owner in groups for owner in ranges):
+            lines.append(f"the children of {path.decode()} in {count} of {RANGES} ranges")
+    return lines
+
+
+def write_off(
+    context: Context,
+    groups: Collection[int],
+    lease_ms: int,
+    on_wait: Callable[[int], None] = lambda _left_ms: None,
+) -> Procedure[list[Loss]]:
+    """Give up the data of these groups, and take them out; return what the others have noted.
+
+    The root group stays, so it must run, with empty directories.
+
+    Args:
+        context: a router whose sessions have the identity ``supervisor``.
+        groups: they must not serve, and never do so again.
+        lease_ms: for how long one of their holders may still be sure.
+        on_wait: gets the time that is left of that.
+    """
+    lost = [each for each in groups if each != ROOT_GROUP]
+    before = yield from _survivors(context, lost)
+    if any(each.ballot or {*groups} & {*each.details.shards.groups} for each in before.values()):
+        yield from _require_stopped(context, groups)
+        yield from await_leases(context, groups, context.now_ms + lease_ms, on_wait)
+        yield from _take_out(context, groups, lost)
+    known = [loss for each in before.values() for loss in each.details.losses]
+    after = (yield from _survivors(context, lost)).values()
+    return [loss for each in after for loss in each.details.losses if loss not in known]
+
+
+def await_leases(
+    context: Context, groups: Collection[int], due_ms: int, on_wait: Callable[[int], None]
+) -> Procedure[None]:
+    """Wait, and make sure meanwhile that none of the groups comes back."""
+    while context.now_ms < due_ms:
+        on_wait(due_ms - context.now_ms)
+        yield Pause(_PAUSE_MS)
+        yield from _require_stopped(context, groups)
+
+
+def _take_out(context: Context, groups: Collection[int], lost: list[int]) -> Procedure[None]:
+    for tries_left in reversed(range(_TRIES)):
+        try:
+            yield from reconciling.reconcile(context, lost, ROOT_GROUP * (ROOT_GROUP in groups))
+        except Conflict:
+            if not tries_left:
+                raise
+            yield Pause(_PAUSE_MS)
+            yield from _require_stopped(context, lost)
+        else:
+            return
+
+
+def _survivors(context: Context, lost: list[int]) -> Procedure[Reports]:
+    answers = yield from reconciling.survey(context, lost)
+    reports = reports_in(answers)
+    for group in witness_in(reports).details.shards.groups if reports else [ROOT_GROUP]:
+        if group not in reports and group not in lost:
+            remedy = "restore it, or start it empty" if group == ROOT_GROUP else "name it too"
+            raise Conflict(
+                f"group {group} does not answer, and all groups that stay must. If it is lost, "
+                f"{remedy} (docs/groups.md#a-lost-group)"
+            )
+    return reports
+
+
+def _require_stopped(context: Context, groups: Collection[int]) -> Procedure[None]:
+    answers = yield from reconciling.ask_reports(context, groups, is_whole=True)
+    if context.is_closing:
+        raise ClientClosed("the client was closed")
+    for group, report in reports_in(answers).items():
+        if is_sound(report) or report.is_pledged or report.doubt == Doubt.RECOVERED:
+            raise Refused(f"group {group} is up and has data, so nothing is written off")

@@ -1,0 +1,196 @@
+"""How groups check each other, and agree on a map after a loss (docs/groups-protocol.md#losses).
+
+All of it is for supervisors, and needs feature level 3. A ``roster`` request with a body asks for a
+report in place of the roster; an earlier release ignores the body.
+
+    roster      boolean is whole                           -> empty buffer | report
+    reconcile   int step | its fields                      -> nothing
+
+    confirm     nothing
+    accuse      int doubt | rank
+    promise     long ballot | buffer namespace | buffer groups that have lost data
+    install     shard map | directory | acls
+
+    report      int doubt | buffer namespace | rank | reach | long ballot | int groups heard
+                | boolean is pledged | boolean withholds | boolean is moving
+                | if whole: shard map | next map | int its home | acls | losses
+    rank        int last group | long map version
+    acls        int count | (string path | int aversion | buffer ACL) ...
+    losses      int count | (long date | string text | strings paths) ...
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import Final, NamedTuple, TypeAlias
+
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
+from quorate.protocol.shards import ShardMap, encode_map, first_map, read_map
+
+Rank: TypeAlias = tuple[int, int]
+"""The highest number of a group, and the version. Of two maps, the later one ranks higher."""
+
+Acls: TypeAlias = dict[bytes, tuple[int, bytes]]
+"""The ``aversion`` and the encoded ACL of some paths."""
+
+NO_MAP: Final = first_map(1)
+
+
+class Doubt(IntEnum):
+    """Why a group cannot be sure of what it owns. With any but NONE it serves only supervisors."""
+
+    NONE = 0
+    NEW = 1  # it was founded empty, and the other groups have not confirmed that yet
+    RECOVERED = 2  # or restored alone
+    BEHIND = 3  # another group has a map that this one took no part in
+    FOREIGN = 4
+    WRITTEN_OFF = 5
+
+
+class Step(IntEnum):
+    """What a ``reconcile`` request asks for."""
+
+    CONFIRM = 1
+    ACCUSE = 2
+    PROMISE = 3
+    INSTALL = 4
+
+
+class Loss(NamedTuple):
+    """A shard or a transaction that the loss of a group has affected.
+
+    Attributes:
+        text: names only what every client may know.
+        paths: those that the transaction writes in this group.
+    """
+
+    date_ms: int
+    text: str
+    paths: list[bytes]
+
+
+class Details(NamedTuple):
+    """The large part of a report.
+
+    Attributes:
+        next_shards: the map if the prepared change commits; without one, the same as ``shards``.
+        home: the group that decides that change; 0 if there is none.
+        acls: of the spread paths, and of the placed paths and their ancestors that it owns.
+    """
+
+    shards: ShardMap
+    next_shards: ShardMap
+    home: int
+    acls: Acls
+    losses: list[Loss]
+
+
+class GroupReport(NamedTuple):
+    """What a group says of itself.
+
+    Attributes:
+        reach: the highest rank that it has agreed to. If a map ranks higher, it has lost data.
+        ballot: of the reconciliation that it has promised to wait for; else 0.
+        groups_heard: the highest number of a group that its accusers knew.
+        is_pledged: it was restored with all others, and has not heard from all of them.
+        withholds: it still waits for the leases from before its restore.
+        is_moving: it takes part in a move.
+        is_released: it runs an earlier release or a lower level, and cannot reconcile.
+    """
+
+    doubt: int
+    namespace: bytes
+    rank: Rank
+    reach: Rank
+    ballot: int
+    groups_heard: int
+    is_pledged: bool
+    withholds: bool
+    is_moving: bool
+    details: Details
+    is_released: bool = False
+
+
+def is_sound(report: GroupReport) -> bool:
+    """Whether a group serves clients, so that other groups go by its map."""
+    return report.doubt == Doubt.NONE and not report.is_pledged and report.rank[1] >= 0
+
+
+def rank_of(shards: ShardMap) -> Rank:
+    """The rank of a map. That of a blank one is the lowest."""
+    return shards.last_group, shards.version
+
+
+def only_map(shards: ShardMap) -> Details:
+    """The details of a group of which no more is known."""
+    return Details(shards, shards, 0, {}, [])
+
+
+def encode_rank(rank: Rank) -> bytes:
+    """Encode a rank."""
+    return INT.pack(rank[0]) + LONG.pack(rank[1])
+
+
+def read_rank(reader: Reader) -> Rank:
+    """Decode a rank. Like every reader here, it raises ``RemoteProtocolError`` if malformed."""
+    return reader.int32(), reader.int64()
+
+
+def encode_acls(acls: Acls) -> bytes:
+    """Encode ACLs."""
+    rows = [
+        encode_buffer(path) + INT.pack(n) + encode_buffer(acl) for path, (n, acl) in acls.items()
+    ]
+    return INT.pack(len(rows)) + b"".join(rows)
+
+
+def read_acls(reader: Reader) -> Acls:
+    """Decode ACLs."""
+    rows = [(reader.string(), reader.int32(), reader.string()) for _ in range(reader.count(12))]
+    return {path: (aversion, acl) for path, aversion, acl in rows}
+
+
+def encode_losses(losses: list[Loss]) -> bytes:
+    """Encode losses."""
+    rows = [
+        LONG.pack(each.date_ms) + encode_buffer(each.text.encode()) + encode_strings(each.paths)
+        for each in losses
+    ]
+    return INT.pack(len(rows)) + b"".join(rows)
+
+
+def read_losses(reader: Reader) -> list[Loss]:
+    """Decode losses."""
+    return [
+        Loss(reader.int64(), reader.string().decode(errors="replace"), reader.strings())
+        for _ in range(reader.count(16))
+    ]
+
+
+def encode_report(report: GroupReport, *, is_whole: bool) -> bytes:
+    """Encode the reply to a ``roster`` request with a body."""
+    rows = [encode_buffer(b""), INT.pack(report.doubt), encode_buffer(report.namespace)]
+    rows += (encode_rank(report.rank), encode_rank(report.reach), LONG.pack(report.ballot))
+    rows.append(INT.pack(report.groups_heard))
+    rows.append(bytes([report.is_pledged, report.withholds, report.is_moving]))
+    if is_whole:
+        shards, next_shards, home, acls, losses = report.details
+        rows += (encode_map(shards), encode_map(next_shards), INT.pack(home))
+        rows += (encode_acls(acls), encode_losses(losses))
+    return b"".join(rows)
+
+
+def read_report(reader: Reader) -> GroupReport:
+    """Decode that reply, also if it is a roster."""
+    if roster := reader.string():
+        inner = Reader(roster)
+        shards = read_map(inner)
+        rank, details = rank_of(shards), only_map(shards)
+        return GroupReport(0, inner.string(), rank, rank, 0, 0, False, False, False, details, True)
+    head = (reader.int32(), reader.string(), read_rank(reader), read_rank(reader), reader.int64())
+    facts = (reader.int32(), reader.boolean(), reader.boolean(), reader.boolean())
+    details = only_map(NO_MAP)
+    if reader.at < reader.end:
+        maps = (read_map(reader), read_map(reader), reader.int32())
+        details = Details(*maps, read_acls(reader), read_losses(reader))
+    return GroupReport(*head, *facts, details)

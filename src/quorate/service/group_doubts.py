@@ -1,0 +1,48 @@
+"""Why a node of a group serves only supervisors, in words for its status."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.protocol.reconciling import Doubt
+from quorate.service.controls import OtherGroup
+from quorate.tree.group.group import Group
+from quorate.tree.group.reconciling import reach_of
+
+_SEE: Final = " (docs/groups.md#a-lost-group)"
+_REASONS: Final[dict[int, str]] = {
+    Doubt.NEW: (
+        "is new, and makes sure that it replaces no group with data. That needs an answer from "
+        "all groups in --groups, with the same secret and the same number of groups"
+    ),
+    Doubt.RECOVERED: (
+        "was recovered or restored alone, and reconciles its shard map. That needs all other "
+        f"groups; its leader's log says what it waits for{_SEE}"
+    ),
+    Doubt.BEHIND: (
+        "is empty or on an old volume: the other groups have a shard map that it does not know. "
+        f"Mount its volumes, restore it, or write it off{_SEE}"
+    ),
+    Doubt.FOREIGN: (
+        "belongs to another set of groups, or to the one from before a restore. Check its volumes "
+        f"and --groups{_SEE}"
+    ),
+    Doubt.WRITTEN_OFF: "was written off, and other groups have its paths. Stop its nodes",
+}
+
+
+def describe_doubt(group: Group) -> str:
+    """The group's replicated doubt; empty if it has none."""
+    return f"group {group.number} {_REASONS[group.trust.doubt]}" if group.trust.doubt else ""
+
+
+def describe_suspicion(group: Group, heard: list[OtherGroup]) -> str:
+    """What speaks against this node's tree in what it heard at its start; empty if nothing."""
+    if not heard or group.number not in group.shards.groups:
+        return ""
+    ranks = [(it.last_group, it.map_version) for it in heard if it.namespace == group.namespace]
+    if not ranks:
+        return "the other groups that answered at this node's start belong to another set"
+    if max(ranks) > reach_of(group):
+        return "another group has a newer shard map than this node"
+    return ""

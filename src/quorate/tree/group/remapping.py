@@ -1,0 +1,125 @@
+"""Makes a group's tree fit any other map, after a loss; a hand-over changes only one shard.
+
+What the group no longer owns is swept. What it gains has no data: a path exists only if the map
+needs it, and then has the nearest ACL that some group still knows.
+"""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.jute import Reader
+from quorate.protocol.reconciling import Acls, Loss
+from quorate.protocol.shards import RANGES, ShardMap, changes_between
+from quorate.tree.acl import Entry, read_acl
+from quorate.tree.group import strays
+from quorate.tree.group.group import Group
+from quorate.tree.paths import parent_of
+from quorate.tree.reply_cache import ReplyCache
+from quorate.tree.state import ROOT, State, Transaction
+from quorate.tree.writes import remove
+
+ParsedAcls: TypeAlias = dict[bytes, tuple[int, tuple[Entry, ...]]]
+
+
+def _frame_of(shards: ShardMap) -> list[bytes]:
+    """The placed and spread paths and their ancestors, parents first."""
+    paths = {ROOT}
+    for top in [*shards.placed, *shards.spread]:
+        path = top
+        while path not in paths:
+            paths.add(path)
+            path = parent_of(path)
+    return sorted(paths)
+
+
+def known_acls(state: State, group: Group) -> Acls:
+    """The ACLs that another group may need for the paths that it gains."""
+    acls: Acls = {}
+    for path in _frame_of(group.shards):
+        znode = state.znodes.shown(path)
+        if znode is not None and (group.owns(path) or path in group.shards.spread):
+            acls[path] = (znode.aversion, znode.acl.wire)
+    return acls
+
+
+def parse_acls(acls: Acls) -> ParsedAcls:
+    """Decode them; raises ``RemoteProtocolError`` if one is malformed."""
+    parsed: ParsedAcls = {}
+    for path, (aversion, wire) in acls.items():
+        entries = read_acl(Reader(wire))
+        if not entries:
+            raise RemoteProtocolError("a reconciliation has a path without an ACL")
+        parsed[path] = (aversion, entries)
+    return parsed
+
+
+def affected_shards(group: Group, new: ShardMap, date_ms: int) -> list[Loss]:
+    """The shards that this group gains without their data, or has only as of an earlier time."""
+    old, own = group.shards, group.number
+    texts: list[str] = []
+    for top in sorted({ROOT, *old.placed, *new.placed}):
+        if new.owner_of(top) == own and old.owner_of(top) != own:
+            texts.append(f"{top.decode()}: its data is lost")
+        elif new.owner_of(top) == own and group.trust.doubt:
+            texts.append(f"{top.decode()}: the latest writes in group {own} may be lost")
+    for path in sorted({*old.spread, *new.spread}):
+        before, after = old.owners_of_ranges(path), new.owners_of_ranges(path)
+        owned = [number for number in range(RANGES) if after[number] == own]
+        gained = len([number for number in owned if before[number] != own])
+        where = f"of {RANGES} ranges, now in group {own},"
+        if gained:
+            texts.append(f"{path.decode()}: the children in {gained} {where} are lost")
+        if group.trust.doubt and (kept := len(owned) - gained):
+            texts.append(f"{path.decode()}: the latest writes in {kept} {where} may be lost")
+    return [Loss(date_ms, text, []) for text in texts]
+
+
+def remap(state: State, group: Group, txn: Transaction, new: ShardMap, acls: ParsedAcls) -> None:
+    """Adopt this map. The tree must have no strays."""
+    old, old_shells, frame = group.shards, group.shells, _frame_of(new)
+    group.adopt(new)
+    for path in frame:
+        if path in group.shells or group.owns(path):
+            _provide(state, group, txn, path, path in old_shells, acls)
+    for path in sorted(set(old_shells) - set(frame), reverse=True):
+        if group.owns(path) and not state.children_of(path):
+            state.find(parent_of(path))
+            remove(state, txn.watches, txn.zxid, path, state.znodes[path])
+    for path in reversed(list(old_shells)):
+        strays.prune(state, group, path)
+    given = {top for top, source, _ in changes_between(old, new) if source == group.number}
+    for top in sorted(given):
+        if (znode := state.znodes.shown(top)) is not None:
+            group.moves.add_sweep(top)
+            txn.watches.fire_moved(top, txn.zxid, znode.acl, group.owns)
+    state.replies = ReplyCache()
+    state.views.drop_all()  # they have the old owners
+    strays.publish(state)
+    group.note_moves()
+
+
+def _provide(
+    state: State, group: Group, txn: Transaction, path: bytes, was_shell: bool, acls: ParsedAcls
+) -> None:
+    """Make sure of a znode that the map needs here."""
+    old, is_shell = state.znodes.shown(path), path in group.shells
+    # In an outdated tree, the path may still be a znode that can have no children, or may vanish.
+    is_unfit = old is None or old.ephemeral_owner > 0 or path in state.objects
+    is_new = (
+        is_unfit or is_shell != was_shell or (path in state.containers and path in group.borders)
+    )
+    if is_new:
+        strays.blank(state, group, txn, path)
+    is_spread = path in group.shards.spread
+    if (is_spread and path not in group.locks) or (is_new and not is_shell and not is_spread):
+        znode, above = state.find(path), path
+        assert znode is not None
+        while above != ROOT and above not in acls:
+            above = parent_of(above)
+        state.touch(path, znode)
+        znode.pzxid = txn.zxid  # so that no earlier listing is validated
+        if above in acls and (is_new or group.trust.doubt or acls[above][0] > znode.aversion):
+            state.give_acl(znode, state.acls.find(acls[above][1]))
+            znode.aversion = acls[above][0]

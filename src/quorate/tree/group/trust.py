@@ -1,0 +1,61 @@
+"""What a group remembers of doubts about its map, and of losses (``reconciling.py``)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.protocol.jute import INT, LONG, Reader
+from quorate.protocol.reconciling import Doubt, Loss, encode_losses, read_losses
+
+LOSSES_BYTES_MAX: Final = 256 << 10
+_LOSS_BYTES: Final = 64
+
+
+class Trust:
+    """Replicated state of feature level 3; ``GroupReport`` describes the first attributes.
+
+    Attributes:
+        rejoined_floor: the zxid floor after which this group has last rejoined the others alone.
+        losses: the newest, oldest first.
+    """
+
+    def __init__(self) -> None:
+        self.doubt = self.ballot = self.groups_heard = self.rejoined_floor = 0
+        self.losses: list[Loss] = []
+
+    def reset(self, doubt: int) -> None:
+        """Have this doubt, and forget what was promised and heard."""
+        self.doubt, self.ballot, self.groups_heard = int(doubt), 0, 0
+
+    @property
+    def knows_outcomes(self) -> bool:
+        """Whether it may answer for its transactions, and acknowledge those of others.
+
+        A group on a wrong volume would deny what the right one has. A recovered one must not
+        settle a change of the map, which no sound group does any more once it has promised.
+        """
+        return self.doubt == Doubt.NONE or self.ballot > 0
+
+    def note(self, losses: list[Loss]) -> None:
+        """Add losses; one that is noted again gets the new date."""
+        texts = {each.text for each in losses}
+        kept = [each for each in self.losses if each.text not in texts] + losses
+        at, room = len(kept), LOSSES_BYTES_MAX
+        while at and room > 0:
+            at -= 1
+            room -= _LOSS_BYTES + len(kept[at].text) + sum([len(path) for path in kept[at].paths])
+        self.losses = kept[at:]
+
+    def rows(self) -> list[bytes]:
+        """For snapshots and the digest; none while it is as in earlier releases."""
+        if not (self.doubt or self.ballot or self.rejoined_floor or self.losses):
+            return []
+        head = INT.pack(self.doubt) + LONG.pack(self.ballot) + INT.pack(self.groups_heard)
+        return [head, LONG.pack(self.rejoined_floor), encode_losses(self.losses)]
+
+    def read(self, reader: Reader) -> None:
+        """Take what ``rows`` made; raises ``RemoteProtocolError`` if it is malformed."""
+        if reader.at < reader.end:
+            self.doubt, self.ballot = reader.int32(), reader.int64()
+            self.groups_heard, self.rejoined_floor = reader.int32(), reader.int64()
+            self.losses = read_losses(reader)
