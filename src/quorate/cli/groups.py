@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+import time
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from typing import Any, TypeVar
@@ -29,11 +30,13 @@ from quorate.errors import DidNotHappen, QuorateError
 from quorate.printable import printable
 from quorate.protocol.groups import OpenTransaction, name_of
 from quorate.protocol.moves import Progress
+from quorate.protocol.reconciling import Loss
 from quorate.protocol.shards import RANGES
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 _SHOW_TIMEOUT_MS = 3_000
 _LISTED_MAX = 20
+_LOSSES_SHOWN_SECONDS = 7 * 86_400
 
 _HELP = """Show the groups that share one namespace, and choose which of them own a path.
 
@@ -64,6 +67,7 @@ class _Group:
     transactions: list[OpenTransaction] = field(default_factory=list)
     reshards: dict[bytes, int] = field(default_factory=dict)
     moves: list[Progress] = field(default_factory=list)
+    losses: list[Loss] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     @property
@@ -108,6 +112,7 @@ async def _read(group: _Group, auth: tuple[str, str] | None, tls: ssl.SSLContext
         pending = await client._call(messages.pending(), None)  # noqa: SLF001
         group.transactions, group.reshards = pending.transactions, pending.reshards
         group.moves = await client._call(messages.moves(), None)  # noqa: SLF001
+        group.losses = await client._call(messages.losses(), None)  # noqa: SLF001
         group.layout = await client.groups()
         if (told := client._engine.core.layout) is not None:  # noqa: SLF001
             group.namespace = told.namespace
@@ -191,6 +196,11 @@ def _report(groups: list[_Group]) -> dict[str, Any]:
             for each in group.moves
             if each.group != group.number  # else it was cancelled
         ],
+        "losses": [
+            {"date_ms": each.date_ms, "text": each.text}
+            for group in groups
+            for each in group.losses
+        ],
         "transactions": sorted(transactions, key=lambda each: -each["age_ms"]),
     }
 
@@ -217,6 +227,15 @@ def _transaction_row(each: dict[str, Any]) -> tuple[str, ...]:
     return each["id"], str(each["home"]), f"{each['state']} in group {each['group']}", *numbers
 
 
+def _show_losses(losses: list[dict[str, Any]]) -> None:
+    since_ms = (time.time() - _LOSSES_SHOWN_SECONDS) * 1000
+    dates = {each["text"]: each["date_ms"] for each in losses if each["date_ms"] >= since_ms}
+    rows = [(time.strftime("%F %T", time.gmtime(ms // 1000)), text) for text, ms in dates.items()]
+    if rows:
+        click.echo()
+        print_table(("date (UTC)", "affected by the loss of a group"), sorted(rows))
+
+
 def _show(report: dict[str, Any]) -> None:
     groups, transactions = report["groups"], report["transactions"]
     headings = ("group", "state", "leader", "nodes serving", "can lose", "znodes")
@@ -232,6 +251,7 @@ def _show(report: dict[str, Any]) -> None:
     print_table(("shard", "owner"), map(_shard_row, report["shards"]))
     for each in report["moves"]:
         click.echo(printable(f"  {each['text']}"))
+    _show_losses(report["losses"])
     click.echo()
     if transactions:
         columns = ("transaction", "home", "state", "age", "locks")

@@ -20,24 +20,27 @@ from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import Groups, connect
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.requests import ProcedureRequest
-from quorate.client.core.routing import reshard, roster
+from quorate.client.core.routing import reconciling, reshard, roster, write_off
 from quorate.client.core.routing.procedure import Context, Procedure
+from quorate.client.core.routing.router import Router
 from quorate.client.engine import Engine
 from quorate.client.errors import AuthFailed
 from quorate.client.hosts import read_hosts
 from quorate.client.placement import groups_of
-from quorate.errors import DidNotHappen, Refused
+from quorate.errors import DidNotHappen, Refused, UsageError
 from quorate.node.settings.group_settings import GroupsSecret
 from quorate.printable import printable
 from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME
 from quorate.protocol.moves import Progress, outcome_of
-from quorate.protocol.shards import RANGES
+from quorate.protocol.reconciling import Doubt, loss_fields
+from quorate.protocol.shards import RANGES, ROOT_GROUP
 
 SINGLE: Final = "this is a single cluster, which has no groups; `quorate up --groups 4` starts some"
 
 _T = TypeVar("_T")
 _F = TypeVar("_F", bound=Callable[..., Any])
 _LINE_SECONDS: Final = 2.0
+_DAY_MS: Final = 86_400_000
 _RANGE: Final = re.compile(r" *[0-9]{1,3} *")
 
 
@@ -50,8 +53,13 @@ class _Meter:
         self._is_drawn = False
 
     def show(self, source: int, progress: Progress) -> None:
-        line = printable(describe(source, progress))
         subject = (source, progress.path, progress.group, progress.phase)
+        self._draw(printable(describe(source, progress)), subject)
+
+    def wait(self, left_ms: int) -> None:
+        self._draw(f"waiting {-(-left_ms // 1000)} s more for the leases of its holders", ())
+
+    def _draw(self, line: str, subject: tuple[object, ...]) -> None:
         if sys.stderr.isatty():
             click.echo(f"\r{line}\x1b[K", nl=False, err=True)
             self._is_drawn = True
@@ -207,6 +215,7 @@ def _supervise(
     servers: str,
     secret: str,
     tls: TlsFiles,
+    **session: Any,
 ) -> tuple[_T, Groups]:
     """Run a procedure with the identity of a supervisor."""
     hosts = read_hosts(servers)
@@ -216,6 +225,7 @@ def _supervise(
         credentials=((SUPERVISOR_SCHEME, GroupsSecret(secret).secret),),
         exactly_once=True,
         is_supervisor=True,
+        **session,
     )
 
     async def run() -> tuple[_T, Groups]:
@@ -234,7 +244,7 @@ def _supervise(
     return meter.run(run(), "run the command again to complete it")
 
 
-def _group_at(addresses: str, servers: str, tls: TlsFiles) -> int:
+def _group_at(addresses: str, servers: str, tls: TlsFiles, *, must_serve: bool = True) -> int:
     """The group whose nodes these are, by what they say."""
     status = ask_all(addresses, status_context(servers, tls))
     numbers = {each.group for each in status.servers if not each.reason}
@@ -243,17 +253,18 @@ def _group_at(addresses: str, servers: str, tls: TlsFiles) -> int:
         raise DidNotHappen(f"no node answers ({reasons}); start the group first")
     if numbers == {0}:
         raise Refused(f"the nodes at {addresses} are a single cluster; start them with --group")
-    if len(numbers) > 1 or not status.group:
+    if len(numbers) > 1:
         raise Refused(f"the nodes at {addresses} do not all run with one --group")
     if len({each.cluster_id for each in status.servers if each.cluster_id}) > 1:
         raise Refused(f"the nodes at {addresses} are of different clusters")
-    if not status.has_quorum or not any(each.znodes for each in status.servers):
+    number = numbers.pop()
+    if must_serve and not (status.has_quorum and any(each.znodes for each in status.servers)):
         reasons = "; ".join([status.verdict, *status.notes])
         raise Refused(
-            f"group {status.group} does not serve ({reasons}); a new group must be empty. If it "
+            f"group {number} does not serve ({reasons}); a new group must be empty. If it "
             "has just started, try again"
         )
-    return status.group
+    return number
 
 
 @click.command("add", short_help="Take in a new, empty group.")
@@ -276,22 +287,82 @@ def add(addresses: str, as_json: bool, servers: str, secret: str, tls: TlsFiles)
 
 
 @click.command("remove", short_help="Move a group's data to the others, and take it out.")
-@click.argument("group", type=click.IntRange(1))
-@_force_option
+@click.argument("group", type=click.IntRange(1), nargs=-1, required=True)
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Go on although ZooKeeper clients lose their sessions, or although a group that owns "
+    "nothing is down. With --lost: confirm the loss.",
+)
+@click.option("--lost", is_flag=True, help="GROUP is lost for good: give up its data.")
 @_secret_options
-def remove(
-    group: int, force: bool, as_json: bool, servers: str, secret: str, tls: TlsFiles
-) -> None:
+def remove(group: tuple[int, ...], force: bool, lost: bool, as_json: bool, **reach: Any) -> None:
     """Move all that GROUP owns to the other groups, and take it out.
 
     Its number is never used again. Group 1 cannot be removed. All groups must serve.
+
+    --lost lists the paths of groups that have lost their disks. With --force it writes them off:
+    their paths are then missing, and the other groups take them over. Stop their nodes for good
+    first. If you have a backup or a surviving directory, restore or recover the group instead.
     """
-    if drain.change_groups(group, servers, secret, tls, as_json=as_json, force=force):
+    number, meter = group[0], _Meter()
+    if len(group) > 1 and not lost:
+        raise UsageError("remove one group at a time; only --lost takes several")
+    if lost or (force and _is_down_and_empty(number, reach)):
+        _write_off(sorted(set(group)), reach, is_confirmed=force, as_json=as_json)
+    elif not drain.change_groups(number, **reach, as_json=as_json, force=force):
+        work = partial(roster.remove_group, number=number, report=meter.show, force=force)
+        _, groups = _supervise(meter, work, **reach)
+        _finish(groups, as_json, f"group {number} is removed; its nodes can be stopped")
+
+
+def _is_down_and_empty(number: int, reach: dict[str, Any]) -> bool:
+    def ask(context: Context) -> Procedure[bool]:
+        if number == ROOT_GROUP or not (yield from write_off.is_down(context, number)):
+            return False
+        if stakes := (yield from write_off.stakes_of(context, [number])):
+            click.echo(f"group {number} does not serve; if it never will, pass --lost", err=True)
+        return not stakes
+
+    return _supervise(_Meter(), ask, **reach)[0]
+
+
+def _write_off(
+    numbers: list[int], reach: dict[str, Any], *, is_confirmed: bool, as_json: bool
+) -> None:
+    meter, names = _Meter(), " and ".join(f"group {each}" for each in numbers)
+    stakes, groups = _supervise(meter, partial(write_off.stakes_of, groups=numbers), **reach)
+    context = status_context(reach["servers"], reach["tls"])
+    for number in numbers:  # a group with full disks gives no session, and is not lost
+        if (hosts := groups.servers.get(number)) and ask_all(hosts, context).has_quorum:
+            raise Refused(f"group {number} has a quorum at {hosts}; stop its nodes for good first")
+    click.echo(f"a write-off of {names} loses{':' if stakes else ' nothing'}", err=True)
+    for line in stakes:
+        click.echo(printable(f"  {line}"), err=True)
+    if not is_confirmed:
+        raise Refused("nothing is changed. Restore or recover what you can; else add --force")
+    # A holder's clock may be 10 % slow.
+    wait_ms = max(_timeout_ms_max(**reach) * 11 // 10, write_off.VETO_MS) if stakes else 0
+    work = partial(write_off.write_off, groups=numbers, lease_ms=wait_ms, on_wait=meter.wait)
+    losses, groups = _supervise(meter, work, **reach)
+    if as_json:
+        print_json({**groups._asdict(), "losses": [loss_fields(each) for each in losses]})
         return
-    meter = _Meter()
-    work = partial(roster.remove_group, number=group, report=meter.show, force=force)
-    _, groups = _supervise(meter, work, servers, secret, tls)
-    _finish(groups, as_json, f"group {group} is removed; its nodes can be stopped")
+    for each in losses:
+        paths = ", ".join(loss_fields(each)["paths"])
+        click.echo(printable(f"  {each.text}{paths and ': '}{paths}"))
+    click.echo(f"written off: {names}. Never start a node from the old directories again")
+
+
+def _timeout_ms_max(servers: str, secret: str, tls: TlsFiles) -> int:
+    """The longest session timeout that the nodes grant."""
+
+    def granted(context: Context) -> Procedure[int]:
+        yield []
+        assert isinstance(context, Router)
+        return context.entry.session.timeout_ms
+
+    return _supervise(_Meter(), granted, servers, secret, tls, timeout_ms=_DAY_MS)[0]
 
 
 @click.command("address", short_help="Tell all groups and clients the new addresses of a group.")
@@ -306,12 +377,13 @@ def address(
     Running clients follow. Exits with 1 if some group could not be told; run it again when that
     one is back.
     """
-    if (found := _group_at(addresses, servers, tls)) != group:
+    if (found := _group_at(addresses, servers, tls, must_serve=False)) != group:
         raise Refused(f"the nodes at {addresses} are of group {found}, not of group {group}")
     ours, _ = _supervise(_Meter(), roster.own_map, servers, secret, tls)
-    theirs, _ = _supervise(_Meter(), roster.own_map, addresses, secret, tls)
+    theirs, _ = _supervise(_Meter(), reconciling.own_report, addresses, secret, tls)
     # A member can be one change behind. Another cluster would confirm commits that it never had.
-    if group in ours.groups and theirs.version < max(ours.version - 1, 0):
+    is_behind = theirs.rank[1] < max(ours.version - 1, 0)
+    if group in ours.groups and is_behind and theirs.doubt != Doubt.RECOVERED:
         raise Refused(f"the nodes at {addresses} lack the data of group {group}: they are new")
     work = partial(roster.publish, servers={group: addresses})
     untold, groups = _supervise(_Meter(), work, servers, secret, tls)

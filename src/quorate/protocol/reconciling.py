@@ -21,11 +21,12 @@ report in place of the roster; an earlier release ignores the body.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from enum import IntEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
-from quorate.protocol.shards import ShardMap, encode_map, first_map, read_map
+from quorate.protocol.shards import RANGES, ROOT_GROUP, ShardMap, encode_map, first_map, read_map
 
 Rank: TypeAlias = tuple[int, int]
 """The highest number of a group, and the version. Of two maps, the later one ranks higher."""
@@ -109,6 +110,22 @@ class GroupReport(NamedTuple):
     is_moving: bool
     details: Details
     is_released: bool = False
+
+
+def loss_fields(loss: Loss) -> dict[str, Any]:
+    """A loss, ready for JSON."""
+    paths = [path.decode(errors="replace") for path in loss.paths]
+    return {"date_ms": loss.date_ms, "text": loss.text, "paths": paths}
+
+
+def describe_shards(shards: ShardMap, groups: Collection[int]) -> list[str]:
+    """What these groups own, a line for each subtree and spread path."""
+    owners = {b"/": ROOT_GROUP, **shards.placed}
+    lines = [top.decode() for top, owner in sorted(owners.items()) if owner in groups]
+    for path, ranges in sorted(shards.spread.items()):
+        if count := sum(owner in groups for owner in ranges):
+            lines.append(f"the children of {path.decode()} in {count} of {RANGES} ranges")
+    return lines
 
 
 def is_sound(report: GroupReport) -> bool:

@@ -36,7 +36,7 @@ NAMESPACE_BYTES: Final = 4
 
 FOUND_RETRY_MS: Final = 1_000
 START_MS: Final = 10_000
-"""With a leader, the supervisor has confirmed or dismissed by then what a node heard at its start."""
+"""After so long with a leader, the supervisor has checked what a node heard at its start."""
 
 SUPERVISOR_SUFFIX: Final = b"sv"  # of its session's password; leaves 72 random bits
 NOT_IN_GROUP: Final = "this node is not in its group"
@@ -93,7 +93,7 @@ class GroupMember:
                     self._connections.close(client, NOT_IN_GROUP, why_not)
 
     def why_refused(self, password: bytes) -> str:
-        """Why a client gets no session; empty if it does. A supervisor has yet to show the secret."""
+        """Why a client gets no session, or empty. A supervisor shows the secret only later."""
         if password == OWN_SUPERVISOR or password.endswith(SUPERVISOR_SUFFIX):
             return self.why_misplaced()
         return self.why_not_serving() or (_NOT_ADDED if self.awaits_adding else "")

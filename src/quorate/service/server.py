@@ -311,7 +311,7 @@ class CoordinationServer:
         return group.has_work(self.replica.timekeeper.clock.time_ms)
 
     def group_report(self) -> GroupReport | None:
-        """For the supervisor's checks; None unless this node leads a group that has to make them."""
+        """For the supervisor's checks; None unless this node leads a group that needs them."""
         group = self._state.group
         if group is None or not self.replica.leadership.established or self._why_not_group:
             return None
@@ -399,10 +399,7 @@ class CoordinationServer:
                 if service.members.introduce(event.node_id, event.address, event.client_address):
                     self._are_members_due = True
             case BackupStep():
-                if event.is_cut:
-                    service.submissions.add_run(BackupCut(event.number, event.wait_ms))
-                elif self._state.group is not None:
-                    self._state.group.armed = Armed(event.number)
+                self._take_backup_step(event)
             case OtherGroup():
                 service.group.heard.append(event)
             case ReconfigLines():
@@ -412,6 +409,12 @@ class CoordinationServer:
             case _:
                 self.replica.control(event)
                 self._follow_replica(event)
+
+    def _take_backup_step(self, event: BackupStep) -> None:
+        if event.is_cut:
+            self.service.submissions.add_run(BackupCut(event.number, event.wait_ms))
+        elif self._state.group is not None:
+            self._state.group.armed = Armed(event.number)
 
     def _follow_replica(self, event: ReplicaControl) -> None:
         """Pass on what an input of the replica means for clients and objects."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.protocol.groups import name_of
+from quorate.protocol.reconciling import loss_fields
 from quorate.protocol.shards import founding_map
 from quorate.replication.counters import ReplicaStatistics
 from quorate.replication.replica import Replica
@@ -82,10 +83,7 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
         "mark": service.tree.state.mark,
         "why_not_serving": service.group.why_not_serving(),
         "awaits_others": service.group.awaits_adding,
-        "losses": [
-            {**each._asdict(), "paths": [path.decode(errors="replace") for path in each.paths]}
-            for each in group.trust.losses
-        ],
+        "losses": [loss_fields(each) for each in group.trust.losses],
         "map_version": group.shards.version,
         "shards": len(group.shards.placed) + len(group.shards.spread),
         "transactions": transactions,

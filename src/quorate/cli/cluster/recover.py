@@ -104,8 +104,8 @@ def recover(
     if group := _group_of(survivor):
         click.echo(
             f"THIS IS GROUP {group} OF SEVERAL. What is lost may be its part of a transaction that "
-            "other groups\nhave applied, or a change of who owns a path. Afterwards run `quorate "
-            "groups show`, and check the data.",
+            "other groups\nhave applied, or a path that was moved to it. It serves once it has "
+            "reached all other groups;\nthen `quorate groups show` lists what is affected.",
             err=True,
         )
     if not yes:

@@ -10,11 +10,13 @@ from pathlib import Path
 from typing import Any, BinaryIO, cast
 
 from quorate.errors import BadInput
+from quorate.printable import printable
 from quorate.replication.snapshots import split_header
 from quorate.storage.backup import BackupHead, read_backup
 from quorate.tree.restore import verify_blocks
 
 MANIFEST = "groups.json"
+LACK_REMEDY = "Restore that from an earlier backup with --alone, or write it off"
 _MANIFEST_BYTES_MAX = 128 << 20
 
 
@@ -34,11 +36,21 @@ def _member(file: Path, name: str) -> Iterator[BinaryIO]:
 
 
 def manifest_of(file: Path) -> dict[str, Any]:
-    """``key``, ``cluster_id``, ``cut``, ``taken_at``, ``freshness``, and ``groups`` by number."""
+    """``key``, ``cluster_id``, ``cut``, ``taken_at``, ``freshness``, and ``groups`` by number.
+
+    ``lacks`` has the numbers of the groups that were down, and ``lacking_shards`` what they owned.
+    """
     with _member(file, MANIFEST) as stream:
         manifest: dict[str, Any] = json.loads(stream.read(_MANIFEST_BYTES_MAX))
         manifest["groups"] = {int(number): each for number, each in manifest["groups"].items()}
-        return manifest
+        return {"lacks": [], "lacking_shards": [], **manifest}
+
+
+def describe_lack(manifest: dict[str, Any]) -> str:
+    """What a backup lacks; empty if it has all groups."""
+    groups = " and ".join(f"group {each}" for each in manifest["lacks"])
+    shards = printable("; ".join(manifest["lacking_shards"]))
+    return groups and f"the backup lacks {groups}, with {shards or 'no data'}"
 
 
 @contextmanager

@@ -44,7 +44,7 @@ New transaction ids, and so the fences of locks, are above all of the old cluste
 from the clock: check it on every member before you start them.
 
 Of a backup of groups, restore every member of every group. They serve clients once all groups are
-up (docs/backups.md#groups).
+up. If only one group is lost, restore its members with --alone (docs/backups.md#groups).
 """
 
 
@@ -59,27 +59,38 @@ up (docs/backups.md#groups).
 )
 @member_options
 @click.option("--group", type=click.IntRange(1), help="The member's group, in a backup of groups.")
+@click.option("--alone", is_flag=True, help="Only this group is lost; the others keep their data.")
 def command(
-    file: Path, data: Path, node_id: int, cluster: str, group: int | None, skip_wait: bool
+    file: Path,
+    data: Path,
+    node_id: int,
+    cluster: str,
+    group: int | None,
+    skip_wait: bool,
+    alone: bool,
 ) -> None:
     """Check the backup and write the directory."""
     new = describe_member(node_id, cluster, skips_wait=skip_wait)
     try:
         if bundle.is_bundle(file):
-            head = restore_member(file, group or 0, data, new)
+            head = restore_member(file, group or 0, data, new, is_alone=alone)
+            when = "it has reached the others" if alone else "all groups are restored and up"
             click.echo(
-                f"{data} holds group {group} as of {head.taken_at}. It serves once all groups are "
-                f"restored and up.\nStart it: quorate serve --id {node_id} --data {data} --cluster "
+                f"{data} holds group {group} as of {head.taken_at}. It serves once {when}.\n"
+                f"Start it: quorate serve --id {node_id} --data {data} --cluster "
                 f"{cluster} --group {group} --groups ... --groups-secret-file ...\n"
                 + about_the_wait(new)
             )
+            if not alone and (lack := bundle.describe_lack(bundle.manifest_of(file))):
+                click.echo(f"warning: {lack}. {bundle.LACK_REMEDY}", err=True)
             _warn(head)
             return
-        if group:
-            raise UsageError(f"{file} is no backup of all groups; leave --group out")
-        if alone := verify(file):  # before anything is written
+        if group or alone:
+            option = "--group" if group else "--alone"
+            raise UsageError(f"{file} is no backup of all groups; leave {option} out")
+        if only := verify(file):  # before anything is written
             raise UsageError(
-                f"{file} holds only group {alone} of several. Restored alone, it would forget "
+                f"{file} holds only group {only} of several. Restored alone, it would forget "
                 "transactions and owners of paths that the other groups remember. Use a backup "
                 "of all groups"
             )
@@ -102,7 +113,9 @@ def command(
     _warn(head)
 
 
-def restore_member(file: Path, group: int, data: Path, new: NewDirectory) -> BackupHead:
+def restore_member(
+    file: Path, group: int, data: Path, new: NewDirectory, *, is_alone: bool = False
+) -> BackupHead:
     """Make the directory of a member of one group; it takes as much memory as that node."""
     manifest = bundle.verify(file)  # a group is of no use without the others
     if group not in manifest["groups"]:
@@ -117,7 +130,10 @@ def restore_member(file: Path, group: int, data: Path, new: NewDirectory) -> Bac
         for session, number, others, mark in manifest["groups"][group]["forgotten"]
     }
     key = bytes.fromhex(manifest["key"])
-    revive(tree, key, list(manifest["groups"]), forgotten)
+    if is_alone:  # as after a recovery, its zxid floor makes it reconcile with the others
+        key += b"alone"
+    else:
+        revive(tree, key, sorted([*manifest["groups"], *manifest["lacks"]]), forgotten)
     header = encode_header(state, applied)
     incarnation = before_era_after(newest_in_snapshot([header]))
     revived = chain([header], tree.snapshot())

@@ -87,10 +87,8 @@ def _group(status: Status) -> list[str]:
     if group.get("map_version", 0) < 0:
         return [f"group {group['number']} serves no client until `quorate groups add` takes it in"]
     if group.get("awaits_others"):
-        return [
-            f"group {group['number']} was restored, and serves no client until all other groups "
-            "are restored or written off. To restore only this one, pass --alone"
-        ]
+        until = "all other groups are restored or written off; to restore only one, pass --alone"
+        return [f"group {group['number']} was restored, and serves no client until {until}"]
     if group["oldest_transaction_ms"] > STUCK_SECONDS * 1000:
         return [f"a transaction has waited for another group for over {STUCK_SECONDS} s"]
     return []

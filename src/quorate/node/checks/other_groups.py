@@ -52,7 +52,7 @@ async def why_not_founded_anew(settings: NodeSettings) -> str:
 
 
 async def hear_other_groups(settings: NodeSettings, directory: Directory) -> list[OtherGroup]:
-    """What the other groups that serve say of their maps. The first answer ends most of the wait."""
+    """What the other groups that serve say of their maps. The first answer shortens the wait."""
     asking = [asyncio.ensure_future(each) for each in _ask_others(settings, directory)]
     for answer in asyncio.as_completed(asking):
         if (await answer)[1].namespace:

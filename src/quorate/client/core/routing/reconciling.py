@@ -23,6 +23,7 @@ from quorate.client.core.routing.procedure import (
     Procedure,
     Role,
     Send,
+    ask,
     raise_if_failed,
 )
 from quorate.client.core.routing.reshard import barrier
@@ -45,26 +46,36 @@ from quorate.protocol.zookeeper import OpCode
 STEP_MS: Final = 3_000
 _POLL_MS: Final = 100
 _BLIND_VERSIONS: Final = 1_000_000
-"""Without a sound group nobody knows the versions that clients have seen, and they keep the highest."""
+"""Without a sound group nobody knows the highest version, which clients keep."""
 
 Reports: TypeAlias = dict[int, GroupReport]
 Answers: TypeAlias = dict[int, GroupReport | QuorateError]
 
 
 def ask_reports(context: Context, groups: Iterable[int], *, is_whole: bool) -> Procedure[Answers]:
-    """Each group's report, or why there is none. A whole one has all that the group has committed."""
+    """Each group's report, or why there is none. A whole one follows a ``sync``."""
     sends: list[Send] = []
-    due_ms, part = context.now_ms + STEP_MS, (OpCode.ROSTER, bytes([is_whole]))
+    due_ms = context.now_ms + STEP_MS
     for group in groups:
-        request = Request("check", "", part, lambda frame, at: read_report(Reader(frame, at)))
-        request.due_ms = due_ms
         sends += [Send(group, Role.CHECK, barrier(due_ms))] * is_whole
-        sends.append(Send(group, Role.CHECK, request))
+        sends.append(Send(group, Role.CHECK, _report(due_ms, is_whole=is_whole)))
     answers: Answers = {}
     for send, answer in zip(sends, (yield sends), strict=True):
         if not isinstance(answers.get(send.group), QuorateError):
             answers[send.group] = answer
     return answers
+
+
+def own_report(context: Context) -> Procedure[GroupReport]:
+    """The report of the nodes that the client first connected to, whatever the directory says."""
+    return ask(context.entry_group, Role.MAIN, _report(context.now_ms + STEP_MS, is_whole=False))
+
+
+def _report(due_ms: int, *, is_whole: bool) -> Request[GroupReport]:
+    part = (OpCode.ROSTER, bytes([is_whole]))
+    request = Request("check", "", part, lambda frame, at: read_report(Reader(frame, at)))
+    request.due_ms = due_ms
+    return request
 
 
 def step(context: Context, group: int, kind: Step, body: bytes = b"") -> Send:
@@ -107,8 +118,8 @@ def witness_in(reports: Reports) -> GroupReport:
     return max(sound, key=lambda each: each.rank)
 
 
-def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) -> Procedure[Reports]:
-    """Install one map in all groups; return their reports from before that.
+def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) -> Procedure[None]:
+    """Install one map in all groups.
 
     Args:
         context: a router whose sessions have the identity ``supervisor``.
@@ -119,6 +130,20 @@ def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) ->
         Conflict: it may succeed later.
         Refused: it needs an operator.
     """
+    ballot, groups = yield from gather_promises(context, lost, emptied)
+    reports = _members((yield from ask_reports(context, groups, is_whole=True)), lost, emptied)
+    if any(each.ballot != ballot for each in reports.values()):
+        raise _outbid()
+    shards = without(witness_in(reports).details.shards, lost, ballot)
+    directory = {group: each for group, each in context.directory.items() if each.version}
+    body = encode_map(shards) + encode_directory(directory) + encode_acls(_acls_of(reports))
+    yield from _tell(context, list(reports), Step.INSTALL, body)
+
+
+def gather_promises(
+    context: Context, lost: Collection[int], emptied: int
+) -> Procedure[tuple[int, list[int]]]:
+    """The first half of ``reconcile``; returns the ballot, and the groups that have promised."""
     reports = _members((yield from survey(context, lost)), lost, emptied)
     ballot = max(each.reach[1] for each in reports.values()) + 2  # a lost group may be one ahead
     if lost and not any(map(is_sound, reports.values())):
@@ -128,14 +153,7 @@ def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) ->
     body += encode_buffer(bytes([*harmed, *lost]))
     yield from _tell(context, [each for each in reports if each not in harmed], Step.PROMISE, body)
     yield from _tell(context, harmed, Step.PROMISE, body)
-    reports = _members((yield from ask_reports(context, reports, is_whole=True)), lost, emptied)
-    if any(each.ballot != ballot for each in reports.values()):
-        raise _outbid()
-    shards = without(witness_in(reports).details.shards, lost, ballot)
-    directory = {group: each for group, each in context.directory.items() if each.version}
-    body = encode_map(shards) + encode_directory(directory) + encode_acls(_acls_of(reports))
-    yield from _tell(context, list(reports), Step.INSTALL, body)
-    return reports
+    return ballot, list(reports)
 
 
 def _members(answers: Answers, lost: Collection[int], emptied: int) -> Reports:

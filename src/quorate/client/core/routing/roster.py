@@ -99,7 +99,7 @@ def add_group(
         yield from _regroup(context, number, joins=True)
     yield from _await_finish(context, number)
     if (yield from _roster_of(context, number))[0].is_blank:
-        raise Refused(f"group {number} was added before, and has been wiped; restore all groups")
+        raise Refused(f"group {number} was added before, and has been wiped; restore it")
 
 
 def _claim(context: Context, number: int, hosts: str) -> Procedure[None]:

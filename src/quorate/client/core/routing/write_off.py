@@ -11,8 +11,11 @@ from quorate.client.core.routing.reconciling import Reports, reports_in, witness
 from quorate.client.core.routing.reshard import no_such_group
 from quorate.client.errors import ClientClosed, Conflict
 from quorate.errors import Refused, UsageError
-from quorate.protocol.reconciling import Doubt, Loss, is_sound
-from quorate.protocol.shards import RANGES, ROOT_GROUP, ShardMap
+from quorate.protocol.reconciling import Doubt, Loss, describe_shards, is_sound
+from quorate.protocol.shards import ROOT_GROUP
+
+VETO_MS: Final = 15_000
+"""Within this time, a supervisor has completed a reconciliation if it reaches all groups."""
 
 _TRIES: Final = 5
 _PAUSE_MS: Final = 500
@@ -26,7 +29,7 @@ def stakes_of(context: Context, groups: Collection[int]) -> Procedure[list[str]]
     for group in groups:
         if not 1 <= group <= shards.last_group:
             raise UsageError(no_such_group(shards, group))
-    lines = _shards_of(shards, groups)
+    lines = describe_shards(shards, groups)
     for group in reports:
         request = messages.pending()
         request.due_ms = context.now_ms + reconciling.STEP_MS
@@ -35,15 +38,6 @@ def stakes_of(context: Context, groups: Collection[int]) -> Procedure[list[str]]
             lines.append(f"the outcomes of transactions that are open in group {group} ({count})")
     if not any(map(is_sound, reports.values())):
         lines.append("whatever was moved there lately: no group that answers has a current map")
-    return lines
-
-
-def _shards_of(shards: ShardMap, groups: Collection[int]) -> list[str]:
-    owners = {b"/": ROOT_GROUP, **shards.placed}
-    lines = [top.decode() for top, owner in sorted(owners.items()) if owner in groups]
-    for path, ranges in sorted(shards.spread.items()):
-        if count := sum(owner in groups for owner in ranges):
-            lines.append(f"the children of {path.decode()} in {count} of {RANGES} ranges")
     return lines
 
 
@@ -67,11 +61,29 @@ def write_off(
     before = yield from _survivors(context, lost)
     if any(each.ballot or {*groups} & {*each.details.shards.groups} for each in before.values()):
         yield from _require_stopped(context, groups)
+        # A supervisor that reaches all groups completes a promise that is left open. So the other
+        # groups veto the write-off of one that only the operator cannot reach.
+        ballot, _ = yield from reconciling.gather_promises(context, lost, _emptied(groups))
         yield from await_leases(context, groups, context.now_ms + lease_ms, on_wait)
+        for report in (yield from _survivors(context, lost)).values():
+            if report.rank[1] > ballot and (up := {*groups} & {*report.details.shards.groups}):
+                raise Refused(f"the other groups reach group {min(up)}, so nothing is written off")
         yield from _take_out(context, groups, lost)
     known = [loss for each in before.values() for loss in each.details.losses]
     after = (yield from _survivors(context, lost)).values()
     return [loss for each in after for loss in each.details.losses if loss not in known]
+
+
+def _emptied(groups: Collection[int]) -> int:
+    return ROOT_GROUP if ROOT_GROUP in groups else 0
+
+
+def is_down(context: Context, group: int) -> Procedure[bool]:
+    """Whether a group of the map does not answer, or serves no client."""
+    if group not in context.shards.groups:
+        return False
+    reports = reports_in((yield from reconciling.ask_reports(context, [group], is_whole=True)))
+    return not any(map(is_sound, reports.values()))
 
 
 def await_leases(
@@ -87,7 +99,7 @@ def await_leases(
 def _take_out(context: Context, groups: Collection[int], lost: list[int]) -> Procedure[None]:
     for tries_left in reversed(range(_TRIES)):
         try:
-            yield from reconciling.reconcile(context, lost, ROOT_GROUP * (ROOT_GROUP in groups))
+            yield from reconciling.reconcile(context, lost, _emptied(groups))
         except Conflict:
             if not tries_left:
                 raise
