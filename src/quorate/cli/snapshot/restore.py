@@ -26,6 +26,7 @@ from quorate.replication.stored_incarnations import newest_in_snapshot
 from quorate.storage.backup import STALE, BackupHead, read_backup
 from quorate.storage.transplant import NewDirectory, Source
 from quorate.tree.group.ledger import Committed
+from quorate.tree.group.reconciling import doubt_recovery
 from quorate.tree.group.revival import revive
 from quorate.tree.tree import Tree
 
@@ -130,7 +131,9 @@ def restore_member(
         for session, number, others, mark in manifest["groups"][group]["forgotten"]
     }
     key = bytes.fromhex(manifest["key"])
-    if is_alone:  # as after a recovery, its zxid floor makes it reconcile with the others
+    if is_alone:
+        assert tree.state.group is not None
+        doubt_recovery(tree.state.group)
         key += b"alone"
     else:
         revive(tree, key, sorted([*manifest["groups"], *manifest["lacks"]]), forgotten)

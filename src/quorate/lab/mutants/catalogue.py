@@ -43,6 +43,7 @@ _MODULES = (
     "following",
     "moves",
     "regrouping",
+    "lost_groups",
     "views",
     "cutter",
     "transactions",

@@ -36,7 +36,7 @@ class Exemption(Enum):
     EXTENDED_DEADLINES = "a fault extends the time in which a lock must pass on"
     REPEATED_PAGES = "a leader that reads its log from disk may repeat a chunk with each probe"
     LOST_DELAY = "the delay of a hold that a restored cluster does not know is not kept"
-    RESTORED_ENGINES = "only locks, jobs and caches are restored, and then no engine is checked"
+    RESTORED_ENGINES = "only locks, jobs, caches and groups are restored; no engine is then checked"
     INSTANT_COMPUTING = "applying an entry takes no time"
     OPERATING_SYSTEM = "threads, signals, forks, TLS, real files, the cap and health are not run"
 

@@ -16,14 +16,14 @@ from quorate.lab.simulation.faults import disaster_plan
 from quorate.lab.simulation.workloads.catalogue import workload_names
 from quorate.lab.simulation.world import Rng
 
-_SHARES = {"cells": 13, "tree": 4, "locks": 2}
+_SHARES = {"cells": 12, "tree": 4, "locks": 2}
 """Seeds per round; other workloads get one. All stand on consensus, and ``cells`` is cheapest."""
 
 ROUND = tuple(name for name in workload_names() for _ in range(_SHARES.get(name, 1)))
 """Its length is a prime, so a workload meets all that ``plan.py`` takes from a seed's number."""
 
 _STRIDE = 12
-_STUDY_SHARES = {"cells": 0.5}
+_STUDY_SHARES = {"cells": 0.5, "lost-groups": 0.0}  # only Raft is restored
 _STUDY_SHARE = 0.2
 PROFILE_SHARE = 0.5
 PAGING_SHARE = 0.25

@@ -443,6 +443,9 @@ def draw_scenario(
     if workload.has_groups:
         nodes, groups = rng.pick((1, 3)), rng.pick((2, 2, 3))
         scenario = replace(scenario, nodes=options.nodes or nodes, groups=options.groups or groups)
+        if workload.replaces_disks:
+            allowed = [it for it in allowed if it not in (MEMBERSHIP, REPAIR, REVERT, "damage")]
+            scenario = replace(scenario, calm_us=3 * scenario.calm_us)  # for a remedy of each loss
         scenario = _with_faults_of_groups(rng, scenario, allowed)
     else:
         scenario = _with_faults(rng, scenario, allowed)

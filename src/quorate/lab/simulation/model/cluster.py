@@ -545,11 +545,14 @@ class VirtualCluster:
     def disaster(self, node: int, way: str) -> None:
         """All machines are lost; new ones, still down, get a node's snapshot or whole directory."""
         if rebuild(self, node, is_backup=way == "restore"):
-            self.reverts = Reverts(self.world, self.hosts, self.checkers)
-            self._traffic = None  # it learns of new leaders from the checks of the engines
-            for host in self.hosts.values():
-                host.send, host.on_read = self.links.send, None
             self.on_disaster()
+
+    def forget_history(self) -> None:
+        """The nodes get other directories, and have new checkers."""
+        self.reverts = Reverts(self.world, self.hosts, self.checkers)
+        self._traffic = None  # it learns of new leaders from the checks of the engines
+        for host in self.hosts.values():
+            host.send, host.on_read = self.links.send, None
 
     # ---- addresses -----------------------------------------------------------------------------
 

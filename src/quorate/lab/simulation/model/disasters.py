@@ -39,16 +39,30 @@ def rebuild(cluster: VirtualCluster, node: int, *, is_backup: bool) -> bool:
         node: whose directory is the source.
         is_backup: only its newest snapshot is used, if any, as ``quorate snapshot restore`` does.
     """
-    source = cluster.hosts[node]
+    survivor = survivor_of(cluster.hosts[node], is_backup=is_backup)
+    if survivor is not None:
+        abandon(cluster)
+        for host in cluster.hosts.values():
+            refill(cluster, host, survivor)
+    return survivor is not None
+
+
+def survivor_of(source: Host, *, is_backup: bool) -> Survivor | None:
+    """What a node's directory would hold after a loss of power; None if nothing."""
     disk = source.disk.clone()
     disk.crash(source.rng.draw)
     disk.calm()
     try:
-        survivor = read_survivor(disk, inspect_directory(disk), f"node {node}")
+        survivor = read_survivor(disk, inspect_directory(disk), f"node {source.number}")
     except UsageError:
-        return False
+        return None
     if is_backup and survivor.snapshot is not None:
         survivor = replace(survivor, entries=(), hard_state=None)
+    return survivor
+
+
+def abandon(cluster: VirtualCluster) -> None:
+    """Cut the power of all machines, and forget their history."""
     for number in cluster.hosts:
         cluster.crash(number)
         for other in cluster.hosts:
@@ -60,15 +74,14 @@ def rebuild(cluster: VirtualCluster, node: int, *, is_backup: bool) -> bool:
     for host in cluster.hosts.values():
         host.checkers = cluster.checkers
         host.retired, host.is_harmed = None, False
-        _refill(host, survivor, Configuration.of(cluster.hosts))
-    return True
+    cluster.forget_history()
 
 
-def _refill(host: Host, survivor: Survivor, members: Configuration) -> None:
+def refill(cluster: VirtualCluster, host: Host, survivor: Survivor) -> None:
     """What the command does for one member, and the founding that follows."""
     newest = newest_used(survivor.identity.incarnation, survivor.chunks(), survivor.entries)
     host.disk = VirtualDisk()
-    new = NewDirectory(host.node_id, host.rng.bytes(16), members.encode())
+    new = NewDirectory(host.node_id, host.rng.bytes(16), Configuration.of(cluster.hosts).encode())
     transplant(host.disk, new, survivor.source(before_era_after(newest)))
     identity = load_identity(host.disk)
     assert identity is not None

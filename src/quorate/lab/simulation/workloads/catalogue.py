@@ -60,6 +60,10 @@ _WORKLOADS: dict[str, tuple[str, str]] = {
         "actors.workload:ActorsInGroupsWorkload",
         "several clusters: the bank of actors",
     ),
+    "lost-groups": (
+        "groups.lost_groups:LostGroupsWorkload",
+        "several clusters, which are wiped, recovered, filled and written off",
+    ),
 }
 
 

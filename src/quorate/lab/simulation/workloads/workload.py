@@ -37,10 +37,11 @@ class Workload(ABC):
 
     Attributes:
         has_groups: whether it runs on several clusters.
+        replaces_disks: its steps give whole groups other disks, so their members must be fixed.
         usual_duration_us: of a run whose duration nobody has chosen.
     """
 
-    has_groups = False
+    has_groups = replaces_disks = False
     usual_duration_us = 60_000_000
 
     @abstractmethod

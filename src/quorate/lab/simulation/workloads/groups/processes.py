@@ -8,6 +8,7 @@ from itertools import product
 from typing import Final
 
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.routing.supervisor import CHECKING, Supervisor
 from quorate.client.values import State
 from quorate.lab.simulation.faults.draft import MS
@@ -176,6 +177,17 @@ def opcodes_in(data: bytes) -> Iterator[int]:
         at += 4 + size
 
 
+def supervisor_settings(nodes: tuple[Endpoint, ...]) -> SessionSettings:
+    """Those of a client with the groups' secret."""
+    return SessionSettings(
+        nodes,
+        timeout_ms=3_000,
+        request_timeout_ms=3_000,
+        credentials=((SUPERVISOR_SCHEME, SECRET),),
+        is_supervisor=True,
+    )
+
+
 class NodeSupervisor:
     """The counterpart of ``node/supervisor.py``: it pauses and dies with its node's process.
 
@@ -194,13 +206,7 @@ class NodeSupervisor:
         self._watches = watches
         self._host, self._space, self._on_settled = host, space, on_settled
         name = f"supervisor {host.group}.{host.number}"
-        settings = SessionSettings(
-            space.endpoints[host.group],
-            timeout_ms=3_000,
-            request_timeout_ms=3_000,
-            credentials=((SUPERVISOR_SCHEME, SECRET),),
-            is_supervisor=True,
-        )
+        settings = supervisor_settings(space.endpoints[host.group])
         route = Route(f"10.0.0.{host.number}", space.world.rng(f"{name} at {space.world.now_us}"))
         self.process = ClientProcess(name, settings, space.sockets, route)
         self._supervisor: Supervisor | None = None

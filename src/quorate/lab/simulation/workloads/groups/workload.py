@@ -136,8 +136,13 @@ class GroupsWorkload(ServerWorkload):
             if cluster.network.quality == _USUAL_LINKS:
                 cluster.network.quality = LinkQuality(ordered=True)
             for host in cluster.living():
-                if host not in self._supervisors and host.core.has_supervisor_work():
-                    self._supervisors[host] = NodeSupervisor(host, self._space, self._on_settled)
+                server, watches = host.core, self.replaces_disks
+                if host not in self._supervisors and (
+                    server.has_supervisor_work() or (watches and server.group_report())
+                ):
+                    self._supervisors[host] = NodeSupervisor(
+                        host, self._space, self._on_settled, watches=watches
+                    )
         for host, supervisor in list(self._supervisors.items()):
             supervisor.sample()
             if supervisor.is_over:
@@ -197,6 +202,10 @@ class GroupsWorkload(ServerWorkload):
                 client.retire()
         return not any(self._left())
 
+    def _remaining(self) -> list[VirtualCluster]:
+        """The groups that must run in the end."""
+        return list(self._clusters)
+
     def _open_work(self) -> Iterator[str]:
         for client in self._clients:
             if client.program is not None and client.program.is_busy:
@@ -212,7 +221,7 @@ class GroupsWorkload(ServerWorkload):
         yield from self._open_work()
         maps: dict[bytes, set[int]] = {}
         numbers = {1}  # of the groups in the root's map
-        for cluster in self._clusters:
+        for cluster in self._remaining():
             # Without a leader, a node that has restarted may not have applied its own log.
             if not any(host.replica.leadership.established for host in cluster.members()):
                 yield f"group {cluster.group} has no leader"
@@ -266,7 +275,7 @@ class GroupsWorkload(ServerWorkload):
         return {**dict(sorted(self._counts.items())), "undecided": self._space.checker.undecided}
 
     def digest(self) -> int:
-        return sum(_tree_of(cluster).digest() for cluster in self._clusters)
+        return sum(_tree_of(cluster).digest() for cluster in self._remaining())
 
 
 def _tree_of(cluster: VirtualCluster) -> Any:
