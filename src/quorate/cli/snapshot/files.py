@@ -113,7 +113,7 @@ def prune(saved: Path, head: BackupHead, keep: int) -> Iterator[str]:
     Raises:
         OSError: a file cannot be removed.
     """
-    others = []
+    others, lacks = [], _lacks_of(saved)
     for file in saved.parent.iterdir():
         if file == saved or file.is_symlink() or not file.is_file():
             continue
@@ -124,7 +124,8 @@ def prune(saved: Path, head: BackupHead, keep: int) -> Iterator[str]:
         elif _DATED.fullmatch(file.name):
             with suppress(OSError, BadInput):
                 other = _head_of(file)
-                if (other.cluster_id, other.freshness) == (head.cluster_id, head.freshness):
+                is_alike = (other.cluster_id, other.freshness) == (head.cluster_id, head.freshness)
+                if is_alike and _lacks_of(file) == lacks:
                     others.append((other.meta.index, file))
     kept = 1
     for index, file in sorted(others, reverse=True):
@@ -145,6 +146,14 @@ def _head_of(file: Path) -> BackupHead:
             return head
     with file.open("rb") as stream:
         return read_backup(stream, str(file))[0]
+
+
+def _lacks_of(file: Path) -> list[int]:
+    """A backup without a group must not displace the last ones that have it."""
+    with suppress(FileNotFoundError):  # another run has removed it
+        if bundle.is_bundle(file):
+            return list(bundle.manifest_of(file)["lacks"])
+    return []
 
 
 def _is_whole(file: Path) -> bool:

@@ -14,7 +14,7 @@ from pathlib import Path
 import click
 
 from quorate.cli.cluster.api import Cluster, admin_option
-from quorate.cli.snapshot import files
+from quorate.cli.snapshot import bundle, files
 from quorate.cli.snapshot.save_groups import save_groups
 from quorate.cli.snapshot.sources import Node, Replaced, confirmed_index, find_nodes
 from quorate.consensus.entry import SnapshotMeta
@@ -55,7 +55,8 @@ def command(file: Path, admin: str, keep: int | None, stale: bool, wait_seconds:
     fails. If one node of --admin fails, the next is tried. The backup holds all data regardless of
     ACLs, so only its owner can read it.
 
-    Groups are saved together, as of one instant; --admin must name a node of each.
+    Groups are saved together, as of one instant; --admin must name a node of each. While a group
+    is down, --stale and --keep save the others, and name what the backup lacks.
     """
     _check_target(file, keep)
     began = datetime.now(UTC)
@@ -104,17 +105,25 @@ def _save_groups(
     nodes: list[Node], file: Path, began: datetime, keep: int | None, wait: float, *, stale: bool
 ) -> None:
     try:
-        saved, head, sources = save_groups(nodes, file, began, wait, stale=stale)
+        saved, head, sources = save_groups(
+            nodes, file, began, wait, stale=stale, may_lack=stale or keep is not None
+        )
     except OSError as error:
         raise DidNotHappen(f"cannot write {file}: {error.strerror}; nothing is saved") from None
     what = f"all {len(sources)} groups at one cut" if len(sources) > 1 else "the only group"
+    if lack := bundle.describe_lack(bundle.manifest_of(saved)):
+        what = "only the groups that serve"
     click.echo(f"{saved}: {what}, {saved.stat().st_size} bytes")
     if stale:
         click.echo("The backup is marked as stale: it may show a write without an earlier one.")
-    for node in () if stale else sources:
+    for node in () if stale or lack else sources:
         node.report_saved()
     if keep is not None:
         _prune(saved, head, keep)
+    if lack and not stale:  # a schedule goes on saving what it can, and still raises its alarm
+        raise DidNotHappen(lack)
+    if lack:
+        click.echo(f"warning: {lack}", err=True)
 
 
 def _check_target(file: Path, keep: int | None) -> None:

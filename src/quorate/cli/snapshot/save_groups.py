@@ -70,14 +70,23 @@ class _Window:
 
 
 def save_groups(
-    nodes: list[Node], target: Path, began: datetime, wait_seconds: float, *, stale: bool
+    nodes: list[Node],
+    target: Path,
+    began: datetime,
+    wait_seconds: float,
+    *,
+    stale: bool,
+    may_lack: bool = False,
 ) -> tuple[Path, BackupHead, list[Node]]:
-    """Save all groups; return the file, the head by which ``prune`` knows it, and the sources."""
+    """Save all groups; return the file, the head by which ``prune`` knows it, and the sources.
+
+    With ``may_lack``, groups that do not serve are left out, and the backup is then stale.
+    """
     deadline, failure, window = time.monotonic() + wait_seconds, "", _Window()
     for _ in range(_TRIES):
         try:
-            chosen = _choose(nodes)
-            saved = _attempt(chosen, target, began, deadline, window, stale=stale)
+            chosen, lacks = _choose(nodes, may_lack=may_lack)
+            saved = _attempt(chosen, lacks, target, began, deadline, window, stale=stale)
             return (*saved, [*chosen.values()])
         except Replaced as error:
             failure = str(error)
@@ -91,25 +100,33 @@ def save_groups(
     raise DidNotHappen(f"nothing is saved: {failure}")
 
 
-def _choose(nodes: list[Node]) -> dict[int, Node]:
-    """The most promising node of each group that serves."""
+def _choose(nodes: list[Node], *, may_lack: bool) -> tuple[dict[int, Node], list[int]]:
+    """The most promising node of each group that serves, and the other groups."""
     chosen: dict[int, Node] = {}
     wanted: set[int] = set()
     for node in nodes:
         group = node.status.get("group")
-        if group and group["founded"] and not node.failure:
+        if group and group["founded"] and _serves(node) and group["number"] in group["numbers"]:
             wanted.update(group["numbers"])
-            if node.status["serving"] and group["number"] in group["numbers"]:
-                chosen.setdefault(group["number"], node)
+            chosen.setdefault(group["number"], node)
     if len({node.status["group"]["namespace"] for node in chosen.values()}) > 1:
         raise UsageError("--admin names groups that do not belong together; name only one set")
-    if missing := sorted(wanted - chosen.keys()) or ([] if chosen else [1]):
+    missing = sorted(wanted - chosen.keys()) if chosen else [1]
+    is_outage = bool(chosen) and not all(map(_serves, nodes))  # else --admin is incomplete
+    if missing and not (may_lack and is_outage):
+        remedy = "; --stale saves the other groups" if is_outage else ""
         failures = "".join(f"; {node.address}: {node.failure}" for node in nodes if node.failure)
         raise DidNotHappen(
             f"nothing is saved: a backup needs all groups, and --admin names no node of group "
-            f"{', '.join(map(str, missing))} that serves. Add its nodes, or bring it back{failures}"
+            f"{', '.join(map(str, missing))} that serves. Add its nodes, or bring it back"
+            f"{remedy}{failures}"
         )
-    return dict(sorted(chosen.items()))
+    return dict(sorted(chosen.items())), missing
+
+
+def _serves(node: Node) -> bool:
+    is_waiting = node.status.get("group", {}).get("awaits_others")
+    return bool(node.status.get("serving")) and not (node.failure or is_waiting)
 
 
 def number_above(nodes: list[Node]) -> int:
@@ -120,6 +137,7 @@ def number_above(nodes: list[Node]) -> int:
 
 def _attempt(
     chosen: dict[int, Node],
+    lacks: list[int],
     target: Path,
     began: datetime,
     deadline: float,
@@ -129,14 +147,15 @@ def _attempt(
 ) -> tuple[Path, BackupHead]:
     nodes, taken_at = list(chosen.values()), began.isoformat(timespec="seconds")
     number = number_above(nodes)
-    freshness = STALE if stale else FRESH
+    freshness = STALE if stale or lacks else FRESH
     with ThreadPoolExecutor(len(nodes)) as pool, ExitStack() as stack:
         cuts = window.cut(pool, nodes, number)
         pages = [node.wait_for(c["index"], deadline) for node, c in zip(nodes, cuts, strict=True)]
         if not stale:
             window.require_met()
-        if any(set(cut["groups"]) - chosen.keys() for cut in cuts):
+        if any(set(cut["groups"]) - {*chosen, *lacks} for cut in cuts):
             raise Replaced("a group was added meanwhile")
+        owned = max([cut.pop("shards", {}) for cut in cuts], key=len)  # earlier releases tell none
 
         def download(node: Node, cut: dict[str, Any], page: dict[str, Any], out: BinaryIO) -> None:
             if page["index"] != cut["index"]:
@@ -157,6 +176,8 @@ def _attempt(
             "cut": number,
             "taken_at": taken_at,
             "freshness": freshness,
+            "lacks": lacks,
+            "lacking_shards": [it for each in lacks for it in owned.get(str(each), ["its paths"])],
             "groups": {
                 group: {**cut, "cluster_id": page["cluster_id"]}
                 for group, cut, page in zip(chosen, cuts, pages, strict=True)

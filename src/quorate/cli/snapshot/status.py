@@ -78,6 +78,8 @@ def inspect_backup(file: Path) -> dict[str, Any]:
     return {
         **{name: groups[0][name] for name in shared},
         "cut": manifest["cut"],
+        "lacks": manifest["lacks"],
+        "lacking_shards": manifest["lacking_shards"],
         "groups": [{k: v for k, v in each.items() if k not in shared} for each in groups],
     }
 

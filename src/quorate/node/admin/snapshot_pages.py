@@ -24,6 +24,7 @@ from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import CorruptData, DiskFull
 from quorate.node.admin.request import AdminRequest, Answer, json_answer
 from quorate.protocol.cuts import SHORT_WAIT_MS
+from quorate.protocol.reconciling import describe_shards
 from quorate.service.controls import BackupStep
 from quorate.service.server import CoordinationServer
 from quorate.storage.store import Store
@@ -134,7 +135,9 @@ class SnapshotPages:
                     [txn.session, txn.number, list(done.others), done.mark]
                     for txn, done in armed.forgotten.items()
                 ]
-                page = {"index": armed.index, "groups": group.shards.groups}
+                shards = group.shards
+                owned = {each: describe_shards(shards, [each]) for each in shards.groups}
+                page = {"index": armed.index, "groups": shards.groups, "shards": owned}
                 return json_answer(200, {**page, "forgotten": forgotten})
             if armed.is_cut:
                 self._ask()
