@@ -382,7 +382,8 @@ GROUP_REFUSED = Event(
     "group_refused",
     ERROR,
     "serves no client: {reason}",
-    "the settings group and groups do not fit the data, or the group cannot be founded",
+    "the settings group and groups do not fit the data, the group cannot be founded, or it cannot "
+    "be sure of what it owns",
     key="reason",
 )
 CLASS_WAITS = Event(
@@ -626,7 +627,7 @@ SUPERVISOR_SETTLED = Event(
     INFO,
     "supervisor: {subject}: {result}",
     "the leader of a group has settled a transaction that its client left open, or a request to "
-    "spread or place a path",
+    "spread or place a path, or has checked its group against the others",
 )
 SUPERVISOR_STUCK = Event(
     "supervisor_stuck",

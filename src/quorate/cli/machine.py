@@ -210,4 +210,8 @@ def _backup(file: Path) -> Backup:
         manifest = bundle.manifest_of(file)
     except OSError as error:
         raise UsageError(f"--restore: cannot read {file}: {error.strerror}") from None
+    if 1 in manifest["lacks"]:
+        raise UsageError(
+            f"--restore: {file} lacks group 1, which machines need; use another backup"
+        )
     return Backup(file, manifest["key"][:8], tuple(manifest["groups"]))

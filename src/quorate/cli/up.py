@@ -112,7 +112,8 @@ class Watcher:
             self._serving.discard(number)
             self._screen.report(f"{node.name} does not serve: it has no leader")
         group = page.get("group", {}) if page else {}
-        if group.get("founded") and group["why_not_serving"] and number not in self._misplaced:
+        is_founded = group.get("founded") and group.get("doubt") != "new"
+        if is_founded and group["why_not_serving"] and number not in self._misplaced:
             self._misplaced.add(number)
             self._screen.report(f"{node.name} does not serve: {group['why_not_serving']}")
         return page

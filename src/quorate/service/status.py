@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.protocol.groups import name_of
-from quorate.protocol.reconciling import loss_fields
+from quorate.protocol.reconciling import Doubt, loss_fields
 from quorate.protocol.shards import founding_map
 from quorate.replication.counters import ReplicaStatistics
 from quorate.replication.replica import Replica
@@ -82,6 +82,7 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
         "namespace": group.namespace.hex(),
         "mark": service.tree.state.mark,
         "why_not_serving": service.group.why_not_serving(),
+        "doubt": Doubt(group.trust.doubt).name.lower() if group.trust.doubt else None,
         "awaits_others": service.group.awaits_adding,
         "losses": [loss_fields(each) for each in group.trust.losses],
         "map_version": group.shards.version,

@@ -26,6 +26,8 @@ pytestmark = pytest.mark.process
 
 ACCOUNTS = [f"/bank/{number}" for number in range(8)]
 ORDERS = [f"/shop/{number}" for number in range(20)]
+SHORT_LEASES = ("--session-timeout-max", "10s")
+"""No path moves to a new group before the old leases are over."""
 READ_ONLY = [quorate.AclEntry(quorate.Permission.READ, "world", "anyone")]
 
 
@@ -265,6 +267,7 @@ def test_machines_are_saved_and_restored_onto_new_ones(tmp_path):
         saved = run_quorate("snapshot", "save", str(file), "--admin", f"{HOST}:{old.port + 299}")
         assert saved.returncode == 0, saved.stderr
     with Machines(tmp_path / "new", 1, 2, "--replicas", "1", "--restore", str(file)) as new:
+        new.flags += SHORT_LEASES
         new.start()
         wait_until(lambda: new.status("m1").get("why_not_ready") == "", PATIENCE, "ready")
         assert [each["id"] for each in new.status("m1")["machines"]] == [new.status("m1")["id"]]
@@ -288,6 +291,7 @@ def test_a_lone_group_gets_onto_machines_and_grows(tmp_path):
         admin = f"{HOST}:{old.nodes[0].admin_port}"
         assert run_quorate("snapshot", "save", str(file), "--admin", admin).returncode == 0
     with Machines(tmp_path / "new", 1, 2, "--replicas", "1", "--restore", str(file)) as new:
+        new.flags += SHORT_LEASES
         new.start()
         new.wait_whole()
         options = ("--servers", new.servers, "--secret-file", str(new.secret))

@@ -148,7 +148,7 @@ def test_a_member_that_keeps_its_group_from_being_founded_can_be_removed(tmp_pat
 
 
 def test_a_wiped_group_is_not_founded_beside_live_ones(groups):
-    """If it is founded while the others are down, `groups show` says so."""
+    """If it is founded while the others are down, it waits for them, and then stays out."""
     node = groups[1].nodes[1]
     node.kill()
     shutil.rmtree(node.data)
@@ -156,18 +156,22 @@ def test_a_wiped_group_is_not_founded_beside_live_ones(groups):
     assert node.wait() == 5
     assert "group 1 exists already" in node.log
     groups[2].kill_all()
-    groups[1].start()
+    node.start()
+    wait_until(lambda: "group 1 is new" in str(node.status()), PATIENCE, "it waits")
     groups[2].start()
-    words = "group 1: its shard map has version 0, and another group's 1"
+    words = "group 1 is empty or on an old volume"
     wait_until(lambda: words in ask(groups, "groups", "show").stdout, PATIENCE, "it is reported")
     assert ask(groups, "groups", "show").returncode == 1
 
 
 def test_show_names_a_group_with_another_secret(tmp_path):
-    """Both serve, but no client would use them together."""
+    """Neither serves, and the log names the cause."""
     with Groups(tmp_path) as groups:
-        groups[1].start()
+        first, second = groups.nodes
+        first.start()
+        wait_until(lambda: "group 1 is new" in str(first.status()), PATIENCE, "it has its secret")
         groups.secret_file.write_text(groups.secret[::-1])
-        groups[2].start()
+        second.start()
+        first.wait_logged("need the same --groups-secret-file")
         shown = ask(groups, "groups", "show")
-    assert (shown.returncode, "founded with another secret" in shown.stdout) == (1, True)
+    assert (shown.returncode, "with the same secret" in shown.stdout) == (1, True)

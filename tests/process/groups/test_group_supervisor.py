@@ -37,7 +37,7 @@ def wait_settled(groups):
 
 
 def test_a_killed_clients_transaction_happens_everywhere_or_nowhere(tmp_path):
-    """It is aborted before its decide and completed after it; the supervisors then disconnect."""
+    """It is aborted before its decide and completed after it."""
     with Groups(tmp_path) as groups:
         groups.start()
         with quorate.connect_sync(groups.servers) as client:
@@ -50,8 +50,7 @@ def test_a_killed_clients_transaction_happens_everywhere_or_nowhere(tmp_path):
             groups[1].leader().wait_logged("-1: completed")
             wait_settled(groups)
         for node in groups.nodes:
-            wait_until(lambda n=node: not n.status()["connections"], PATIENCE, "all have left")
-            assert "supervisor cannot" not in node.log
+            assert "supervisor cannot settle transaction" not in node.log
             assert "supervisor has failed" not in node.log
             assert "connected to" not in node.log
             assert node.terminate() == 0
@@ -146,11 +145,14 @@ def test_a_deposed_supervisor_ends_and_leaves_no_cycles(tmp_path):
         post = SimpleNamespace(
             work=work, hosts=groups[1].servers, is_wanted=True, settings=lambda: settings
         )
+        post.report, post.is_suspect = None, False
+        post.namespace = bytes.fromhex(groups[1].leader().status()["group"]["namespace"])
+        standing = groups[2].leader().status()["connections"]
 
         async def lead_briefly():
             task = asyncio.create_task(supervisor_client.supervise(post))
             async with asyncio.timeout(PATIENCE):
-                while not groups[2].leader().status()["connections"]:
+                while groups[2].leader().status()["connections"] <= standing:
                     await asyncio.sleep(0.01)
                 post.is_wanted = False
                 await task

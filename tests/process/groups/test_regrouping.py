@@ -146,7 +146,8 @@ def test_add_refuses_a_group_that_is_not_new_or_not_ours(tmp_path):
         groups.kill_all()  # or the wiped node would hear of its past, and not start
         wipe(2)
         groups.start()
-        assert "wiped" in operate(groups, "add", other.servers, code=1)
+        node.wait_logged("group 2 is empty")
+        assert "group 2 is empty" in operate(groups, "add", other.servers, code=1)
 
 
 def test_a_group_without_an_address_is_shown_as_down_until_it_gets_one(tmp_path):
@@ -155,9 +156,12 @@ def test_a_group_without_an_address_is_shown_as_down_until_it_gets_one(tmp_path)
         for number, cluster in groups.clusters.items():
             named = f"{groups[1].servers};;{groups[3].servers}"
             cluster.nodes[1].options = [*groups.flags(number)[:4], "--groups", named]
-        groups.start()
+            cluster.nodes[1].start()
+        groups[1].wait_serving()
+        groups[3].wait_serving()
         assert "group 2: it has no address" in operate(groups, "show", code=1)
         operate(groups, "address", "2", groups[2].servers)
+        groups[2].wait_serving()
         assert operate(groups, "show").count("serving  127") == 3
         operate(groups, "remove", "2")
         assert "the groups are 1, 3" in run_quorate("status", "--servers", groups.servers).stdout

@@ -8,6 +8,7 @@ _ACTORS = f"workload actors; duration 2s; 1 0s {_WORKER}; 4 0s settings timeout=
 _TWO_WORKERS = f"{_ACTORS}2 0s {_WORKER}; "
 _JOBS = "workload jobs; duration 6s; "
 _GROUPS = "workload groups; groups 2; duration 3s; "
+_LOST = "workload lost-groups; groups 2; duration 4s; 1 1s give d1 2; "
 _STALLED_MOVE = (
     "workload moving-locks; groups 2; duration 4s; 2 0s settings entry=1 timeout=1500ms; "
     "2 0s use permit 4s; 1 1s move 2 2500ms"
@@ -145,6 +146,22 @@ SCRIPTS = {
     "joins-with-old-roster": (
         "workload regrouping; groups 3; duration 3s; 1 1s add 3 pause when=prepared for=300ms; "
         "2 1.1s protect cells 1"
+    ),
+    "empty-group-serves": f"{_LOST}1 2s lose 1 mount empty for=1s",
+    "recovered-group-serves": f"{_LOST}1 0.9s copy 1; 1 2s lose 1 restore",
+    "oldest-map-wins": f"{_LOST}1 0.9s copy 1; 1 1.5s put d1; 1 2s lose 1 restore",
+    "written-off-group-serves": f"{_LOST}1 2s lose 2 write-off returns",
+    "heir-keeps-its-zxid": (
+        f"{_LOST}duration 16s; 1 1.5s lose 2 recover; 2 5s hold d1; 1 6s lose 2 write-off; "
+        "3 15s hold d1"
+    ),
+    "shard-escapes-the-wait": (
+        f"{_LOST}1 1.3s copy 2; 2 0s settings timeout=2s hangup=0s; 2 1.9s hold d1 for=3s; "
+        "1 2s lose 2 restore; 3 2.5s give d1 1; 3 2.5s hold d1"
+    ),
+    "empty-group-settles": (
+        f"{_LOST}duration 8s; 2 1.5s put d1 d2; 2 2s outage when=decided for=5s; 2 2s put d1 d2; "
+        "1 2.2s lose 2 mount empty for=4s"
     ),
     # members
     "gives-a-used-id-away": (

@@ -2,6 +2,7 @@
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.groups import TransactionId, encode_id
+from quorate.protocol.reconciling import Doubt
 from quorate.protocol.zookeeper import OpCode
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.batch import Found
@@ -17,6 +18,8 @@ SECRET = b"what the supervisors know"
 class Servers(Trio):
     """Three servers of one of two groups, whose time passes on demand."""
 
+    is_confirmed = True
+
     def __init__(self, group=2, **replica):
         service = ServiceSettings(group=group, group_servers=("a:1", "b:1"), groups_secret=SECRET)
         settings = ServerSettings(replica=ReplicaSettings(**replica), service=service)
@@ -30,6 +33,9 @@ class Servers(Trio):
             for server in self.servers.values():
                 server.tick(self.now_ms, WALL_MS + self.now_ms)
             self.settle()
+            for server in self.servers.values() if self.is_confirmed else ():
+                if group := server.service.tree.state.group:
+                    group.trust.reset(Doubt.NONE)  # as its supervisor would
 
     def prepare(self, *parts, number=9):
         (client,) = self.connect(1)
@@ -121,3 +127,16 @@ def test_status_denies_serving_as_soon_as_the_group_refuses_sessions():
     health = servers.first.health()
     assert not health["serving"]
     assert "restored alone" in health["why_not_serving"]
+
+
+def test_a_new_group_that_waits_for_the_others_becomes_ready_without_serving():
+    """A deployment may start the next group only then."""
+    servers = Servers()
+    servers.is_confirmed = False
+    servers.pass_ms(2_000)
+    assert "group 2 is new" in servers.first.why_not_ready()
+    servers.pass_ms(10_000)
+    servers.connect(1)
+    assert not servers.first.why_not_ready()
+    assert "group 2 is new" in servers.first.health()["why_not_serving"]
+    assert not servers.first.service.tree.sessions

@@ -7,7 +7,7 @@ from typing import Any, Final
 from quorate.client.core.routing import reconciling as coordinator
 from quorate.lab.mutants.mutant import Group
 from quorate.service import group_member
-from quorate.tree.group import commit, reconciling
+from quorate.tree.group import caution, reconciling
 
 GROUP = Group("lost groups", workload="lost-groups", faults=("none",))
 _SOURCE: Final = "documentation: groups"
@@ -29,7 +29,7 @@ def written_off_group_serves(*_: Any) -> str:
     return ""
 
 
-@GROUP.mutant(commit, "require_memory", _SOURCE)
+@GROUP.mutant(caution, "require_memory", _SOURCE)
 def empty_group_settles(*_: Any) -> None:
     """A group in doubt tells no outcome, and acknowledges no finish."""
 
@@ -45,7 +45,7 @@ def heir_keeps_its_zxid(*_: Any) -> None:
     """A group that takes over lost paths gives out higher fences than their former owner."""
 
 
-@GROUP.mutant(commit, "keeps_shards", _SOURCE)
+@GROUP.mutant(caution, "keeps_shards", _SOURCE)
 def shard_escapes_the_wait(*_: Any) -> bool:
     """No shard leaves a recovered group while that waits for the old leases."""
     return False

@@ -142,7 +142,8 @@ class Watch:
         )
         self._refusal_checks = self._refusal_checks + 1 if reason == self._refusal else 1
         self._refusal = reason
-        if reason and self._refusal_checks == GROUP_CHECKS_PATIENT:
+        is_passing = health.get("group", {}).get("doubt") in ("new", "recovered")
+        if reason and self._refusal_checks == GROUP_CHECKS_PATIENT * (3 if is_passing else 1):
             GROUP_REFUSED.log(reason=reason)
 
     def _on_collection(self, phase: str, info: dict[str, int]) -> None:  # noqa: ARG002 - gc's own

@@ -19,20 +19,25 @@ from typing import Final, TypeAlias
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.protocol.cut_turns import TURN
 from quorate.protocol.directory import read_directory
-from quorate.protocol.groups import TransactionId, encode_mark, read_id, read_longs, read_mark
+from quorate.protocol.groups import (
+    TransactionId,
+    encode_mark,
+    read_id,
+    read_longs,
+    read_mark,
+)
 from quorate.protocol.jute import Reader
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_RECONCILING
 from quorate.tree import cuts
 from quorate.tree.group import (
     adoption,
     amendments,
+    caution,
     hand_over,
     reconciling,
     roster,
     strays,
-    transfer_in,
     transfer_out,
 )
 from quorate.tree.group.backup import NO_SESSION
@@ -71,7 +76,7 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if txn_id in ledger.prepared or ledger.is_full:
         raise Refused(ErrorCode.CONFLICT)
-    admit_step(group, parts)
+    caution.admit_step(group, parts)
     encoded = reader.data[parts_at : reader.at]
     asker = (session.session_id, session.identities, state.time_ms)
     if (change := _regroup_in(parts)) is not None:
@@ -96,20 +101,6 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     locks = (list(exclusive), shared)
     ledger.add(txn_id, Prepared(*asker, encoded, *locks, moving is not None, state.mark))
     return False, results + encode_mark(state.mark)
-
-
-def admit_step(group: Group, parts: list[Part]) -> None:
-    """A group in doubt begins no transaction, and one that has promised no change of the map."""
-    is_promised = group.trust.ballot and any(isinstance(it, (HandOver, Regroup)) for it in parts)
-    if is_promised or (group.trust.doubt and not group.shards.is_blank):
-        raise Refused(ErrorCode.CONFLICT)
-
-
-def require_memory(state: State, group: Group) -> None:
-    """Refuse to speak of a transaction that this group may know only on another volume."""
-    is_wiped = group.shards.is_blank and not group.trust.ballot
-    if not group.trust.knows_outcomes or (is_wiped and state.level >= LEVEL_WITH_RECONCILING):
-        raise Refused(ErrorCode.CONFLICT)
 
 
 def _regroup_in(parts: list[Part]) -> Regroup | None:
@@ -191,7 +182,7 @@ def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         raise Refused(ErrorCode.CONFLICT)
     if len(ledger.committed) >= COMMITTED_MAX:
         raise Refused(ErrorCode.CONFLICT)
-    admit_step(group, parts)
+    caution.admit_step(group, parts)
     if (change := _regroup_in(parts)) is not None:
         if roster.admit(state, group, session, change, group.number)[1:] != sorted(others):
             raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -222,7 +213,7 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
     txn_id, is_commit, mark = read_id(reader), reader.boolean(), read_mark(reader)
     prepared = group.ledger.prepared.get(txn_id)
     if prepared is None or not group.shards.is_blank:
-        require_memory(state, group)
+        caution.require_memory(state, group)
     if prepared is None:
         return False, b""
     if prepared.session_id != txn.session.session_id:
@@ -301,7 +292,7 @@ def _outcome(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     require_supervisor(txn.session)
     if txn_id.home != group.number:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    require_memory(state, group)
+    caution.require_memory(state, group)
     if txn_id in group.ledger.committed:
         return False, b"\1" + encode_mark(group.ledger.committed[txn_id].mark)
     if txn_id.session in state.sessions:  # else nobody can decide it any more
@@ -330,23 +321,6 @@ def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> t
     claimed = reader.int32() if reader.at < reader.end else 0
     roster.publish(group, txn.session, directory, claimed)
     return False, b""
-
-
-def _begin_move(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
-    if keeps_shards(state, group):
-        raise Refused(ErrorCode.CONFLICT)
-    return hand_over.begin(state, group, txn, reader)
-
-
-def keeps_shards(state: State, group: Group) -> bool:
-    """Whether it waits for old leases alone, so that a target would grant their locks again."""
-    return state.withholds and group.trust.rejoined_floor == state.floor
-
-
-def _stage(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
-    if group.trust.doubt or group.trust.ballot:
-        raise Refused(ErrorCode.CONFLICT)
-    return transfer_in.stage(state, group, txn, reader)
 
 
 def _turn(state: State, group: Group, _txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
@@ -398,9 +372,9 @@ HANDLERS: Final[dict[int, Handler]] = {
     OpCode.OUTCOME: _handler(_outcome),
     OpCode.FORGET: _handler(_forget),
     OpCode.RESHARD: _handler(hand_over.reshard),
-    OpCode.BEGIN_MOVE: _handler(_begin_move),
+    OpCode.BEGIN_MOVE: _handler(caution.begin_move),
     OpCode.NOTE_MOVE: _handler(hand_over.note),
-    OpCode.STAGE: _handler(_stage),
+    OpCode.STAGE: _handler(caution.stage),
     OpCode.RECONCILE: _handler(reconciling.apply),
     OpCode.SWEEP: _handler(strays.sweep),
     OpCode.CLAIM: _handler(adoption.claim),

@@ -24,10 +24,10 @@ ParsedAcls: TypeAlias = dict[bytes, tuple[int, tuple[Entry, ...]]]
 
 
 def _frame_of(shards: ShardMap) -> list[bytes]:
-    """The placed and spread paths and their ancestors, parents first."""
+    """The placed and spread paths and their ancestors, parents first. A pin may be void."""
     paths = {ROOT}
     for top in [*shards.placed, *shards.spread]:
-        path = top
+        path = top if shards.is_shared(top) else ROOT
         while path not in paths:
             paths.add(path)
             path = parent_of(path)
@@ -84,7 +84,9 @@ def remap(state: State, group: Group, txn: Transaction, new: ShardMap, acls: Par
         if path in group.shells or group.owns(path):
             _provide(state, group, txn, path, path in old_shells, acls)
     for path in sorted(set(old_shells) - set(frame), reverse=True):
-        if group.owns(path) and not state.children_of(path):
+        if group.owns(path) and state.children_of(path):
+            _provide(state, group, txn, path, True, acls)
+        elif group.owns(path):
             state.find(parent_of(path))
             remove(state, txn.watches, txn.zxid, path, state.znodes[path])
     for path in reversed(list(old_shells)):
@@ -108,7 +110,9 @@ def _provide(
     # In an outdated tree, the path may still be a znode that can have no children, or may vanish.
     is_unfit = old is None or old.ephemeral_owner > 0 or path in state.objects
     is_new = (
-        is_unfit or is_shell != was_shell or (path in state.containers and path in group.borders)
+        is_unfit
+        or is_shell != was_shell
+        or (path in state.containers and group.shards.is_shared(path))
     )
     if is_new:
         strays.blank(state, group, txn, path)

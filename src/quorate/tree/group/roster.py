@@ -29,6 +29,7 @@ from quorate.protocol.shards import (
     roster_path,
 )
 from quorate.protocol.zookeeper import ErrorCode
+from quorate.replication.log_state import LEVEL_WITH_RECONCILING
 from quorate.tree.acl import OPEN_ACL, Entry, read_acl
 from quorate.tree.group import strays
 from quorate.tree.group.group import Group, require_supervisor
@@ -139,6 +140,8 @@ def regroup(state: State, group: Group, txn: Transaction, part: Regroup) -> None
     if is_new(group):  # after a restore, the namespace no longer follows from the secret
         group.namespace = namespace
         group.trust.reset(Doubt.NONE)
+    elif state.withholds and state.level >= LEVEL_WITH_RECONCILING:
+        group.trust.rejoined_floor = state.floor  # a new group does not wait for the old leases
     group.adopt(map_after(part))
     for path in group.shells:
         if path not in state.znodes:

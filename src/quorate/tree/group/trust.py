@@ -15,7 +15,7 @@ class Trust:
     """Replicated state of feature level 3; ``GroupReport`` describes the first attributes.
 
     Attributes:
-        rejoined_floor: the zxid floor after which this group has last rejoined the others alone.
+        rejoined_floor: the zxid floor of its last restore, if some other group had no part in that.
         losses: the newest, oldest first.
     """
 

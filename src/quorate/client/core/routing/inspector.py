@@ -13,6 +13,7 @@ from typing import Final
 from quorate.client.core.routing import reconciling
 from quorate.client.core.routing.procedure import Context, Pause, Procedure, raise_if_failed
 from quorate.client.core.routing.reconciling import Answers, Reports, reports_in, step
+from quorate.protocol.directory import NOWHERE
 from quorate.protocol.jute import INT
 from quorate.protocol.reconciling import Doubt, GroupReport, Rank, Step, encode_rank, is_sound
 from quorate.protocol.shards import ROOT_GROUP
@@ -103,12 +104,13 @@ class Inspector:
 
     def _confirm(self, answers: Answers) -> Procedure[str]:
         for group, answer in answers.items():
-            raise_if_failed(group, answer)
+            if self._context.directory.get(group, NOWHERE).hosts:  # else that one must find this
+                raise_if_failed(group, answer)
         if not may_begin(reports_in(answers), self._group):
             return ""
         (answer,) = yield [step(self._context, self._group, Step.CONFIRM)]
         raise_if_failed(self._group, answer)
-        return "none of them has known an earlier group of this number"
+        return "this group replaces no earlier one"
 
 
 def has_listened(context: Context, began_ms: int) -> bool:

@@ -135,7 +135,12 @@ def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) ->
     if any(each.ballot != ballot for each in reports.values()):
         raise _outbid()
     shards = without(witness_in(reports).details.shards, lost, ballot)
-    directory = {group: each for group, each in context.directory.items() if each.version}
+    # The settings of an emptied root may name no other group.
+    directory = {
+        group: each._replace(version=each.version or 1)
+        for group, each in context.directory.items()
+        if each.version or emptied
+    }
     body = encode_map(shards) + encode_directory(directory) + encode_acls(_acls_of(reports))
     yield from _tell(context, list(reports), Step.INSTALL, body)
 

@@ -44,7 +44,7 @@ Report = Callable[[str, str, QuorateError | None], None]
 _RESHARDS: Final = b""
 _SWEEPS: Final = b"\0"
 _CHECKS: Final = b"\0\0"
-CHECKING: Final = "the other groups"
+CHECKING: Final = "the check of the groups"
 
 
 class Supervisor:

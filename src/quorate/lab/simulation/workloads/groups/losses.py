@@ -70,7 +70,8 @@ class Losses:
     def lose(self, group: int, remedy: str, options: dict[str, int]) -> None:
         """Stop a group, and take its disks. One other group at least keeps some."""
         survivor, struck = self._survivor(group), {*self.unmended, *self.gone}
-        if survivor is None or group in struck or len(struck) + 1 == self._space.groups:
+        lacks_source = survivor is None and remedy in ("recover", "restore")
+        if lacks_source or group in struck or len(struck) + 1 == self._space.groups:
             return
         if remedy != "mount":
             self._checker.on_data_lost(group, self.is_applied)

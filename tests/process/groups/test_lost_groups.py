@@ -1,0 +1,207 @@
+"""Real groups that lose their disks, and what docs/groups.md tells their operator to do."""
+
+import json
+import shutil
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+import quorate
+from quorate.cli import regroup
+from quorate.client.core.routing.siblings import Siblings
+from support.dying_client import die_before, place_accounts
+from support.groups import Groups
+from support.harness import HOST, PATIENCE, Cluster, run_quorate, wait_until
+
+pytestmark = pytest.mark.process
+
+SHORT_LEASES = ("--session-timeout-max", "6s")
+
+
+@pytest.fixture
+def groups(tmp_path):
+    """/a is in group 1, and /b in group 2."""
+    with Groups(tmp_path, options=SHORT_LEASES, kind=Cluster) as started:
+        started.start()
+        with quorate.connect_sync(started.servers) as client:
+            place_accounts(client)
+        yield started
+
+
+def operate(groups, *words, code=0, at=1):
+    variables = {
+        "QUORATE_SERVERS": groups[at].servers,
+        "QUORATE_SECRET_FILE": str(groups.secret_file),
+    }
+    done = run_quorate(*map(str, words), **variables)
+    assert done.returncode == code, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def save(groups, *words, code=0):
+    admin = ",".join(f"{HOST}:{node.admin_port}" for node in groups.nodes)
+    return operate(groups, "snapshot", "save", *words, "--admin", admin, code=code)
+
+
+def wipe(node):
+    node.kill()
+    shutil.rmtree(node.data)
+
+
+def restore(groups, number, file, *more):
+    wipe(node := groups[number].nodes[1])
+    member = ("--id", 1, "--cluster", groups[number].members, "--data", node.data)
+    return operate(groups, "snapshot", "restore", file, "--group", number, *member, *more)
+
+
+def wait_doubt(node, doubt):
+    """Wait for this doubt; the node must not serve before it either."""
+
+    def has_it():
+        status = node.status() or {}
+        assert not status.get("serving")
+        return status.get("group", {}).get("doubt") == doubt
+
+    wait_until(has_it, PATIENCE, doubt)
+
+
+def test_a_group_is_written_off_only_on_request_and_never_serves_again(groups):
+    """The command lists its paths first; a running client is told of its loss, and goes on."""
+    lost = groups[2].nodes[1]
+    with quorate.connect_sync(groups.servers) as client:
+        client.spread("/many")
+        fence = client.lock("/b/lock").acquire().fence
+        assert "has a quorum" in operate(groups, "groups", "remove", 2, "--lost", "--force", code=1)
+        die_before("finish", groups.servers, lost)
+        lost.kill()
+        listed = operate(groups, "groups", "remove", 2, "--lost", code=1)
+        assert "  /b\n  the children of /many in 128 of 256 ranges\n" in listed
+        said = operate(groups, "groups", "remove", 2, "--lost", "--force")
+        for text in (said, operate(groups, "groups", "show")):
+            assert "/b: its data is lost" in text
+            assert "may lack its part in group 2" in text
+        assert (client.get("/a").data, client.exists("/b")) == (b"new", None)
+        assert client.children("/many") == []
+        assert client.lock("/b/lock").acquire().fence > fence
+    lost.start()
+    wait_doubt(lost, "written_off")
+    assert "was written off" in operate(groups, "status", at=2, code=1)
+
+
+def test_a_group_that_only_the_operator_cannot_reach_is_not_written_off(groups, monkeypatch):
+    """The other group's supervisor completes the reconciliation with it."""
+    nodes_of = Siblings.nodes_of
+    monkeypatch.setattr(Siblings, "nodes_of", lambda it, n: () if n == 2 else nodes_of(it, n))
+    monkeypatch.setattr(regroup, "ask_all", lambda *_: SimpleNamespace(has_quorum=False))
+    reach = ("--servers", groups.servers, "--secret-file", str(groups.secret_file))
+    done = CliRunner().invoke(regroup.remove, ["2", "--lost", "--force", *reach])
+    assert "the other groups reach group 2" in str(done.exception)
+    assert "old" in operate(groups, "shell", "get", "/b")
+
+
+def test_an_emptied_first_group_is_found_by_the_others_and_goes_on_empty(groups):
+    """Its settings name no other group, so it can ask none."""
+    wipe(first := groups[1].nodes[1])
+    first.options += ["--groups", f"{groups.servers};"]
+    first.start()
+    wait_doubt(first, "behind")
+    assert first.page("/ready")[0] == 503
+    assert "is empty" in operate(groups, "groups", "show", code=1)
+    operate(groups, "groups", "remove", 1, "--lost", "--force", at=2)
+    with quorate.connect_sync(groups.servers) as client:
+        assert (client.exists("/a"), client.get("/b").data) == (None, b"old")
+
+
+@pytest.mark.parametrize("number", [1, 2])
+def test_a_group_is_restored_alone(groups, tmp_path, number):
+    """It drops what it has given away since, and what it has gained has its parent's ACL."""
+    own, other = ("/a", "/b") if number == 1 else ("/b", "/a")
+    with quorate.connect_sync(groups.servers, auth=("ann", "secret")) as client:
+        client.create(f"{own}/given", b"old")
+        client.set_acl(other, [quorate.AclEntry(quorate.Permission.ALL, "auth", "")])
+        save(groups, tmp_path / "backup")
+        client.move(f"{own}/given", group=3 - number)
+        client.place(f"{other}/gained", group=number)
+        paths = [own, other, f"{own}/given", f"{other}/gained"]
+        for path in paths:
+            client.set(path, b"new")
+        restore(groups, number, tmp_path / "backup", "--alone")
+        groups.start()
+        assert [client.get(path).data for path in paths] == [b"old", b"new", b"new", b""]
+        assert f"{other}/gained: its data is lost" in operate(groups, "groups", "show")
+        client.move(f"{own}/given", group=number)
+        assert client.get(f"{own}/given").data == b"new"
+    with quorate.connect_sync(groups.servers) as stranger, pytest.raises(quorate.NoAuth):
+        stranger.create(f"{other}/gained/mine")
+
+
+def test_a_backup_says_what_it_lacks_and_displaces_no_whole_one(groups, tmp_path):
+    """It is restored together with the lost group from an earlier one, under a running client."""
+    (folder := tmp_path / "backups").mkdir()
+    save(groups, folder, "--keep", 1, "--stale")
+    (whole,) = folder.iterdir()
+    groups[2].kill_all()
+    with quorate.connect_sync(groups.servers) as client:
+        client.set("/a", b"later")
+        assert "--stale saves the other groups" in save(groups, tmp_path / "none", code=1)
+        assert "lacks group 2, with /b" in save(groups, folder, "--keep", 1, code=1)
+        assert "lacks group 2, with /b" in save(groups, folder, "--keep", 1, "--stale")
+        (partial,) = set(folder.iterdir()) - {whole}
+        status = json.loads(operate(groups, "snapshot", "status", partial, "--json"))
+        assert (status["lacks"], status["lacking_shards"]) == ([2], ["/b"])
+        assert "lacks group 2" in restore(groups, 1, partial)
+        restore(groups, 2, whole, "--alone")
+        groups.start()
+        assert (client.get("/a").data, client.get("/b").data) == (b"later", b"old")
+
+
+def test_a_client_returns_after_a_restore_and_an_old_group_stays_out(groups, tmp_path):
+    """That group serves again as soon as it has the right volume."""
+    second = groups[2].nodes[1]
+    with quorate.connect_sync(groups.servers) as client:
+        save(groups, tmp_path / "backup")
+        client.move("/a", group=2)
+        hold = client.lock("/a/lock").acquire()
+        groups.kill_all()
+        shutil.copytree(second.data, tmp_path / "old")
+        for number in (1, 2):
+            restore(groups, number, tmp_path / "backup")
+        groups.start()
+        assert client.get("/b").data == b"old"
+        assert client.lock("/a/lock").acquire().fence > hold.fence
+        assert (client.group_of("/a"), hold.is_sure) == (1, False)
+        second.kill()
+        second.data.rename(tmp_path / "right")
+        (tmp_path / "old").rename(second.data)
+        second.start()
+        wait_doubt(second, "foreign")
+        client.set("/a", b"group 1 serves")
+        wipe(second)
+        (tmp_path / "right").rename(second.data)
+        groups.start()
+        assert client.get("/b").data == b"old"
+
+
+def test_a_group_on_an_old_volume_serves_nothing(groups, tmp_path):
+    """It has no peer that could tell, but the other group has a newer map."""
+    first = groups[1].nodes[1]
+    first.kill()
+    shutil.copytree(first.data, tmp_path / "old")
+    groups.start()
+    operate(groups, "groups", "move", "/a", "--to", 2)
+    wipe(first)
+    (tmp_path / "old").rename(first.data)
+    first.start()
+    wait_doubt(first, "behind")
+
+
+def test_a_client_closes_if_a_single_cluster_replaces_its_groups(groups):
+    """Its program can then end, and be started again."""
+    with quorate.connect_sync(groups.servers) as client:
+        groups.kill_all()
+        wipe(first := groups[1].nodes[1])
+        first.options = []
+        first.start()
+        with pytest.raises(quorate.ClientClosed, match="replaced by a single cluster"):
+            client.get("/a")
