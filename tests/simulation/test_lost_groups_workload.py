@@ -45,8 +45,9 @@ def test_groups_that_are_all_recovered_wait_for_the_last_ones_leases():
 
     script = (
         "workload lost-groups; groups 3; duration 9s; 1 0.9s copy 1; 1 0.9s copy 2; 1 0.9s copy 3; "
-        "1 1s give d1 2; 2 0s settings entry=2 timeout=2s hangup=0s; 1 2s lose 3 restore for=4s; "
-        "1 2s lose 1 restore; 2 5.8s hold d1 for=3s; 1 5.9s lose 2 restore; 3 6.3s hold d1"
+        "1 1s give d1 2; 2 0s settings entry=2 timeout=2s hangup=0s; 1 2001ms lose 1 restore; "
+        "1 2s lose 3 restore empty for=4s; 2 5.8s hold d1 for=3s; 1 5.9s lose 2 restore; "
+        "3 7s hold d1"
     )
     must_break("no two sure holders", does_not_wait, scripted(script, seed=1))
 

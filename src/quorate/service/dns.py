@@ -149,6 +149,8 @@ class Zone:
         while depth < len(labels) and (child := self._child(path, labels[depth])):
             path, depth = child, depth + 1
         group, whole = self.tree.state.group, b"/".join((path, *labels[depth:]))
+        if group is not None and group.trust.doubt:
+            raise Elsewhere("this group cannot be sure of what it owns")
         if group is not None and not group.owns(whole):
             raise Elsewhere(f"ask a node of group {group.shards.owner_of(whole)}")
         if group is not None and group.is_handed_over(whole):
