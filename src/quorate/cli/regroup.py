@@ -7,6 +7,7 @@ import re
 import sys
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -60,6 +61,10 @@ class _Meter:
         self._draw(f"waiting {-(-left_ms // 1000)} s more for the leases of its holders", ())
 
     def _draw(self, line: str, subject: tuple[object, ...]) -> None:
+        with suppress(OSError):  # a closed pipe must not end the procedure that reports
+            self._write(line, subject)
+
+    def _write(self, line: str, subject: tuple[object, ...]) -> None:
         if sys.stderr.isatty():
             click.echo(f"\r{line}\x1b[K", nl=False, err=True)
             self._is_drawn = True
