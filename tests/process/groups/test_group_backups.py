@@ -106,6 +106,8 @@ def test_a_bank_under_transfers_is_restored_whole_and_never_in_part(tmp_path):
             assert {client.get(path).data for path in ORDERS} == {b"kept"}
             client.set(ACCOUNTS[0], b"0")
             assert client.get(ACCOUNTS[0]).stat.mzxid > last_zxid
+            client.move("/bank", group=1, ranges=range(256))
+            assert client.create("/bank/n", sequential=True) == "/bank/n0000000008"
         first, second = new.nodes
         wait_until(lambda: not first.status()["group"]["transactions"], PATIENCE, "no pledge")
         second.kill()

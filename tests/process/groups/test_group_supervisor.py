@@ -128,6 +128,10 @@ def test_supervisors_work_with_tls_and_required_authentication(tmp_path, mode, s
             variables = {f"QUORATE_TLS_{name}": str(path) for name, path in files.items()}
             die_before("decide", servers[0], QUORATE_AUTH="ann:secret", **variables)
             assert accounts(client) == (b"old", b"old")
+            client.create("/own", acl=quorate.CREATOR_ACL)
+            client.place("/own/pin", group=1)
+            client.spread("/own")
+            client.delete("/own", recursive=True)
 
 
 def test_a_deposed_supervisor_ends_and_leaves_no_cycles(tmp_path):
