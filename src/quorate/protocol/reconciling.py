@@ -90,7 +90,7 @@ class GroupReport(NamedTuple):
     """What a group says of itself.
 
     Attributes:
-        reach: the highest rank that it has agreed to. If a map ranks higher, it has lost data.
+        reach: the highest rank that it has agreed to.
         ballot: of the reconciliation that it has promised to wait for; else 0.
         groups_heard: the highest number of a group that its accusers knew.
         is_pledged: it was restored with all others, and has not heard from all of them.
@@ -131,6 +131,15 @@ def describe_shards(shards: ShardMap, groups: Collection[int]) -> list[str]:
 def is_sound(report: GroupReport) -> bool:
     """Whether a group serves clients, so that other groups go by its map."""
     return report.doubt == Doubt.NONE and not report.is_pledged and report.rank[1] >= 0
+
+
+def has_missed(report: GroupReport, rank: Rank) -> bool:
+    """Whether a map of this rank was made without what this group remembers.
+
+    The ``add`` that it has prepared may have been aborted; a reconciliation may use up a number.
+    """
+    is_later = rank[0] >= report.rank[0] and rank[1] > report.reach[1]
+    return is_later or (rank[0] > report.reach[0] and not report.ballot)
 
 
 def rank_of(shards: ShardMap) -> Rank:

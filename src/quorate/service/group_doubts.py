@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.protocol.reconciling import Doubt
+from quorate.protocol.reconciling import Doubt, has_missed
 from quorate.service.controls import OtherGroup
 from quorate.tree.group.group import Group
-from quorate.tree.group.reconciling import reach_of
+from quorate.tree.group.reconciling import report
+from quorate.tree.state import State
 
 _SEE: Final = " (docs/groups.md#a-lost-group)"
 _REASONS: Final[dict[int, str]] = {
@@ -36,13 +37,14 @@ def describe_doubt(group: Group) -> str:
     return f"group {group.number} {_REASONS[group.trust.doubt]}" if group.trust.doubt else ""
 
 
-def describe_suspicion(group: Group, heard: list[OtherGroup]) -> str:
+def describe_suspicion(state: State, heard: list[OtherGroup]) -> str:
     """What speaks against this node's tree in what it heard at its start; empty if nothing."""
-    if not heard or group.number not in group.shards.groups:
+    group = state.group
+    if not heard or group is None or group.number not in group.shards.groups:
         return ""
     ranks = [(it.last_group, it.map_version) for it in heard if it.namespace == group.namespace]
     if not ranks:
         return "the other groups that answered at this node's start belong to another set"
-    if max(ranks) > reach_of(group):
+    if has_missed(report(state, group, is_whole=False), max(ranks)):
         return "another group has a newer shard map than this node"
     return ""

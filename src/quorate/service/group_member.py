@@ -103,13 +103,12 @@ class GroupMember:
         group, reason = self._tree.state.group, self.why_misplaced()
         if reason or group is None:
             return reason
-        return describe_doubt(group) or describe_suspicion(group, self.heard)
+        return describe_doubt(group) or describe_suspicion(self._tree.state, self.heard)
 
     @property
     def is_suspect(self) -> bool:
         """Whether this node heard something at its start that does not fit its tree."""
-        group = self._tree.state.group
-        return group is not None and bool(describe_suspicion(group, self.heard))
+        return bool(describe_suspicion(self._tree.state, self.heard))
 
     @property
     def awaits_founders(self) -> bool:

@@ -185,6 +185,8 @@ class Handshakes:
             password = prefix + self._random_bytes(PASSWORD_BYTES - len(prefix))
             if request.password == OWN_SUPERVISOR:
                 password = password[: -len(SUPERVISOR_SUFFIX)] + SUPERVISOR_SUFFIX
+            elif password.endswith(SUPERVISOR_SUFFIX):  # by chance; it would pass every doubt
+                password = password[:-1] + b"\0"
             self._submissions.add_run(Open(number, timeout_ms, password, identities))
             changed = self.changed_timeouts
             if timeout_ms != request.timeout_ms and len(changed) < _CHANGED_TIMEOUTS_MAX:

@@ -15,7 +15,8 @@ from process.groups import test_client_with_groups
 from quorate import State
 from quorate.objects.classes import register
 from quorate.objects.shipped import Counter, Queue
-from support.virtual_time import in_virtual_time
+from quorate.protocol.reconciling import Doubt
+from support.virtual_time import in_virtual_time, until
 
 SCENARIOS = {
     name.removeprefix("test_"): inspect.unwrap(test)
@@ -81,3 +82,12 @@ async def test_an_outage_of_one_group_leaves_the_others(cluster):
             with pytest.raises(quorate.TimedOutUnreachable, match="group 2"):
                 await client.lock("/far/lock").acquire(timeout_ms=200)
         assert await client.exists("/far/a")
+
+
+@in_virtual_time(groups=2)
+async def test_no_client_passes_for_a_supervisor_by_the_chance_of_its_password(cluster):
+    """It would keep its connection to a group in doubt."""
+    cluster.leader().core.service.handshakes._random_bytes = b"sv".rjust
+    async with cluster.connect() as client:
+        cluster.tree().state.group.trust.reset(Doubt.WRITTEN_OFF)
+        await until(lambda: client.state is quorate.State.SUSPENDED)

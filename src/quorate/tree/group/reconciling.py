@@ -22,6 +22,7 @@ from quorate.protocol.reconciling import (
     Loss,
     Rank,
     Step,
+    has_missed,
     rank_of,
     read_acls,
     read_rank,
@@ -53,7 +54,7 @@ def report(state: State, group: Group, *, is_whole: bool) -> GroupReport:
         trust.doubt,
         group.namespace,
         rank_of(group.shards),
-        reach_of(group),
+        _reach_of(group),
         trust.ballot,
         trust.groups_heard,
         awaits_others(group.ledger),
@@ -63,7 +64,7 @@ def report(state: State, group: Group, *, is_whole: bool) -> GroupReport:
     )
 
 
-def reach_of(group: Group) -> Rank:
+def _reach_of(group: Group) -> Rank:
     """The highest rank that any map can have, unless this group has lost data."""
     last_group, version = rank_of(_prepared_change(group)[0])
     return last_group, max(version, group.trust.ballot)
@@ -107,7 +108,7 @@ def apply(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
         if group.trust.doubt == Doubt.NEW and not group.trust.ballot:
             group.trust.reset(Doubt.NONE)
     elif step == Step.ACCUSE:
-        accuse(group, reader.int32(), read_rank(reader))
+        _accuse(state, group, reader.int32(), read_rank(reader))
     elif step == Step.PROMISE:
         _promise(state, group, txn, reader)
     elif step == Step.INSTALL:
@@ -117,7 +118,7 @@ def apply(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
     return step in (Step.PROMISE, Step.INSTALL), b""
 
 
-def accuse(group: Group, doubt: int, rank: Rank) -> None:
+def _accuse(state: State, group: Group, doubt: int, rank: Rank) -> None:
     """Stop serving clients: a sound group has a map of this rank, or another namespace."""
     trust = group.trust
     if doubt == Doubt.FOREIGN:
@@ -125,7 +126,7 @@ def accuse(group: Group, doubt: int, rank: Rank) -> None:
             trust.doubt = doubt
     elif doubt not in (Doubt.BEHIND, Doubt.WRITTEN_OFF):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    elif rank > reach_of(group):
+    elif has_missed(report(state, group, is_whole=False), rank):
         if doubt == Doubt.WRITTEN_OFF or trust.doubt != Doubt.RECOVERED:
             trust.doubt = doubt
         trust.groups_heard = max(trust.groups_heard, rank[0])
@@ -136,7 +137,7 @@ def accuse(group: Group, doubt: int, rank: Rank) -> None:
 
 def _promise(state: State, group: Group, txn: Transaction, reader: Reader) -> None:
     ballot, namespace, harmed = reader.int64(), reader.string(), reader.string()
-    if not reach_of(group)[1] < ballot < _BALLOT_MAX:
+    if not _reach_of(group)[1] < ballot < _BALLOT_MAX:
         raise Refused(ErrorCode.BAD_VERSION)
     trust = group.trust
     if bool(trust.doubt) != (group.number in harmed):  # the coordinator's view is outdated

@@ -83,10 +83,13 @@ def remap(state: State, group: Group, txn: Transaction, new: ShardMap, acls: Par
     for path in frame:
         if path in group.shells or group.owns(path):
             _provide(state, group, txn, path, path in old_shells, acls)
-    for path in sorted(set(old_shells) - set(frame), reverse=True):
-        if group.owns(path) and state.children_of(path):
-            _provide(state, group, txn, path, True, acls)
-        elif group.owns(path):
+            if path in new.spread:
+                _copy_acl(state, group, txn, path, acls, is_new=path not in old.spread)
+    gained = [path for path in sorted(set(old_shells) - set(frame)) if group.owns(path)]
+    for path in gained:
+        _provide(state, group, txn, path, True, acls)
+    for path in reversed(gained):
+        if not state.children_of(path):
             state.find(parent_of(path))
             remove(state, txn.watches, txn.zxid, path, state.znodes[path])
     for path in reversed(list(old_shells)):
@@ -114,16 +117,29 @@ def _provide(
         or is_shell != was_shell
         or (path in state.containers and group.shards.is_shared(path))
     )
-    if is_new:
-        strays.blank(state, group, txn, path)
-    is_spread = path in group.shards.spread
-    if (is_spread and path not in group.locks) or (is_new and not is_shell and not is_spread):
-        znode, above = state.find(path), path
-        assert znode is not None
-        while above != ROOT and above not in acls:
+    if not is_new:
+        return
+    strays.blank(state, group, txn, path)
+    if not is_shell and path not in group.shards.spread:
+        above = parent_of(path)
+        while above != ROOT and above not in acls and not group.owns(above):
             above = parent_of(above)
+        znode, ancestor = state.find(path), state.znodes.shown(above)
+        assert znode is not None and ancestor is not None
+        known = acls.get(path) or (None if group.owns(above) else acls.get(above))
+        state.touch(path, znode)
+        state.give_acl(znode, state.acls.find(known[1]) if known else ancestor.acl)
+
+
+def _copy_acl(
+    state: State, group: Group, txn: Transaction, path: bytes, acls: ParsedAcls, *, is_new: bool
+) -> None:
+    """Give this group's copy of a spread path the ACL that all copies are to have."""
+    znode = state.find(path)
+    assert znode is not None
+    if path not in group.locks:
         state.touch(path, znode)
         znode.pzxid = txn.zxid  # so that no earlier listing is validated
-        if above in acls and (is_new or group.trust.doubt or acls[above][0] > znode.aversion):
-            state.give_acl(znode, state.acls.find(acls[above][1]))
-            znode.aversion = acls[above][0]
+        if path in acls and (is_new or group.trust.doubt or acls[path][0] > znode.aversion):
+            state.give_acl(znode, state.acls.find(acls[path][1]))
+            znode.aversion = acls[path][0]

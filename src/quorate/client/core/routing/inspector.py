@@ -15,7 +15,15 @@ from quorate.client.core.routing.procedure import Context, Pause, Procedure, rai
 from quorate.client.core.routing.reconciling import Answers, Reports, reports_in, step
 from quorate.protocol.directory import NOWHERE
 from quorate.protocol.jute import INT
-from quorate.protocol.reconciling import Doubt, GroupReport, Rank, Step, encode_rank, is_sound
+from quorate.protocol.reconciling import (
+    Doubt,
+    GroupReport,
+    Rank,
+    Step,
+    encode_rank,
+    has_missed,
+    is_sound,
+)
 from quorate.protocol.shards import ROOT_GROUP
 
 WATCH_MS: Final = 1_000
@@ -119,10 +127,11 @@ def has_listened(context: Context, began_ms: int) -> bool:
 
 
 def may_begin(reports: Reports, group: int) -> bool:
-    """Whether all first groups are as new as this one. A move would be from an earlier root."""
+    """Whether all first groups are as new as this one. A move shows an earlier one."""
     own = reports[group]
     return all(
         (each.namespace, each.rank) == (own.namespace, own.rank)
+        and each.details.home != group
         and not (group == ROOT_GROUP and (each.is_moving or each.withholds))
         for each in reports.values()
     )
@@ -136,7 +145,7 @@ def accusations(reports: Reports) -> dict[int, tuple[Doubt, Rank]]:
         is_open = report.doubt == Doubt.RECOVERED or report.rank[1] <= 0
         witnesses = [each for each in sound if is_open or each.namespace == report.namespace]
         witness = max(witnesses, key=lambda each: each.rank, default=report)
-        if witness.rank <= report.reach or report.is_released or report.is_pledged:
+        if not has_missed(report, witness.rank) or report.is_released or report.is_pledged:
             continue
         if group in witness.details.shards.groups:
             if witness.rank[1] and report.groups_heard < witness.rank[0]:
@@ -161,6 +170,6 @@ def _needs_reconciling(reports: Reports, group: int, *, is_late: bool) -> bool:
     own, witness = reports[group], reconciling.witness_in(reports)
     if recovered[:1] == [group] and not own.ballot:
         return True
-    is_cleared = own.reach >= witness.rank and own.namespace == witness.namespace
+    is_cleared = not has_missed(own, witness.rank) and own.namespace == witness.namespace
     is_wronged = is_cleared and own.doubt and len(reports) > 1
     return is_late and bool(recovered or own.ballot or is_wronged)

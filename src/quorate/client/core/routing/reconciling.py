@@ -37,10 +37,11 @@ from quorate.protocol.reconciling import (
     GroupReport,
     Step,
     encode_acls,
+    has_missed,
     is_sound,
     read_report,
 )
-from quorate.protocol.shards import ShardMap, encode_map
+from quorate.protocol.shards import ShardMap, changes_between, encode_map
 from quorate.protocol.zookeeper import OpCode
 
 STEP_MS: Final = 3_000
@@ -94,7 +95,10 @@ def reports_in(answers: Answers) -> Reports:
 def survey(context: Context, lost: Collection[int] = ()) -> Procedure[Answers]:
     """Ask all groups but the ``lost`` ones, also those that only the others know of."""
     answers: Answers = {}
-    wanted = {context.entry_group, *context.shards.groups}
+    # A map from before an ``add`` lacks groups that the settings may name.
+    named = [group for group, each in context.directory.items() if not each.version]
+    later = [group for group in named if group > context.shards.last_group]
+    wanted = {context.entry_group, *context.shards.groups, *later}
     while missing := sorted(wanted - {*answers, *lost}):
         answers |= yield from ask_reports(context, missing, is_whole=True)
         if reports := reports_in(answers):
@@ -134,7 +138,7 @@ def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) ->
     reports = _members((yield from ask_reports(context, groups, is_whole=True)), lost, emptied)
     if any(each.ballot != ballot for each in reports.values()):
         raise _outbid()
-    shards = without(witness_in(reports).details.shards, lost, ballot)
+    shards = next_map(reports, lost, ballot)
     # The settings of an emptied root may name no other group.
     directory = {
         group: each._replace(version=each.version or 1)
@@ -146,9 +150,12 @@ def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) ->
 
 
 def gather_promises(
-    context: Context, lost: Collection[int], emptied: int
+    context: Context, lost: Collection[int], emptied: int, *, is_early: bool = False
 ) -> Procedure[tuple[int, list[int]]]:
-    """The first half of ``reconcile``; returns the ballot, and the groups that have promised."""
+    """The first half of ``reconcile``; returns the ballot, and the groups that will have the map.
+
+    ``is_early`` leaves the emptied group out: with its promise, any supervisor could let it serve.
+    """
     reports = _members((yield from survey(context, lost)), lost, emptied)
     ballot = max(each.reach[1] for each in reports.values()) + 2  # a lost group may be one ahead
     if lost and not any(map(is_sound, reports.values())):
@@ -157,7 +164,9 @@ def gather_promises(
     body = LONG.pack(ballot) + encode_buffer(_namespace_of(reports))
     body += encode_buffer(bytes([*harmed, *lost]))
     yield from _tell(context, [each for each in reports if each not in harmed], Step.PROMISE, body)
-    yield from _tell(context, harmed, Step.PROMISE, body)
+    yield from _tell(
+        context, [it for it in harmed if not is_early or it != emptied], Step.PROMISE, body
+    )
     return ballot, list(reports)
 
 
@@ -165,7 +174,9 @@ def _members(answers: Answers, lost: Collection[int], emptied: int) -> Reports:
     """The reports of all groups that will have the new map; raises unless each may take part."""
     found = reports_in(answers)
     groups = witness_in(found).details.shards.groups if found else list(answers)
-    for group in groups:
+    is_blind = bool(found) and not any(map(is_sound, found.values())) and not lost
+    later = [group for group in answers if is_blind and group > witness_in(found).rank[0]]
+    for group in groups + later:
         if group not in found and group not in lost:
             raise Conflict(
                 f"group {group} does not answer; start it, restore it or write it off "
@@ -190,7 +201,7 @@ def _why_not(reports: Reports, group: int, *, is_emptied: bool) -> str:
         return ""
     if report.namespace != _namespace_of(reports):
         return "belongs to another set of groups; to restore one group, pass --alone"
-    if report.reach < rank and not report.is_pledged:
+    if has_missed(report, rank) and not report.is_pledged:
         return "is empty or on an old volume; stop it, and restore it or write it off"
     return ""
 
@@ -222,8 +233,28 @@ def _acls_of(reports: Reports) -> Acls:
     return {path: acl for _, acl, path in sorted(known)}
 
 
-def without(shards: ShardMap, lost: Collection[int], version: int) -> ShardMap:
-    """This map without some groups: their subtrees fall to the parents', their ranges to all."""
+def _base_of(reports: Reports) -> ShardMap:
+    """The map that counts; or the one before, if only the source still has the last move's data."""
+    witness = witness_in(reports)
+    for group, report in reports.items():
+        shards, next_shards, home, _, _ = report.details
+        is_source = any(source == group for _, source, _ in changes_between(shards, next_shards))
+        is_lost = home not in reports or reports[home].rank < witness.rank
+        if (
+            is_source
+            and is_lost
+            and is_sound(report)
+            and next_shards.equals(witness.details.shards)
+        ):
+            return shards
+    return witness.details.shards
+
+
+def next_map(reports: Reports, lost: Collection[int], version: int) -> ShardMap:
+    """The map to install. Subtrees of lost groups fall to the parents', their ranges to all."""
+    shards = _base_of(reports)
+    # A group whose ``add`` is given up may believe in it, and must not outrank the others.
+    last_group = max(each.reach[0] for each in reports.values())
     groups = [each for each in shards.groups if each not in lost]
     placed = {top: owner for top, owner in shards.placed.items() if owner not in lost}
     heirs = cycle(groups)
@@ -231,7 +262,7 @@ def without(shards: ShardMap, lost: Collection[int], version: int) -> ShardMap:
         path: bytes([next(heirs) if owner in lost else owner for owner in owners])
         for path, owners in sorted(shards.spread.items())
     }
-    return ShardMap(version, placed, spread, groups, shards.last_group)
+    return ShardMap(version, placed, spread, groups, last_group)
 
 
 def _tell(context: Context, groups: list[int], kind: Step, body: bytes) -> Procedure[None]:

@@ -54,7 +54,7 @@ def write_off(
     Args:
         context: a router whose sessions have the identity ``supervisor``.
         groups: they must not serve, and never do so again.
-        lease_ms: for how long one of their holders may still be sure.
+        lease_ms: for how long one of their holders may still be sure; 0 if they own nothing.
         on_wait: gets the time that is left of that.
     """
     lost = [each for each in groups if each != ROOT_GROUP]
@@ -63,7 +63,11 @@ def write_off(
         yield from _require_stopped(context, groups)
         # A supervisor that reaches all groups completes a promise that is left open. So the other
         # groups veto the write-off of one that only the operator cannot reach.
-        ballot, _ = yield from reconciling.gather_promises(context, lost, _emptied(groups))
+        ballot, _ = yield from reconciling.gather_promises(
+            context, lost, _emptied(groups), is_early=True
+        )
+        if not lease_ms and (stakes := (yield from stakes_of(context, groups))):
+            raise Refused(f"nothing is written off, since that would now lose {stakes[0]}")
         yield from await_leases(context, groups, context.now_ms + lease_ms, on_wait)
         for report in (yield from _survivors(context, lost)).values():
             if report.rank[1] > ballot and (up := {*groups} & {*report.details.shards.groups}):

@@ -1,0 +1,259 @@
+"""The checks between groups and their reconciliation, step by step on bare trees."""
+
+import pytest
+
+from quorate.client.core.routing import reconciling, write_off
+from quorate.client.core.routing.inspector import Inspector
+from quorate.client.errors import Conflict, Unreachable
+from quorate.errors import Refused
+from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.directory import Servers
+from quorate.protocol.groups import SPREAD
+from quorate.protocol.jute import INT, encode_buffer
+from quorate.protocol.reconciling import Doubt, Step, encode_rank
+from quorate.protocol.shards import roster_path
+from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.tree.group.reconciling import doubt_founding, doubt_recovery, report
+from quorate.tree.state import check_state
+from quorate.tree.tree import Tree
+from support.group_trees import (
+    SUPERVISOR,
+    Caller,
+    Namespace,
+    TreeMover,
+    decide,
+    finish,
+    outcome,
+    prepare,
+    reshard,
+)
+
+ANN = ("digest", "ann:x")
+
+
+def private(path):
+    """A create with an ACL for Ann alone."""
+    acl = INT.pack(1) + INT.pack(31) + b"".join(encode_buffer(each.encode()) for each in ANN)
+    return wire.Part(OpCode.CREATE, encode_buffer(path) + encode_buffer(b"") + acl + INT.pack(0))
+
+
+class Space(Namespace):
+    """Groups at feature level 3 whose trees can be exchanged."""
+
+    def __init__(self, count):
+        super().__init__(*[Tree() for _ in range(count)])
+        self.founders = count
+        for tree in self.trees.values():
+            tree.begin_batch(1_000, 3)
+
+    def of(self, number):
+        return self.trees[number].state.group
+
+    def save(self, number):
+        return list(self.trees[number].snapshot())
+
+    def mount(self, number, saved=None):
+        """Start a group on an old volume, or on an empty one."""
+        tree = self.trees[number] = Tree()
+        if saved:
+            tree.restore(saved)
+        tree.begin_batch(1_000, 3)
+        if not saved:
+            tree.found_group(number, self.founders, b"name")
+            doubt_founding(tree.state, tree.state.group)
+        self.clients[number], self.supervisors[number] = Caller(tree), Caller(tree, SUPERVISOR)
+
+    def recover(self, number, saved):
+        self.mount(number, saved)
+        doubt_recovery(self.of(number))
+
+    def reconcile(self, lost=()):
+        Coordinator(self, 1, lost).perform(reconciling.reconcile, lost)
+        for number in self.of(1).shards.groups:
+            while self.of(number).moves.sweeps:
+                self.mover(number).sweep()
+            check_state(self.trees[number].state)
+
+    def move_until(self, path, target, opcode):
+        """The rest of the move, and its next request."""
+        self.clients[1].do(reshard(path, target))
+        return self.mover(1).until(path, opcode)
+
+    def begin_adding(self, number):
+        """Decide it, and finish it only in the new group."""
+        self.mount(number)
+        root, others = self.supervisors[1], range(2, number + 1)
+        roster = root.ask(wire.Part(OpCode.ROSTER, b"")).body
+        body = encode_buffer(roster_path(number)) + INT.pack(number) + roster
+        part, txn = wire.Part(OpCode.REGROUP, body), self.new_id(1, root)
+        for other in others:
+            self.supervisors[other].do(prepare(txn, part))
+        root.do(decide(txn, others, part))
+        self.supervisors[number].do(finish(txn))
+
+
+class Coordinator(TreeMover):
+    """A supervisor or an operator, who cannot reach some groups."""
+
+    def __init__(self, space, number, down=()):
+        super().__init__(space.supervisors, number)
+        self.entry_group, self.directory, self.space, self.down = number, {}, space, down
+
+    def _answer(self, number, request):
+        if number in self.down:
+            return Unreachable("it is down")
+        if request.opcode == OpCode.RECONCILE and self.space.of(number).trust.ballot:
+            self.space.mover(number).sweep()
+        return None if request.opcode == OpCode.SYNC else super()._answer(number, request)
+
+    def perform(self, procedure, *arguments):
+        list(self.steps(procedure(self, *arguments)))
+        return self.result
+
+    def check(self):
+        """For long enough to lose its patience."""
+        inspector, state = (
+            Inspector(self, self.entry_group),
+            self.space.trees[self.entry_group].state,
+        )
+        for _ in range(10):
+            own = report(state, state.group, is_whole=False)
+            list(self.steps(inspector.check(own, is_suspect=False)))
+
+
+def test_a_late_report_stops_no_sound_group_and_only_supervisors_accuse():
+    """The source has prepared the map that the target has already."""
+    space = Space(2)
+    space.create(b"/a")
+    space.move_until(b"/a", 2, OpCode.FINISH)
+    for version, doubt in ((1, Doubt.NONE), (2, Doubt.BEHIND)):
+        body = INT.pack(Step.ACCUSE) + INT.pack(Doubt.BEHIND) + encode_rank((2, version))
+        assert space.clients[1].send(wire.Part(OpCode.RECONCILE, body)).error == ErrorCode.NO_AUTH
+        space.supervisors[1].do(wire.Part(OpCode.RECONCILE, body))
+        space.mount(1, space.save(1))
+        assert space.of(1).trust.doubt == doubt
+
+
+def test_a_mover_from_before_the_loss_cannot_decide():
+    """Its source has forgotten the seal."""
+    space = Space(2)
+    space.create(b"/a")
+    saved = space.save(1)
+    _, late = space.move_until(b"/a", 2, OpCode.DECIDE)
+    space.recover(1, saved)
+    Coordinator(space, 1).perform(reconciling.gather_promises, (), 0)
+    assert space.supervisors[2].send(late).error == ErrorCode.CONFLICT
+    space.reconcile()
+    assert space.supervisors[2].send(late).error == ErrorCode.CONFLICT
+
+
+@pytest.mark.parametrize("lost", [(), (2,)])
+def test_a_sealed_source_keeps_what_its_target_has_lost(lost):
+    """A third group has finished the move. A recovered target's leases are awaited."""
+    space = Space(3)
+    space.create(b"/a", b"/a/kept")
+    _, decision = space.move_until(b"/a", 2, OpCode.DECIDE)
+    saved = space.save(2)
+    space.supervisors[2].do(decision)
+    space.supervisors[3].do(finish(*space.of(3).ledger.prepared))
+    space.recover(2, saved)
+    space.trees[2].state.withholds = True
+    with pytest.raises(Conflict, match="group 2 still waits for the leases"):
+        space.reconcile()
+    space.trees[2].state.withholds = False
+    space.reconcile(lost)
+    assert not space.clients[1].get(b"/a/kept").error
+
+
+def test_an_emptied_target_of_the_first_move_does_not_pass_for_new():
+    """All other groups still have the first map."""
+    space = Space(2)
+    space.create(b"/a")
+    space.move_until(b"/a", 2, OpCode.FINISH)
+    space.mount(2)
+    Coordinator(space, 2).check()
+    asked = space.supervisors[2].send(outcome(*space.of(1).ledger.prepared))
+    assert (space.of(2).trust.doubt, asked.error) == (Doubt.NEW, ErrorCode.CONFLICT)
+
+
+def test_a_stub_that_becomes_a_copy_of_a_spread_path_gets_its_acl():
+    """The reconciliation stands for the finish of the spread."""
+    space = Space(2)
+    Caller(space.trees[1], ANN).do(private(b"/s"), reshard(b"/s", 2))
+    space.mover(1).move(b"/s")
+    Caller(space.trees[2], ANN).do(reshard(b"/s", SPREAD))
+    space.mover(2).until(b"/s", OpCode.FINISH)
+    space.recover(2, space.save(2))
+    space.reconcile()
+    assert space.clients[1].send(wire.create(space.child_in(b"/s", 1))).error == ErrorCode.NO_AUTH
+
+
+def test_a_lost_ancestor_gets_the_acl_of_its_own_parent():
+    """No map of the backup's time names that parent."""
+    space = Space(2)
+    ann = Caller(space.trees[1], ANN)
+    ann.do(private(b"/p"))
+    saved = space.save(1)
+    ann.do(private(b"/p/x"), private(b"/p/x/y"), reshard(b"/p/x/y", 2))
+    space.mover(1).move(b"/p/x/y")
+    space.recover(1, saved)
+    space.reconcile()
+    assert space.clients[1].send(wire.create(b"/p/x/new")).error == ErrorCode.NO_AUTH
+
+
+def test_a_group_that_has_gained_a_path_is_not_written_off_as_empty():
+    """The move ends after the operator has looked."""
+    space = Space(2)
+    space.create(b"/a")
+    rest, _ = space.move_until(b"/a", 2, OpCode.PREPARE)
+    operator = Coordinator(space, 1, down=[2])
+    assert not operator.perform(write_off.stakes_of, [2])
+    list(rest)
+    with pytest.raises(Refused, match="would now lose /a"):
+        operator.perform(write_off.write_off, [2], 0)
+
+
+def test_no_supervisor_lets_an_emptied_root_serve_during_the_wait_for_its_leases():
+    """Only the operator's command does, afterwards."""
+    space = Space(2)
+    space.create(b"/a")
+    space.reshard(b"/a", 2)
+    space.mount(1)
+    Coordinator(space, 2).check()
+
+    def meanwhile(_left_ms):
+        with pytest.raises(Refused, match="group 1 is empty"):
+            Coordinator(space, 2).check()
+
+    Coordinator(space, 2).perform(write_off.write_off, [1], 1, meanwhile)
+    assert space.of(1).trust.doubt == Doubt.NONE
+
+
+def test_a_root_from_before_an_add_waits_for_the_groups_in_its_settings():
+    """Its own map has no other group."""
+    space = Space(1)
+    saved = space.save(1)
+    space.begin_adding(2)
+    space.recover(1, saved)
+    supervisor = Coordinator(space, 1, down=[2])
+    supervisor.directory = {2: Servers(0, "b:1")}
+    with pytest.raises(Conflict, match="group 2 does not answer"):
+        supervisor.check()
+    supervisor.down = []
+    supervisor.check()
+    assert space.of(1).shards.groups == [1, 2]
+
+
+def test_a_group_whose_add_was_lost_stops_no_other():
+    """It is down while the others reconcile."""
+    space = Space(2)
+    saved = space.save(1)
+    space.begin_adding(3)
+    space.recover(1, saved)
+    Coordinator(space, 1, down=[3]).check()
+    Coordinator(space, 3).check()
+    assert [space.of(n).trust.doubt for n in (1, 2, 3)] == [
+        Doubt.NONE,
+        Doubt.NONE,
+        Doubt.WRITTEN_OFF,
+    ]
