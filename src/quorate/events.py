@@ -693,6 +693,20 @@ REPLICA_FAILED = Event(
     "a setting, a port or the disk is wrong, and a restart alone will not help",
     key="group",
 )
+MACHINE_RESTORES = Event(
+    "machine_restores",
+    WARNING,
+    "{words}",
+    "a machine has a directory from which to bring back a lost group",
+    key="words",
+)
+REPLICA_SET_ASIDE = Event(
+    "replica_set_aside",
+    WARNING,
+    "data of group {group} is not used, and is kept in {path}: {reason}",
+    "it may be the last copy; delete it when you no longer need it",
+    key="path",
+)
 REPLICA_DELETED = Event(
     "replica_deleted",
     INFO,

@@ -5,6 +5,7 @@ It works from the last plan on its disk, so it needs no root. ``rounds.py`` brin
 Invariants:
     * a founder gets a new directory only once, so a majority of them may found their group
     * a directory is deleted only if a plan shows that its node or its group has left for good
+    * what is left of a group that was written off or restored is set aside, and never deleted
     * a voter that answers is removed only in a change that promotes a learner that has caught up
 """
 
@@ -70,7 +71,7 @@ class Launch(NamedTuple):
 
 
 class Installation(Protocol):
-    """A machine's processes and disk. Only ``save`` and ``found`` wait."""
+    """A machine's processes and disk. Only changes of the disk wait."""
 
     def save(self, memory: bytes) -> None:
         """Make this durable, for the agent of the machine's next start."""
@@ -86,6 +87,18 @@ class Installation(Protocol):
 
     def delete(self, key: Key) -> None:
         """Delete the directory of a replica that has no process."""
+
+    def set_aside(self, key: Key) -> None:
+        """Keep the directory of a replica that has no process, where only an operator uses it."""
+
+    def offers(self) -> dict[int, int]:
+        """By group, the node id of a directory for one member that an operator has restored."""
+
+    def take_offer(self, key: Key) -> None:
+        """Make that the directory of this replica, durably."""
+
+    def refuse_offer(self, group: int, reason: str) -> None:
+        """Set it aside."""
 
     def start(self, launch: Launch) -> None:
         """Start a replica's process."""
@@ -196,8 +209,9 @@ class Agent:
             lead = self._installation.lead(Key(number, each.node)) if each.is_running else None
             replicas[number] = Replica(each.node, each.failure, lead, roughly(each.size_bytes or 0))
         budget_bytes, disk_bytes = self._installation.means()
+        offers = self._installation.offers()
         return Report(
-            self.machine, replicas, self._saved_version, budget_bytes, roughly(disk_bytes)
+            self.machine, replicas, self._saved_version, budget_bytes, roughly(disk_bytes), offers
         )
 
     # ---- processes and directories -------------------------------------------------------------
@@ -218,15 +232,36 @@ class Agent:
                     del self._processes[number]
         for number, node in placed.items():
             process = self._processes.setdefault(number, _Process(node))
-            if not process.is_running and now_ms >= process.due_ms:
+            is_due = now_ms >= process.due_ms and not plan.groups[number].former
+            if is_due and not process.is_running:
                 self._start(plan, Key(number, node), process, now_ms)
-        running = [Key(number, each.node) for number, each in self._processes.items()]
-        for key in sorted(self._installation.directories()):
-            if key not in running and self._has_left(plan, key):
-                self._installation.delete(key)
+        self._clear_away(plan)
         if not plan.version and (root := self._processes.get(ROOT_GROUP)) and root.is_running:
             self._give_up_founders(Key(ROOT_GROUP, root.node), now_ms)
         self._use_means(plan)
+
+    def _clear_away(self, plan: Plan) -> None:
+        running = [Key(number, each.node) for number, each in self._processes.items()]
+        for key in sorted(self._installation.directories()):
+            if key in running or not self._has_left(plan, key):
+                continue
+            group = plan.groups.get(key.group)
+            if key.group in plan.written_off or (group and group.is_superseded(key.node)):
+                self._installation.set_aside(key)
+            else:
+                self._installation.delete(key)
+        for number, node in self._installation.offers().items():
+            if (group := plan.groups.get(number)) is None:
+                self._installation.refuse_offer(number, "there is no such group")
+            elif node <= group.last_node and not self._is_taken(group, Key(number, node)):
+                reason = f"the group has a leader, or the id is not above {group.last_node}"
+                self._installation.refuse_offer(number, reason)
+
+    def _is_taken(self, group: GroupPlan, key: Key) -> bool:
+        """Whether the plan waits for this machine to found a group from this offer."""
+        is_founder = bool(group.restored) and key.node in group.founders
+        is_alone = group.replicas == {key.node: self.machine.id}
+        return is_founder and is_alone and not self._installation.has_data(key)
 
     def _use_means(self, plan: Plan) -> None:
         """Save the plan once there is space, and divide the memory among the replicas."""
@@ -276,6 +311,8 @@ class Agent:
         ]  # the dead last
         join = [each for each in dict.fromkeys(others) if each != self.machine.peer_address(number)]
         may_begin = self._may_found(group, key) if founders else bool(join)
+        if self._is_taken(group, key) and self._installation.offers().get(number) == key.node:
+            self._installation.take_offer(key)
         is_empty = not self._installation.has_data(key)
         if is_empty and not may_begin:
             process.failure, process.due_ms = "its data is lost", now_ms + BACKOFF_MS_MAX

@@ -4,7 +4,8 @@ It only writes the plan; each machine does its part (``agent.py``). All that it 
 how long it has waited for what, so a successor goes on from the plan alone.
 
 Invariants:
-    * the replicas of a group without a leader are not changed, and a group is founded once
+    * the replicas of a group without a leader are changed only by ``restoring.py``
+    * a group is founded empty only once
     * silence counts only while this coordinator sees both the root and the group's leader
     * a failing replica counts as silent, but only while a majority of its group is healthy
     * a leaving replica stays in the plan until a committed configuration has just the wanted ones,
@@ -20,6 +21,7 @@ from typing import Final
 
 from quorate.machines.placement import better_place, choose, place_group, spread_leaders
 from quorate.machines.records import GROUP_PORTS, GroupPlan, Lead, Plan, Report, Stage, Verb, Wish
+from quorate.machines.restoring import Restorer, is_gone
 from quorate.machines.room import OVERLOAD_PERCENT, Room
 from quorate.machines.stalls import Stalls
 from quorate.protocol.directory import GROUP_NUMBER_MAX
@@ -70,6 +72,11 @@ def objection(plan: Plan, live: Mapping[str, Report], wish: Wish, shards: ShardM
     return ""
 
 
+def _is_superseded(plan: Plan, number: int, lead: Lead) -> bool:
+    group = plan.groups.get(number)
+    return group is not None and any(map(group.is_superseded, lead.voters))
+
+
 def _is_abandoned(number: int, reports: Mapping[str, Report], shards: ShardMap) -> bool:
     """Whether a group neither owns anything nor can take part in its removal."""
     return number not in shards.groups and number not in leads_in(reports)
@@ -90,6 +97,7 @@ class Coordinator:
         self._shunned_ms: dict[str, int] = {}  # until a machine has been present for so long
         self._abandoned_ms: Counter[int] = Counter()  # by group
         self._stalls = Stalls(rebuild_after_ms)
+        self._restorer = Restorer(rebuild_after_ms)
         self._room = Room({})
         self._stepped_ms: int | None = None
         self._elapsed_ms = 0
@@ -106,6 +114,8 @@ class Coordinator:
     ) -> Plan:
         """The next plan, with the same version. ``reports`` are by the machine's id."""
         plan, leads = deepcopy(plan), leads_in(reports)
+        # What is left of a restored group's old cluster may lead until its machines read the plan.
+        leads = {n: lead for n, lead in leads.items() if not _is_superseded(plan, n, lead)}
         self._arrived = reports.keys() - self._reports.keys()
         self._reports, plan.waits = reports, []
         self._elapsed_ms = self._seen_ms(now_ms)
@@ -132,15 +142,12 @@ class Coordinator:
         for number, group in list(plan.groups.items()):
             self._count_silence(number, group, leads.get(number), unfit)
             if shards.has_removed(number):
-                self._follow_removal(number, group, leads.get(number))
+                self._follow_removal(plan, number, leads.get(number))
             self._advance(plan, number, leads.get(number), shards)
         self._align_silence(plan)
         led = {number: leads[number] for number in plan.groups if number in leads}
         for number in plan.groups:
-            if self._may_change(led.get(number)):
-                self._replace_lost(plan, number, led.get(number), usable)
-            else:
-                plan.waits.append(self._why_unled(plan, number))
+            self._mend(plan, number, led.get(number), usable, now_ms)
         self._add_group(plan, shards, usable)
         for number, lead in led.items():
             self._even_out(plan, number, lead, usable)
@@ -222,9 +229,7 @@ class Coordinator:
             self._silent_ms |= dict.fromkeys(keys, max(self._silent_ms[key] for key in keys))
 
     def _is_gone(self, plan: Plan, at: str) -> bool:
-        """Whether a machine is not worth waiting for: forgotten, or back with an empty disk."""
-        names = [report.machine.name for report in self._reports.values()]
-        return at not in self._reports and (at in plan.forgotten or plan.machines[at].name in names)
+        return is_gone(plan, self._reports, at)
 
     def _is_lost(self, plan: Plan, number: int, node: int) -> bool:
         is_overdue = self._silent_ms.get((number, node), -1) >= self._rebuild_after_ms
@@ -269,8 +274,11 @@ class Coordinator:
             del plan.groups[number]
             plan.to_add += 1
 
-    def _follow_removal(self, number: int, group: GroupPlan, lead: Lead | None) -> None:
+    def _follow_removal(self, plan: Plan, number: int, lead: Lead | None) -> None:
         """A group that is out of the map stays only to hear the end of that transaction."""
+        group = plan.groups[number]
+        if lead is None or group.stage is not Stage.REMOVING:
+            plan.written_off = sorted({*plan.written_off, number})
         if lead is None:
             self._abandoned_ms[number] += self._elapsed_ms
             is_written_off = group.stage is not Stage.REMOVING
@@ -307,6 +315,29 @@ class Coordinator:
             plan.waits.append(f"a new group needs {plan.replicas} machines; add a machine")
 
     # ---- replicas ------------------------------------------------------------------------------
+
+    def _mend(
+        self, plan: Plan, number: int, lead: Lead | None, usable: list[str], now_ms: int
+    ) -> None:
+        restoring = ""
+        if number != ROOT_GROUP or lead is not None:  # a root that serves is not lost
+            restoring = self._restorer.step(plan, number, self._reports, now_ms)
+        if self._may_change(lead):
+            self._replace_lost(plan, number, lead, usable)
+            self._fill_up(plan, number, usable)
+        else:
+            plan.waits.append(restoring or self._why_unled(plan, number))
+
+    def _fill_up(self, plan: Plan, number: int, usable: list[str]) -> None:
+        """A restored group begins with one replica."""
+        group = plan.groups[number]
+        while group.restored and len(group.wanted) < plan.replicas:
+            free = [at for at in usable if at not in group.replicas.values()]
+            if (best := self._target(plan, number, list(group.wanted.values()), free)) is None:
+                plan.waits.append(f"group {number} has too few replicas; add a machine")
+                return
+            group.last_node += 1
+            group.wanted[group.last_node] = best
 
     def _replace_lost(self, plan: Plan, number: int, lead: Lead | None, usable: list[str]) -> None:
         group = plan.groups[number]

@@ -34,6 +34,7 @@ def describe(found: Overview) -> dict[str, Any]:
                 "wanted": plan.replicas,
                 "up": len([each for each in states if each not in ("down", "joining")]),
                 "has_majority": number in leads,
+                "why_not_serving": lead.why_not_serving if lead else "",
                 "is_changing": bool(group.leaving) or group.stage is not Stage.SERVING,
                 "replicas": replicas,
             }

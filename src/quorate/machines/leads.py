@@ -37,5 +37,6 @@ def sight_in(status: dict[str, Any]) -> Sight | None:
             for each in status["members"]
             if each["node_id"] in status["learners"]
         },
+        status.get("group", {}).get("why_not_serving", ""),
     )
     return Sight(leader, lead, status["data_used_bytes"])

@@ -15,7 +15,7 @@ from typing import Final
 from quorate.errors import SettingsError
 from quorate.machines.agent import Key
 from quorate.machines.placement import first_plan
-from quorate.machines.records import Machine, Plan, Stage
+from quorate.machines.records import Machine, Plan, Report, Stage
 
 GREET_MS: Final = 500
 """So often a machine shows its plan to those that it does not know to be up."""
@@ -54,6 +54,7 @@ class Card:
     founding: Founding
     plan: Plan | None
     has_listened: bool
+    report: Report | None = None
 
 
 def choose_plan(own: Card, others: Collection[Card]) -> Plan | str:

@@ -1,6 +1,6 @@
 """What machines keep in the root group, as JSON below ``/zookeeper/machines``.
 
-    plan           the ``Plan``; only the coordinator writes it
+    plan           the ``Plan``; the coordinator writes it
     coordinator    ephemeral; the id of its machine
     live/ID        ephemeral; a machine's ``Report``
     requests/N     an operator's ``Wish``, until the plan has it
@@ -73,6 +73,8 @@ class GroupPlan:
         leader: the node that is to lead; 0: any.
         late: founders that the group has not heard since it was founded without them.
         taken_back: nodes that were leaving, and the version of the plan that wants them again.
+        restored: the version of the plan that put one new founder in place of all its replicas.
+        former: machines that must stop those replicas before that founder starts.
     """
 
     wanted: dict[int, str]
@@ -83,11 +85,17 @@ class GroupPlan:
     leader: int = 0
     late: list[int] = field(default_factory=list)
     taken_back: dict[int, int] = field(default_factory=dict)
+    restored: int = 0
+    former: list[str] = field(default_factory=list)
 
     @property
     def replicas(self) -> dict[int, str]:
         """All nodes that may be members."""
         return self.leaving | self.wanted
+
+    def is_superseded(self, node: int) -> bool:
+        """Whether a node is of a cluster that the group had before it was restored."""
+        return bool(self.restored) and node < min(self.founders)
 
 
 @dataclass(slots=True)
@@ -104,6 +112,7 @@ class Plan:
         forgotten: ids of machines that an operator has declared gone.
         waits: what the coordinator cannot do now, in words.
         backup: tells the file that the first groups were restored from; empty if they began empty.
+        written_off: groups that have left, and may not have handed over their data.
     """
 
     origin: str
@@ -118,6 +127,7 @@ class Plan:
     forgotten: list[str] = field(default_factory=list)
     waits: list[str] = field(default_factory=list)
     backup: str = ""
+    written_off: list[int] = field(default_factory=list)
 
     def servers(self, number: int) -> str:
         """The client addresses of a group."""
@@ -135,6 +145,7 @@ class Lead:
         caught_up: those of them that are healthy, and need no snapshot and no old part of the log.
         unhealthy: the condition of each member that has one (``replication/health.py``).
         copied: for each learner, the index of its log and the bytes of a snapshot that it has.
+        why_not_serving: why the group gives clients no session, as while it doubts its shard map.
     """
 
     epoch: int
@@ -145,6 +156,7 @@ class Lead:
     caught_up: list[int]
     unhealthy: dict[int, str] = field(default_factory=dict)
     copied: dict[int, list[int]] = field(default_factory=dict, compare=False)
+    why_not_serving: str = ""
 
     @property
     def healthy(self) -> list[int]:
@@ -178,7 +190,8 @@ class Replica:
 class Report:
     """A machine that is alive, its replica of each group, and the version of its plan.
 
-    The sizes are its ``Means``, roughly. A machine of an earlier release reports none.
+    The sizes are its ``Means``, roughly. A machine of an earlier release reports none. ``offers``
+    has the node id of each directory from which an operator wants a group to be restored.
     """
 
     machine: Machine
@@ -186,6 +199,7 @@ class Report:
     plan_version: int = 0
     budget_bytes: int = 0
     disk_bytes: int | None = None
+    offers: dict[int, int] = field(default_factory=dict)
 
     @property
     def is_disk_full(self) -> bool:

@@ -3,7 +3,7 @@
 These are procedures of a client's router, so a real machine and a simulated one run the same loop.
 
 Invariant: a plan is written only over the one that it was made from, and only while the znode of
-its coordinator's term exists.
+its coordinator's term exists. But any machine replaces the plan that a restored root brings back.
 """
 
 from __future__ import annotations
@@ -216,7 +216,7 @@ class Rounds:
     def _lay_out(self) -> Procedure[None]:
         """Any founder stores the first plan. A later one is missing only in another root."""
         plan = self._agent.plan
-        if plan is not None and not plan.version:
+        if plan is not None and (not plan.version or self._leads_restored_root(plan)):
             parts = [_create(path, b"") for path in (TOP, LIVE, REQUESTS)]
             with suppress(NodeExists):
                 first = _create(PLAN, encode(plan))
@@ -228,14 +228,34 @@ class Rounds:
                 "that; if the plan was deleted, save a backup and restore it with --restore"
             )
 
+    def _leads_restored_root(self, plan: Plan) -> bool:
+        """Its data may have been written off. If it serves, the other groups have accepted it."""
+        own = self._agent.report().replicas.get(ROOT_GROUP)
+        serves = own is not None and own.lead is not None and not own.lead.why_not_serving
+        return serves and bool(plan.groups[ROOT_GROUP].restored)
+
     def _read_plan(self) -> Procedure[None]:
         znode: Znode
         reads = _read(requests.get, PLAN) + _read(requests.get_acl, PLAN)
         znode, acl = yield from _ask(self._context, *reads)
         if acl is None or not self._is_by_a_machine(acl.entries):
             raise NoAuth(f"{PLAN} was not written by a machine with this secret; delete it", PLAN)
-        self._agent.adopt(decode(Plan, znode.data))
+        stored, own = decode(Plan, znode.data), self._agent.plan
+        if own is not None and stored.version < own.groups[ROOT_GROUP].restored:
+            yield from self._renew(own, stored, znode.stat)
+            yield from self._read_plan()
+            return
+        self._agent.adopt(stored)
         self._plan_zxid, self._plan_version = znode.stat.mzxid, znode.stat.version
+
+    def _renew(self, own: Plan, stored: Plan, stat: Stat) -> Procedure[None]:
+        """Replace the plan of a restored root, and drop its requests, which may be done already."""
+        if stored.origin != own.origin:
+            raise UsageError("it has the data of other machines (docs/machines.md#a-lost-group)")
+        asked = yield from _below(self._context, REQUESTS, WISHES_MAX)
+        parts: list[Request[Any]] = [requests.delete(at.encode(), at, None) for at in asked]
+        parts.append(requests.set_data(PLAN.encode(), PLAN, encode(own), stat.version))
+        yield from _ask(self._context, Multi(parts))
 
     def _is_by_a_machine(self, entries: Collection[AclEntry]) -> bool:
         """Any client may create a znode below /zookeeper, but only a machine knows these hashes."""

@@ -3,6 +3,8 @@
     machine.json       who it is; written once
     plan.json          what its agent remembers
     group-G-node-N/    the data directory of a replica
+    restored-group-G/  an operator's offer: one member from which to bring back a lost group
+    set-aside-*/       what may be the last copy of some data; only an operator deletes it
 
 Invariant: it is used by one process, and only under the name, address and secret it was made with.
 """
@@ -13,17 +15,18 @@ import re
 import secrets
 import shutil
 import threading
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from quorate.errors import RemoteProtocolError, StorageError, WrongDirectory
+from quorate.errors import QuorateError, RemoteProtocolError, StorageError, WrongDirectory
 from quorate.machines.agent import Key, Memory
 from quorate.machines.records import Machine, decode, encode
 from quorate.node.machine.settings import MachineSettings
 from quorate.platforms import sync_path
-from quorate.storage.identity import Identity, save_identity
+from quorate.storage.identity import Identity, load_identity, save_identity
+from quorate.storage.read_only import ReadOnlyDisk
 from quorate.storage.real_disk import LOCK_NAME, RealDisk, failing
 from quorate.storage.space import SpaceGauge
 from quorate.storage.whole_file import read_whole, replace_whole
@@ -33,6 +36,7 @@ _MEMORY: Final = "plan.json"
 _TEMPORARY: Final = "machine.tmp"
 _DELETED: Final = "deleted-"
 _REPLICA: Final = re.compile(r"group-(\d+)-node-(\d+)")
+_OFFER: Final = re.compile(r"restored-group-([1-9][0-9]*)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,13 +118,38 @@ class MachineDirectory:
 
     def found(self, key: Key, founders: str, cluster_id: bytes) -> None:
         """Make a founder's directory, whole or not at all; durable on return."""
-        scratch, path = self.scratch(), self.path_of(key)
+        scratch = self.scratch()
         with closing(RealDisk(scratch)) as disk:
             own = Identity(cluster_id, key.node, secrets.token_bytes(16), founding=founders)
             save_identity(disk, own)
-        with failing("rename", str(scratch)):
-            shutil.rmtree(path, ignore_errors=True)  # it holds at most a lock
-            sync_path(scratch.rename(path).parent)
+        self.install(scratch, key)
+
+    def install(self, source: Path, key: Key) -> None:
+        """Give a directory to a replica that has no data; durable on return."""
+        with failing("rename", str(source)):
+            shutil.rmtree(self.path_of(key), ignore_errors=True)  # it holds at most a lock
+            sync_path(source.rename(self.path_of(key)).parent)
+
+    def offer_path(self, group: int) -> Path:
+        """Where an operator restores a group."""
+        return self._path / f"restored-group-{group}"
+
+    def offers(self) -> dict[int, Identity | None]:
+        """By group; None for one that is unreadable, or not a whole and unused restored member."""
+        found: dict[int, Identity | None] = {}
+        for path in self._path.glob("restored-group-*"):
+            if name := _OFFER.fullmatch(path.name):
+                found[int(name[1])] = None
+                with suppress(QuorateError, OSError):
+                    own = load_identity(ReadOnlyDisk(path, may_be_used=True))
+                    if own and own.awaits_floor and not own.is_founded:
+                        found[int(name[1])] = own
+        return found
+
+    def set_aside(self, path: Path) -> Path:
+        """Give a directory a name that the machine ignores; return that."""
+        with failing("rename", str(path)):
+            return path.rename(self._path / f"set-aside-{path.name}-{secrets.token_hex(4)}")
 
     def delete(self, key: Key) -> None:
         """Take a replica's directory away at once, and free its space in the background."""

@@ -19,7 +19,8 @@ from quorate.cluster.addresses import Address
 from quorate.errors import QuorateError, SettingsError
 from quorate.machines.agent import Agent
 from quorate.machines.meeting import GREET_MS, LISTEN_MS, Card, choose_plan
-from quorate.machines.records import Plan, decode, encode
+from quorate.machines.records import Plan, Report, decode, encode
+from quorate.machines.restoring import REPORT_AGE_MS_MAX, Restorer
 from quorate.node.machine.nodes import Ask
 from quorate.node.machine.settings import OWN_PEER_OFFSET, MachineSettings, shifted
 from quorate.node.peers.requests import Request
@@ -36,6 +37,9 @@ class Meeting:
         self._named = [*settings.founders.values(), *settings.join]
         self._shown: dict[str, Card] = {}  # those with a plan that were not looked at yet, by name
         self._has_listened = False
+        self._reports: dict[str, tuple[int, Report]] = {}  # with their times, by the machine's id
+        self._restorer = Restorer(settings.rebuild_after_ms)
+        self._restore_waits_for = ""
         self._strangers: set[str] = set()
         self.waits_for = "it has not met other machines yet"
 
@@ -82,6 +86,7 @@ class Meeting:
                 shown, self._shown = self._shown, {}
                 for card in shown.values():
                     self._follow(card, plan.origin)
+                self._restore_root()
                 calls = {at: call for at, call in calls.items() if not call.done()}
                 away = [each for at, each in plan.machines.items() if not is_up(at)]
                 named = [] if is_up(self._agent.machine.id) else self._named
@@ -92,10 +97,25 @@ class Meeting:
             for call in calls.values():
                 call.cancel()
 
+    def _restore_root(self) -> None:
+        agent, oldest_ms = self._agent, now_ms() - REPORT_AGE_MS_MAX
+        assert agent.plan is not None
+        self._reports = {at: each for at, each in self._reports.items() if each[0] >= oldest_ms}
+        others = {at: report for at, (_, report) in self._reports.items()}
+        found = self._restorer.step_root(agent.plan, agent.report(), others, now_ms())
+        if isinstance(found, Plan):
+            agent.adopt(found)
+        elif found != self._restore_waits_for:
+            self._restore_waits_for = found
+            if found:
+                events.MACHINE_RESTORES.log(words=found)
+
     def _follow(self, card: Card, origin: str) -> None:
         assert card.plan is not None
         if card.plan.origin == origin:
             self._agent.adopt(card.plan)
+            if card.report is not None:
+                self._reports[card.machine.id] = (now_ms(), card.report)
         elif card.machine.id not in self._strangers:
             self._strangers.add(card.machine.id)
             events.MACHINE_OF_OTHERS.log(name=card.machine.name, address=card.machine.address(1))
@@ -133,7 +153,9 @@ class Meeting:
 
     def _card(self) -> Card:
         agent, has_listened = self._agent, self._has_listened and not self._shown
-        return Card(agent.machine, self._settings.founding, agent.plan, has_listened)
+        return Card(
+            agent.machine, self._settings.founding, agent.plan, has_listened, agent.report()
+        )
 
     def _signed(self) -> Request:
         """Compressed, since a large plan would not fit into a request."""

@@ -88,6 +88,7 @@ class Nodes:
         self.last_first_group: Callable[[], int] = lambda: settings.groups
         self.nodes: dict[Key, Node] = {}
         self.endings: Counter[int] = Counter()  # unexpected ones, by group
+        self._unfit_offers: set[int] = set()
 
     def found(self, key: Key, founders: dict[int, str], cluster_id: bytes) -> None:
         """Make a founder's directory, unless ``start`` restores it from the backup."""
@@ -118,6 +119,38 @@ class Nodes:
         self._directory.delete(key)
         self.nodes.pop(key, None)
         events.REPLICA_DELETED.log(group=key.group, node_id=key.node)
+
+    def set_aside(self, key: Key) -> None:
+        """Keep the directory of a replica that has no process."""
+        path = self._directory.set_aside(self._directory.path_of(key))
+        self.nodes.pop(key, None)
+        reason = "the group was written off or restored"
+        events.REPLICA_SET_ASIDE.log(group=key.group, path=str(path), reason=reason)
+
+    def offers(self) -> dict[int, int]:
+        """The node ids of the restored directories that can run here, alone."""
+        directory, found = self._directory, {}
+        for group, own in (offers := directory.offers()).items():
+            address = directory.machine.peer_address(group)
+            if own and own.founding == cluster_text({own.node_id: address}):
+                found[group] = own.node_id
+            elif group not in self._unfit_offers:
+                events.MACHINE_RESTORES.log(
+                    words=f"{directory.offer_path(group)} counts once it is a complete, readable "
+                    f"result of `snapshot restore` or `cluster recover`, for --cluster ID={address}"
+                )
+        self._unfit_offers = offers.keys() - found.keys()
+        return found
+
+    def take_offer(self, key: Key) -> None:
+        """Make a restored directory that of a replica."""
+        self._directory.install(self._directory.offer_path(key.group), key)
+        events.MACHINE_RESTORES.log(words=f"group {key.group} begins again from node {key.node}")
+
+    def refuse_offer(self, group: int, reason: str) -> None:
+        """Set a restored directory aside."""
+        path = self._directory.set_aside(self._directory.offer_path(group))
+        events.REPLICA_SET_ASIDE.log(group=group, path=str(path), reason=reason)
 
     def ending(self, key: Key) -> str | None:
         """Why a process has ended; None while it runs."""

@@ -240,7 +240,7 @@ class _Machine:
                 condition = own["condition"]
                 is_current, is_any = condition in health.READABLE, group["up"] > 0
                 if not condition or health.is_ready(is_current=is_current, is_any_healthy=is_any):
-                    return ""
+                    return str(group["why_not_serving"])
                 return health.describe(node_id, condition)
         return "no leader"
 

@@ -178,6 +178,22 @@ class VirtualMachine:
         )
         self._erase(key)
 
+    def set_aside(self, key: Key) -> None:
+        """Nothing here reads such a directory again."""
+        self.delete(key)
+
+    def offers(self) -> dict[int, int]:
+        """No operator restores a group here."""
+        return {}
+
+    def take_offer(self, key: Key) -> None:
+        """There is none."""
+        raise AssertionError(key)
+
+    def refuse_offer(self, group: int, reason: str) -> None:
+        """There is none."""
+        raise AssertionError(group, reason)
+
     def _erase(self, key: Key) -> None:
         host = self.hosts.pop(key)
         host.disk.wipe()
