@@ -294,7 +294,8 @@ def test_a_late_founder_takes_its_place():
 
 def test_a_wiped_machine_gets_new_replicas_at_its_old_address():
     """With three machines the coordinator waits and says so, until the wiped one is back."""
-    fleet = settled("abc")
+    # Above the session timeout, or the dead machine still counts as a place for a rebuild.
+    fleet = settled("abc", rebuild_after_ms=5_000)
     fleet.machines["m2"].wipe()
     assert fleet.run_until(lambda: "add a machine" in "".join(fleet.plan.waits), 15)
     fleet.machines["m2"].boot()

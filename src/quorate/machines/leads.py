@@ -37,6 +37,15 @@ def sight_in(status: dict[str, Any]) -> Sight | None:
             for each in status["members"]
             if each["node_id"] in status["learners"]
         },
-        status.get("group", {}).get("why_not_serving", ""),
+        _why_not_serving(status.get("group", {})),
     )
     return Sight(leader, lead, status["data_used_bytes"])
+
+
+def _why_not_serving(group: dict[str, Any]) -> str:
+    """A group that waits to be added owns nothing, so no client misses it."""
+    if reason := group.get("why_not_serving"):
+        return str(reason)
+    if group.get("awaits_others") and group["number"] in group["groups"]:
+        return "it waits until all groups are restored; one that is restored alone needs --alone"
+    return ""

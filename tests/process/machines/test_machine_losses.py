@@ -113,10 +113,11 @@ def test_a_group_is_restored_alone_on_another_machine(tmp_path, number):
 
 def test_groups_are_recovered_from_the_only_machine_that_is_left(tmp_path):
     """Each gets all its replicas again."""
-    with Machines(tmp_path, 2, 2, "--replicas", "2", "--rebuild-after", "5s") as machines:
+    with Machines(tmp_path, 3, 2, "--rebuild-after", "10s") as machines:
         started(machines)
         machines.wipe("m2")
-        machines.start("m2")
+        machines.wipe("m3")
+        machines.start("m2", "m3")
         for number in (1, 2):
             (survivor,) = (tmp_path / "m1").glob(f"group-{number}-*")
             copy = shutil.copytree(survivor, tmp_path / survivor.name)
@@ -177,3 +178,31 @@ def test_the_first_group_goes_on_without_its_data(tmp_path):
         offer(machines, "m1", 1, 10, "cluster", "recover", empty, "--force", "--yes", "--to")
         machines.wait_whole()
         assert read(machines, 2) == [b"old"]
+
+
+@pytest.mark.parametrize("number", [1, 2])
+def test_a_restore_without_alone_is_not_ready_and_can_be_repeated(tmp_path, number):
+    """That group has a leader, but serves no client. The other group keeps its data."""
+    with Machines(tmp_path, 1, 2, "--replicas", "1", "--rebuild-after", "5s") as machines:
+        started(machines)
+        backup, admin = tmp_path / "backup", f"127.0.0.1:{machines.port + 299}"
+        operate(machines, "snapshot", "save", backup, "--admin", admin)
+
+        def restore(node, *more):
+            machines.kill("m1")
+            shutil.rmtree(*(tmp_path / "m1").glob(f"group-{number}-*"))
+            machines.start()
+            command = ("snapshot", "restore", backup, "--group", number, *more, "--data")
+            offer(machines, "m1", number, node, *command)
+
+        def is_noticed():
+            if number == 1:
+                return "it has no /zookeeper/machines/plan" in machines.log("m1")
+            return b"needs --alone" in machines.page("m1", "/ready")
+
+        restore(10)
+        wait_until(is_noticed, PATIENCE, "the reason")
+        write(machines, b"new", 3 - number)
+        restore(20, "--alone")
+        machines.wait_whole()
+        assert read(machines, number, 3 - number) == [b"old", b"new"]

@@ -374,6 +374,7 @@ class Fleet:
             lead = host and self.placed[host][0].lead(Key(number, host.node_id))
             if (
                 not lead
+                or lead.why_not_serving
                 or group.leaving
                 or group.stage is not Stage.SERVING
                 or not lead.voters == lead.caught_up == sorted(group.wanted)
