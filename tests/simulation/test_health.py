@@ -9,8 +9,8 @@ import pytest
 from quorate.cli.cluster.view import describe
 from quorate.consensus.raft.messages import Append
 from quorate.lab.simulation.model.links import LinkQuality
+from quorate.machines.leads import sight_in
 from quorate.node.admin.metric_catalogue import METRICS
-from quorate.node.machine.nodes import _lead
 from quorate.replication import health
 from quorate.replication.controls import FilesLost
 from quorate.replication.turn import Channel
@@ -32,7 +32,7 @@ def opinions(cluster, node):
     page, number = cluster_page(cluster), node.node_id
     (member,) = [each for each in describe(page).members if each.node_id == number]
     other = next(each for each in cluster.nodes() if each not in (node, cluster.leader()))
-    lead = _lead(page["node_id"], page)
+    lead = sight_in(page).lead
     samples = ALERTED.read(SimpleNamespace(status=node.core.status()))
     return {
         "status": member.state == "in step",
@@ -152,7 +152,7 @@ async def test_all_five_agree(cluster, fault, condition):
     assert page["unhealthy"] == [{"node_id": node.node_id, "kind": condition, "message": reason}]
     assert any(note.startswith(reason) for note in describe(page).notes)
     assert node.core.why_not_ready() == (node.core.why_not_serving() or reason)
-    assert (node.node_id in _lead(page["node_id"], page).working) == (
+    assert (node.node_id in sight_in(page).lead.working) == (
         condition in (health.LAGGING, health.REPAIRING)
     ), "a member that is getting over it is not replaced"
     mend()
@@ -193,7 +193,7 @@ async def test_without_a_healthy_node_those_that_can_be_read_stay_ready(cluster,
     page = cluster_page(cluster)
     kinds = sorted(each["kind"] for each in page["unhealthy"])
     assert kinds == [health.BLOCKED] * (3 - full) + [health.DISK_FULL] * full
-    assert _lead(page["node_id"], page).working == [1, 2, 3]
+    assert sight_in(page).lead.working == [1, 2, 3]
 
 
 def has_no_patience(patches):

@@ -59,12 +59,13 @@ def describe_member(node_id: int, cluster: str, *, skips_wait: bool = False) -> 
     )
 
 
-def about_the_wait(new: NewDirectory) -> str:
+def about_the_wait(new: NewDirectory, *, is_group: bool = False) -> str:
     """What the operator must know about holds in the new cluster."""
     if new.skips_wait:
         return "It grants holds at once: no client of the old cluster may still be sure of one."
+    serves = "" if is_group else "It serves reads and writes at once. "
     return (
-        "It serves reads and writes at once. It grants no lock, lease or ephemeral znode until it "
+        f"{serves}It grants no lock, lease or ephemeral znode until it "
         "has run for\nthe longest session timeout; `quorate status` shows the time left."
     )
 

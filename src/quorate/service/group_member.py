@@ -39,7 +39,6 @@ START_MS: Final = 10_000
 """After so long with a leader, the supervisor has checked what a node heard at its start."""
 
 SUPERVISOR_SUFFIX: Final = b"sv"  # of its session's password; leaves 72 random bits
-NOT_IN_GROUP: Final = "this node is not in its group"
 _NOT_ADDED: Final = "its group waits for `quorate groups add`, or for other restored groups"
 
 
@@ -90,7 +89,7 @@ class GroupMember:
             self._doubt = group.trust.doubt
             for client in list(self._connections.clients.values()):
                 if client.session and (why_not := self.why_refused(client.session.password)):
-                    self._connections.close(client, NOT_IN_GROUP, why_not)
+                    self._connections.close(client, "this node is not in its group", why_not)
 
     def why_refused(self, password: bytes) -> str:
         """Why a client gets no session, or empty. A supervisor shows the secret only later."""
@@ -169,7 +168,7 @@ class GroupMember:
             reconciling.doubt_founding(state, state.group)
         if is_new and (why_not := self.why_misplaced()):
             for client in list(self._connections.clients.values()):
-                self._connections.close(client, NOT_IN_GROUP, why_not)
+                self._connections.close(client, "this node is not in its group", why_not)
         elif is_new:
             self.tell_layout(None, 0)
 

@@ -33,7 +33,7 @@ from quorate.service.client import Client, RequestHandler
 from quorate.service.connections import Connections
 from quorate.service.counters import ChangedTimeout
 from quorate.service.four_letter_words import FourLetterWords
-from quorate.service.group_member import NOT_IN_GROUP, SUPERVISOR_SUFFIX, GroupMember
+from quorate.service.group_member import SUPERVISOR_SUFFIX, GroupMember
 from quorate.service.lost_history import LostHistory
 from quorate.service.settings import ServiceSettings
 from quorate.service.submissions import Submissions
@@ -117,7 +117,7 @@ class Handshakes:
         self._connections.handshake_due_ms.pop(client.number, None)
         seen = request.last_zxid_seen
         if why_not := self._group.why_refused(request.password):
-            self._connections.close(client, NOT_IN_GROUP, why_not)
+            self._connections.close(client, "this node is not in its group", why_not)
         elif request.session_id and self.is_skipped is not None and self.is_skipped(seen):
             self._refuse_lost_history(client, seen)
         elif self._availability.read_only.accepts(request, self._tree.zxid):
@@ -212,7 +212,7 @@ class Handshakes:
         """Answer the handshake and the requests pipelined behind it."""
         assert client.session is None
         if why_not := self._group.why_refused(session.password):  # the log has brought a doubt
-            self._connections.close(client, NOT_IN_GROUP, why_not)
+            self._connections.close(client, "this node is not in its group", why_not)
             return
         client.session = session
         client.notify(

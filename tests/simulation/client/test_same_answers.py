@@ -47,7 +47,7 @@ pytestmark = pytest.mark.long
 SEEDS = range(int(os.environ.get("QUORATE_TEST_SEEDS", "20")))
 LISTED = (
     "its parent is spread",
-    "a transaction cannot delete it",
+    "no transaction or cache can delete it",
     "cannot create an ephemeral znode",
 )
 REFUSED = "refused as listed"

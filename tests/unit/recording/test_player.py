@@ -28,6 +28,7 @@ QUERIES = (
     *("configuration", "health", "incarnation_of", "is_idle", "is_quiet", "is_serving", "mode"),
     *("can_commit", "progress", "status", "why_not_level", "why_not_ready", "why_not_serving"),
     *("has_calls_to_replay", "has_left_environment", "has_supervisor_work", "pending"),
+    "group_report",
 )
 """Methods of the server that change nothing."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from quorate.lab.mutants import views as mutants
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.integers import header_at
+from quorate.protocol.reconciling import Doubt
 from quorate.protocol.zookeeper import OpCode
 from quorate.service.controls import CommitWaitOver
 from quorate.service.server import ServerSettings
@@ -32,6 +33,8 @@ def founded_group(turns):
             server.tick(now_ms, WALL_MS + now_ms)
         trio.settle()
         if all(server.is_serving() for server in trio.servers.values()):
+            for server in trio.servers.values():  # as its supervisor would
+                server.service.tree.state.group.trust.reset(Doubt.NONE)
             return trio
     raise AssertionError("the group was not founded")
 

@@ -257,3 +257,17 @@ def test_a_group_whose_add_was_lost_stops_no_other():
         Doubt.NONE,
         Doubt.WRITTEN_OFF,
     ]
+
+
+def test_a_lost_path_above_a_private_shard_does_not_come_back_open():
+    """The list of losses names it."""
+    space = Space(3)
+    ann = Caller(space.trees[1], ANN)
+    ann.do(private(b"/app"), private(b"/app/x"))
+    for path, target in ((b"/app/x", 2), (b"/app", 3)):
+        ann.do(reshard(path, target))
+        space.mover(1).move(path)
+    space.reconcile(lost=[3])
+    assert space.clients[1].send(wire.create(b"/app/new")).error == ErrorCode.NO_AUTH
+    ann.do(wire.create(b"/app/new"))
+    assert "/app: it is created again, empty; check its ACL" in str(space.of(1).trust.losses)

@@ -119,7 +119,7 @@ def recover(
     click.echo(
         f"{target} holds everything up to entry {last} (the log ends at {index}).\n"
         f"Start it: quorate serve --id {node_id} --data {target} --cluster {cluster}{more}\n"
-        f"{about_the_wait(new)}\nNever start a node of the old cluster again."
+        f"{about_the_wait(new, is_group=bool(group))}\nNever start a node of the old cluster again."
     )
 
 

@@ -80,7 +80,7 @@ def command(
                 f"{data} holds group {group} as of {head.taken_at}. It serves once {when}.\n"
                 f"Start it: quorate serve --id {node_id} --data {data} --cluster "
                 f"{cluster} --group {group} --groups ... --groups-secret-file ...\n"
-                + about_the_wait(new)
+                + about_the_wait(new, is_group=True)
             )
             if not alone and (lack := bundle.describe_lack(bundle.manifest_of(file))):
                 click.echo(f"warning: {lack}. {bundle.LACK_REMEDY}", err=True)
@@ -119,6 +119,8 @@ def restore_member(
 ) -> BackupHead:
     """Make the directory of a member of one group; it takes as much memory as that node."""
     manifest = bundle.verify(file)  # a group is of no use without the others
+    if group in manifest["lacks"]:
+        raise UsageError(f"{file} was saved while group {group} was down; use an earlier backup")
     if group not in manifest["groups"]:
         numbers = ", ".join(map(str, manifest["groups"]))
         raise UsageError(f"{file} holds the groups {numbers}; name this member's with --group")

@@ -110,7 +110,8 @@ def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
             and not status["group"]["awaits_others"]
         ):
             state["quorate.groups.namespace"] = status["group"]["namespace"]
-        if status["group"]["why_not_serving"] and status["leader"]:
+        is_pledged = status["group"]["awaits_others"] and status["group"]["map_version"] >= 0
+        if (status["group"]["why_not_serving"] or is_pledged) and status["leader"]:
             state["quorate.group.refused"] = "1"
     if notes := _notes(status):
         state["quorate.notes"] = "\t".join(" ".join(note.split()) for note in notes)

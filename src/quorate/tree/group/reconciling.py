@@ -187,7 +187,8 @@ def _install(state: State, group: Group, txn: Transaction, reader: Reader) -> No
     # Another group may have given out fences for the paths that this one gains or unseals.
     floor = min(max(txn.time_ms, 0) * 1000, FLOOR_MAX)
     losses = remapping.affected_shards(group, shards, txn.time_ms)
-    if trust.doubt or ledger.handing or losses:
+    is_source = moves.sealed is not None and moves.sealed.move.source == group.number
+    if trust.doubt or is_source or losses:
         raise_fences(txn, floor)
     _end_transactions(group, shards, void)
     moves.outgoing = None

@@ -10,9 +10,9 @@ from typing import TypeAlias
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.jute import Reader
-from quorate.protocol.reconciling import Acls, Loss
-from quorate.protocol.shards import RANGES, ShardMap, changes_between
-from quorate.tree.acl import Entry, read_acl
+from quorate.protocol.reconciling import Acls, Doubt, Loss
+from quorate.protocol.shards import RANGES, ShardMap, changes_between, is_within
+from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
 from quorate.tree.group import strays
 from quorate.tree.group.group import Group
 from quorate.tree.paths import parent_of
@@ -58,16 +58,17 @@ def parse_acls(acls: Acls) -> ParsedAcls:
 def affected_shards(group: Group, new: ShardMap, date_ms: int) -> list[Loss]:
     """The shards that this group gains without their data, or has only as of an earlier time."""
     old, own = group.shards, group.number
+    is_emptied = group.trust.doubt in (Doubt.NEW, Doubt.BEHIND) and not old.version
     texts: list[str] = []
     for top in sorted({ROOT, *old.placed, *new.placed}):
-        if new.owner_of(top) == own and old.owner_of(top) != own:
+        if new.owner_of(top) == own and (is_emptied or old.owner_of(top) != own):
             texts.append(f"{top.decode()}: its data is lost")
         elif new.owner_of(top) == own and group.trust.doubt:
             texts.append(f"{top.decode()}: the latest writes in group {own} may be lost")
     for path in sorted({*old.spread, *new.spread}):
         before, after = old.owners_of_ranges(path), new.owners_of_ranges(path)
         owned = [number for number in range(RANGES) if after[number] == own]
-        gained = len([number for number in owned if before[number] != own])
+        gained = len([number for number in owned if is_emptied or before[number] != own])
         where = f"of {RANGES} ranges, now in group {own},"
         if gained:
             texts.append(f"{path.decode()}: the children in {gained} {where} are lost")
@@ -121,14 +122,30 @@ def _provide(
         return
     strays.blank(state, group, txn, path)
     if not is_shell and path not in group.shards.spread:
-        above = parent_of(path)
-        while above != ROOT and above not in acls and not group.owns(above):
-            above = parent_of(above)
-        znode, ancestor = state.find(path), state.znodes.shown(above)
-        assert znode is not None and ancestor is not None
-        known = acls.get(path) or (None if group.owns(above) else acls.get(above))
+        znode = state.find(path)
+        assert znode is not None
         state.touch(path, znode)
-        state.give_acl(znode, state.acls.find(known[1]) if known else ancestor.acl)
+        state.give_acl(znode, _acl_for(state, group, path, acls))
+        if any(is_within(top, path) for top in group.borders):
+            text = f"{path.decode()}: it is created again, empty; check its ACL"
+            group.trust.note([Loss(txn.time_ms, text, [])])
+
+
+def _acl_for(state: State, group: Group, path: bytes, acls: ParsedAcls) -> Acl:
+    """That of the nearest ancestor; if that is open, all that the surviving shards below grant."""
+    if path in acls:
+        return state.acls.find(acls[path][1])
+    above = parent_of(path)
+    while above != ROOT and above not in acls and not group.owns(above):
+        above = parent_of(above)
+    ancestor = state.znodes.shown(above)
+    assert ancestor is not None
+    is_told = above in acls and not group.owns(above)
+    acl = state.acls.find(acls[above][1]) if is_told else ancestor.acl
+    below = [entry for each in sorted(acls) if is_within(each, path) for entry in acls[each][1]]
+    if below and acl.wire == OPEN_ACL.wire:
+        return state.acls.find(tuple(dict.fromkeys(below)))
+    return acl
 
 
 def _copy_acl(

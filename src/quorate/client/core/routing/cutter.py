@@ -243,7 +243,8 @@ class Cutter:
             elif wait_ms and not is_in_window(took_ms[slowest], wait_ms):
                 self._failure = (
                     f"group {slowest} is slow: it took {took_ms[slowest]} ms to accept a cut, and "
-                    f"all must do so within {WAIT_MS_MAX * 10 // 11 - 1} ms at most"
+                    f"had {wait_ms * 10 // 11}. That grows with round trips, but all must do so "
+                    f"within {WAIT_MS_MAX * 10 // 11 - 1} ms at most"
                 )
             else:
                 shards = yield from self._map_at(number)

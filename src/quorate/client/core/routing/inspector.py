@@ -40,11 +40,12 @@ class Inspector:
     Args:
         context: a router whose sessions have the identity ``supervisor``.
         group: the one that it works for.
+        listen_ms: see ``LISTEN_MS``.
     """
 
-    def __init__(self, context: Context, group: int) -> None:
+    def __init__(self, context: Context, group: int, listen_ms: int = LISTEN_MS) -> None:
         self._context, self._group = context, group
-        self._began_ms = context.now_ms
+        self._listened_ms = context.now_ms + listen_ms
         self._trouble: object = None
         self._trouble_ms = 0
 
@@ -92,7 +93,7 @@ class Inspector:
             found[self._group] = (Doubt.FOREIGN, own.rank)
         if found:
             return (yield from self._accuse(found))
-        if own.doubt and len(answers) == 1 and not has_listened(self._context, self._began_ms):
+        if own.doubt and len(answers) == 1 and self._context.now_ms < self._listened_ms:
             return ""
         if own.doubt == Doubt.NEW and not own.ballot:
             return (yield from self._confirm(answers))
@@ -119,11 +120,6 @@ class Inspector:
         (answer,) = yield [step(self._context, self._group, Step.CONFIRM)]
         raise_if_failed(self._group, answer)
         return "this group replaces no earlier one"
-
-
-def has_listened(context: Context, began_ms: int) -> bool:
-    """Whether a group that this one has forgotten would have found it by now."""
-    return context.now_ms - began_ms >= LISTEN_MS
 
 
 def may_begin(reports: Reports, group: int) -> bool:

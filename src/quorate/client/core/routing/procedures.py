@@ -45,7 +45,7 @@ def refusal(shards: ShardMap, request: Request[Any]) -> str:
                 "create sequential znodes, locks and queues one level further down"
             )
     elif shards.is_shared(path):
-        reason = "it is placed or spread, so a transaction cannot delete it; use a call of its own"
+        reason = "it is placed or spread, so no transaction or cache can delete it; use delete()"
     return reason and f"{request.name} {shown_path(request.path)}: {reason}"
 
 

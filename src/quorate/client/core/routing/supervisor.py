@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Final
 
 from quorate.client.core.routing import commit, messages
-from quorate.client.core.routing.inspector import Inspector
+from quorate.client.core.routing.inspector import LISTEN_MS, Inspector
 from quorate.client.core.routing.mover import SLICE_BYTES, Mover
 from quorate.client.core.routing.procedure import (
     Context,
@@ -55,6 +55,7 @@ class Supervisor:
         group: the one that it works for.
         report: called when some work ends.
         slice_bytes: how much a move copies at a time.
+        listen_ms: how long a group in doubt that knows no other waits to be found.
     """
 
     def __init__(
@@ -63,10 +64,11 @@ class Supervisor:
         group: int,
         report: Report | None = None,
         slice_bytes: int = SLICE_BYTES,
+        listen_ms: int = LISTEN_MS,
     ) -> None:
         self._context, self._group, self._report = context, group, report
         self._mover = Mover(context, group, slice_bytes)
-        self._inspector = Inspector(context, group)
+        self._inspector = Inspector(context, group, listen_ms)
         self._begun: set[str] = set()
         self._lanes: Counter[bytes] = Counter()
         self._turn = 0

@@ -23,7 +23,7 @@ ROUND = tuple(name for name in workload_names() for _ in range(_SHARES.get(name,
 """Its length is a prime, so a workload meets all that ``plan.py`` takes from a seed's number."""
 
 _STRIDE = 12
-_STUDY_SHARES = {"cells": 0.5, "lost-groups": 0.0}  # only Raft is restored
+_STUDY_SHARES = {"cells": 0.5}
 _STUDY_SHARE = 0.2
 PROFILE_SHARE = 0.5
 PAGING_SHARE = 0.25

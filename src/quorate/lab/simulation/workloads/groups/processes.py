@@ -9,6 +9,7 @@ from typing import Final
 
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
+from quorate.client.core.routing.inspector import LISTEN_MS
 from quorate.client.core.routing.supervisor import CHECKING, Supervisor
 from quorate.client.values import State
 from quorate.lab.simulation.faults.draft import MS
@@ -191,8 +192,8 @@ def supervisor_settings(nodes: tuple[Endpoint, ...]) -> SessionSettings:
 class NodeSupervisor:
     """The counterpart of ``node/supervisor.py``: it pauses and dies with its node's process.
 
-    Unless it ``watches``, it checks the other groups only while its own is in doubt. That saves
-    time in the runs in which no group loses its disks.
+    Unless it ``watches``, it checks the other groups only while its own is in doubt, and a lone
+    group does not wait to be found. That saves time where no group loses its disks.
     """
 
     def __init__(
@@ -234,7 +235,11 @@ class NodeSupervisor:
             self._attended_us = self._busy_us = world.now_us
             router.now_ms = world.now_ms
             self._supervisor = self._supervisor or Supervisor(
-                router, self._host.group, self._tell, self._space.slice_bytes
+                router,
+                self._host.group,
+                self._tell,
+                self._space.slice_bytes,
+                LISTEN_MS if self._watches else 0,
             )
             self._supervisor.start_due_work(server.pending())
             if own is not None:
