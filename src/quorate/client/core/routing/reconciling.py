@@ -158,7 +158,7 @@ def gather_promises(
     """
     reports = _members((yield from survey(context, lost)), lost, emptied)
     ballot = max(each.reach[1] for each in reports.values()) + 2  # a lost group may be one ahead
-    if lost and not any(map(is_sound, reports.values())):
+    if not any(map(is_sound, reports.values())):
         ballot += _BLIND_VERSIONS
     harmed = [group for group, each in reports.items() if each.doubt]
     body = LONG.pack(ballot) + encode_buffer(_namespace_of(reports))
