@@ -25,7 +25,7 @@ from quorate.protocol.reconciling import GroupReport
 POLL_SECONDS: Final = 0.01
 IDLE_POLL_SECONDS: Final = 0.1
 IDLE_MS: Final = 5_000
-"""Its sessions are closed after this long without work or checks."""
+"""Its sessions are closed after this long without work; checks then open their own again."""
 
 RETRY_MS: Final = 5_000
 """How long a session that has failed for good, or a certificate, is kept while work fails."""
@@ -135,7 +135,7 @@ class _Shift:
             if work is not None or not supervisor.is_idle:
                 worked_ms = now_ms()
             is_idle = now_ms() - worked_ms >= IDLE_MS
-            if is_idle and report is None:
+            if is_idle and (report is None or supervisor.has_spare_sessions(report)):
                 return
             await asyncio.sleep(IDLE_POLL_SECONDS if is_idle else POLL_SECONDS)
 

@@ -72,11 +72,16 @@ class Supervisor:
         self._begun: set[str] = set()
         self._lanes: Counter[bytes] = Counter()
         self._turn = 0
+        self._has_worked = False
 
     @property
     def is_idle(self) -> bool:
         """Whether no work is in progress, apart from checks."""
         return self._begun <= {CHECKING}
+
+    def has_spare_sessions(self, own: GroupReport) -> bool:
+        """Whether work has left sessions in other groups, and no check is urgent."""
+        return self._has_worked and not (own.doubt or own.ballot)
 
     def check_groups(self, own: GroupReport, *, is_suspect: bool) -> None:
         """Start a round of ``Inspector.check``, unless one is in progress."""
@@ -102,6 +107,7 @@ class Supervisor:
     def _begin(self, subject: str, lane: bytes, work: Procedure[str]) -> None:
         if subject not in self._begun and not self._context.is_closing:
             self._begun.add(subject)
+            self._has_worked |= lane != _CHECKS
             self._lanes[lane] += 1
             self._context.spawn(self._run(subject, lane, work))
 

@@ -10,6 +10,7 @@ from typing import Final
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.routing.inspector import LISTEN_MS
+from quorate.client.core.routing.router import Router
 from quorate.client.core.routing.supervisor import CHECKING, Supervisor
 from quorate.client.values import State
 from quorate.lab.simulation.faults.draft import MS
@@ -228,32 +229,31 @@ class NodeSupervisor:
 
     def _attend(self) -> None:
         router, server, world = self.process.router, self._host.core, self._space.world
-        own, is_suspect = server.group_report(), server.service.group.is_suspect
-        if own is not None and not (self._watches or own.doubt or own.ballot or is_suspect):
-            own = None
-        if router is not None and (own is not None or server.has_supervisor_work()):
-            self._attended_us = self._busy_us = world.now_us
-            router.now_ms = world.now_ms
-            self._supervisor = self._supervisor or Supervisor(
-                router,
-                self._host.group,
-                self._tell,
-                self._space.slice_bytes,
-                LISTEN_MS if self._watches else 0,
-            )
-            self._supervisor.start_due_work(server.pending())
-            if own is not None:
-                self._supervisor.check_groups(own, is_suspect=is_suspect)
-        elif router is None or not (self._supervisor is None or self._supervisor.is_idle):
+        if router is None or self._start_work(router):
             self._busy_us = world.now_us
         group = server.service.tree.state.group
         is_outdated = router and group and router.namespace != group.namespace
-        if (
-            is_outdated
-            or world.now_us - self._busy_us >= IDLE_US
-            or not server.replica.leadership.established
-        ):
+        is_idle = world.now_us - self._busy_us >= IDLE_US
+        if is_outdated or is_idle or not server.replica.leadership.established:
             self.process.front.close(world.now_ms)
+
+    def _start_work(self, router: Router) -> bool:
+        """Start what is due; return whether the sessions are needed."""
+        server, space = self._host.core, self._space
+        supervisor = self._supervisor = self._supervisor or Supervisor(
+            router, self._host.group, self._tell, space.slice_bytes, LISTEN_MS * self._watches
+        )
+        has_work, is_suspect = server.has_supervisor_work(), server.service.group.is_suspect
+        if not (has_work or self._watches):
+            return not supervisor.is_idle
+        self._attended_us, router.now_ms = space.world.now_us, space.world.now_ms
+        if has_work:
+            supervisor.start_due_work(server.pending())
+        own = server.group_report()
+        if own is not None and (self._watches or own.doubt or own.ballot or is_suspect):
+            supervisor.check_groups(own, is_suspect=is_suspect)
+            has_work |= not supervisor.has_spare_sessions(own)
+        return has_work or not supervisor.is_idle
 
     def _tell(self, subject: str, result: str, error: Exception | None) -> None:
         self._space.report(self.process.name, f"settles {subject}: {error or result}")
