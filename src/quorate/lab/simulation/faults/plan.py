@@ -443,10 +443,8 @@ def draw_scenario(
     if workload.has_groups:
         nodes, groups = rng.pick((1, 3)), rng.pick((2, 2, 3))
         scenario = replace(scenario, nodes=options.nodes or nodes, groups=options.groups or groups)
-        if workload.replaces_disks:
-            allowed = [it for it in allowed if it not in (MEMBERSHIP, REPAIR, REVERT, "damage")]
-            scenario = replace(scenario, calm_us=3 * scenario.calm_us)  # for a remedy of each loss
-        scenario = _with_faults_of_groups(rng, scenario, allowed)
+        add_faults = _with_fixed_members if workload.replaces_disks else _with_faults_of_groups
+        scenario = add_faults(rng, scenario, allowed)
     else:
         scenario = _with_faults(rng, scenario, allowed)
         if DISASTER in allowed:
@@ -473,6 +471,16 @@ def _aimed(
         leases=profile.leases if options.leases is None else options.leases,
         append_bytes_max=options.append_bytes_max or profile.append_bytes_max,
     )
+
+
+def _with_fixed_members(rng: Rng, scenario: Scenario, allowed: list[str]) -> Scenario:
+    """Faults for groups that get other disks (``model/disasters.py``), and time for each remedy."""
+    allowed = [kind for kind in allowed if kind not in (MEMBERSHIP, REPAIR, REVERT, "damage")]
+    while True:  # a few plots change members too
+        drawn = _with_faults_of_groups(rng, scenario, allowed)
+        if not (drawn.spares or any("member" in action.name for action in drawn.actions)):
+            return replace(drawn, calm_us=3 * drawn.calm_us)
+        allowed.remove(rng.pick(allowed))
 
 
 def _with_faults_of_groups(rng: Rng, scenario: Scenario, allowed: list[str]) -> Scenario:
