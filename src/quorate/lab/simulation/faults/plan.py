@@ -476,11 +476,9 @@ def _aimed(
 def _with_fixed_members(rng: Rng, scenario: Scenario, allowed: list[str]) -> Scenario:
     """Faults for groups that get other disks (``model/disasters.py``), and time for each remedy."""
     allowed = [kind for kind in allowed if kind not in (MEMBERSHIP, REPAIR, REVERT, "damage")]
-    while True:  # a few plots change members too
-        drawn = _with_faults_of_groups(rng, scenario, allowed)
-        if not (drawn.spares or any("member" in action.name for action in drawn.actions)):
-            return replace(drawn, calm_us=3 * drawn.calm_us)
-        allowed.remove(rng.pick(allowed))
+    drawn = _with_faults_of_groups(rng, scenario, allowed)
+    actions = tuple(each for each in drawn.actions if "member" not in each.name)  # of one plot
+    return replace(drawn, actions=actions, calm_us=3 * drawn.calm_us)
 
 
 def _with_faults_of_groups(rng: Rng, scenario: Scenario, allowed: list[str]) -> Scenario:
