@@ -96,8 +96,10 @@ class QuorateServer:
                 server._prepare(stack, settings)  # noqa: SLF001
             if groups > 1:
                 self._make_groups()
+            for server in servers:  # new groups serve only when all run
+                server._launch()  # noqa: SLF001
             for server in servers:
-                server._start()  # noqa: SLF001
+                server._await_serving()  # noqa: SLF001
             self._resources = stack.pop_all()
 
     def _prepare(self, stack: ExitStack, settings: dict[str, object]) -> None:
@@ -241,8 +243,11 @@ class QuorateServer:
         return self._process
 
     def _start(self) -> None:
-        if self._process is not None:
-            return
+        if self._process is None:
+            self._launch()
+            self._await_serving()
+
+    def _launch(self) -> None:
         flags = [f"--{key.replace('_', '-')}={value}" for key, value in self._settings.items()]
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(  # noqa: S603 - our own program
@@ -255,6 +260,9 @@ class QuorateServer:
                 # killed, the kernel resumes the orphaned group, so a paused node stops too.
                 process_group=0,
             )
+
+    def _await_serving(self) -> None:
+        assert self._process is not None
         deadline = time.monotonic() + _TIMEOUT_SECONDS
         while not self._is_serving():
             if self._process.poll() is not None or time.monotonic() > deadline:
