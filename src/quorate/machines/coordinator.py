@@ -176,6 +176,7 @@ class Coordinator:
             plan.groups[wish.group].stage = Stage.REMOVING
             if _is_abandoned(wish.group, self._reports, shards):
                 self.removed.add(wish.group)
+                plan.written_off = sorted({*plan.written_off, wish.group})
         elif wish.verb is Verb.FORGET:
             named = {each.id for each in plan.machines.values() if each.name == wish.machine}
             plan.forgotten = sorted(named.union(plan.forgotten))
@@ -277,7 +278,7 @@ class Coordinator:
     def _follow_removal(self, plan: Plan, number: int, lead: Lead | None) -> None:
         """A group that is out of the map stays only to hear the end of that transaction."""
         group = plan.groups[number]
-        if lead is None or group.stage is not Stage.REMOVING:
+        if lead is None or lead.why_not_serving or group.stage is not Stage.REMOVING:
             plan.written_off = sorted({*plan.written_off, number})
         if lead is None:
             self._abandoned_ms[number] += self._elapsed_ms

@@ -40,9 +40,13 @@ class Restorer:
     def __init__(self, rebuild_after_ms: int) -> None:
         self._patience_ms = max(rebuild_after_ms, PATIENCE_MS_MIN)
         self._since_ms: dict[int, int] = {}
+        self._last_ms = 0
 
     def step(self, plan: Plan, number: int, reports: Mapping[str, Report], now_ms: int) -> str:
         """Change a group's part of the next plan; return what its restore waits for, if any."""
+        if now_ms - self._last_ms > PATIENCE_MS_MIN:  # a leader may have come and gone unseen
+            self._since_ms.clear()
+        self._last_ms = now_ms
         group, since_ms = plan.groups[number], self._since_ms.pop(number, now_ms)
         offers = {at: each.offers.get(number, 0) for at, each in reports.items()}
         offers = {at: node for at, node in offers.items() if node > group.last_node}

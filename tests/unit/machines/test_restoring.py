@@ -6,10 +6,12 @@ from unittest.mock import Mock
 import pytest
 
 from quorate.machines.agent import Agent, Installation, Key
+from quorate.machines.coordinator import Coordinator
 from quorate.machines.placement import first_plan
-from quorate.machines.records import Stage
+from quorate.machines.records import Stage, Verb, Wish
 from quorate.machines.restoring import PATIENCE_MS_MIN, Restorer
 from quorate.machines.room import Means
+from quorate.protocol.shards import first_map
 from support.mutants import catches
 
 from .test_machine_plans import machines, reports
@@ -63,7 +65,7 @@ def test_replicas_that_return_get_time_to_elect_a_leader():
     """However long the offer has waited for their machines."""
     (plan, seen), restorer = offered(), Restorer(60_000)
     assert "start m2, m3" in restorer.step(plan, 2, {"m1": seen["m1"]}, 0)
-    for now_ms in (100_000, 159_000, 160_000):
+    for now_ms in range(100_000, 160_001, 1_000):
         assert not plan.groups[2].restored
         restorer.step(plan, 2, seen, now_ms)
     assert plan.groups[2].wanted == {10: "m1"}
@@ -95,3 +97,27 @@ def test_the_root_is_restored_only_with_word_from_all_machines():
     new = restorer.step_root(plan, seen["m1"], seen, PATIENCE_MS_MIN)
     assert (new.groups[1].former, new.groups[1].restored) == (list(seen), new.version)
     assert new.groups[2] == plan.groups[2]
+
+
+def test_time_that_nobody_has_watched_does_not_count_for_an_offer():
+    """The group may be about to elect a leader after a pause of all machines."""
+    (plan, seen), restorer = offered(), Restorer(60_000)
+    for now_ms in (0, 60_000):
+        restorer.step(plan, 2, seen, now_ms)
+    assert not plan.groups[2].restored
+
+
+def test_a_group_that_has_handed_nothing_over_keeps_its_directories():
+    """One that the map never knew, and one that is written off while it is being removed."""
+    plan, seen = offered()
+    wishes = [Wish(Verb.REMOVE, group=2)]
+    assert Coordinator(60_000).step(plan, seen, wishes, first_map(1), 0).written_off == [2]
+    plan, seen = offered(is_led=True)
+    plan.groups[2].stage = Stage.REMOVING
+    for report in seen.values():
+        if (own := report.replicas.get(2)) and own.lead:
+            report.replicas[2] = replace(
+                own, lead=replace(own.lead, why_not_serving="it is behind")
+            )
+    without = first_map(2).with_groups([1])
+    assert Coordinator(60_000).step(plan, seen, [], without, 0).written_off == [2]
