@@ -21,7 +21,8 @@ from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import Groups, connect
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.requests import ProcedureRequest
-from quorate.client.core.routing import reconciling, reshard, roster, write_off
+from quorate.client.core.routing import reconciling, roster, write_off
+from quorate.client.core.routing.map_change import PATIENCE_MS
 from quorate.client.core.routing.procedure import Context, Procedure
 from quorate.client.core.routing.router import Router
 from quorate.client.engine import Engine
@@ -138,9 +139,8 @@ def _reshard(name: str, path: str, group: int, ranges: bytes = b"", **options: A
     meter, tls = _Meter(), options["tls"].context()
 
     async def work() -> Groups:
-        patience_ms = reshard.PATIENCE_MS
         async with connect(
-            options["servers"], auth=options["auth"], tls=tls, request_timeout_ms=patience_ms
+            options["servers"], auth=options["auth"], tls=tls, request_timeout_ms=PATIENCE_MS
         ) as client:
             if not (await client.groups()).entry:
                 raise DidNotHappen(SINGLE)

@@ -14,7 +14,6 @@ from quorate.errors import RemoteProtocolError
 from quorate.objects.wire import FORGET, REQUEST_HEAD, WITHDRAW
 from quorate.protocol import job_record
 from quorate.protocol.extensions import RECIPE_MODE
-from quorate.protocol.groups import SUPERVISOR_SCHEME
 from quorate.protocol.jute import Reader
 from quorate.protocol.moves import read_move
 from quorate.protocol.zookeeper import OpCode
@@ -27,6 +26,7 @@ from quorate.tree.footprint import (
     footprint_bytes,
     plain_bytes,
 )
+from quorate.tree.group.group import is_supervisor
 from quorate.tree.multi import (
     CREATES,
     WITH_PARTS,
@@ -195,7 +195,7 @@ def _is_machines_record(session: Session | None, path: bytes) -> bool:
     """These are few and small, and the way out of a full group, so no cap refuses them."""
     if session is None or not (path + b"/").startswith(_MACHINES):
         return False
-    return any(scheme == SUPERVISOR_SCHEME for scheme, _ in session.identities)
+    return is_supervisor(session)
 
 
 def _entries_bytes(acl: Acl | tuple[Entry, ...] | None, session: Session | None) -> int:

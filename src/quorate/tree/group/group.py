@@ -54,9 +54,14 @@ def across_shards(session: Session) -> Misplaced:
     return Misplaced(ErrorCode.ACROSS_SHARDS if is_own else ErrorCode.BAD_ARGUMENTS)
 
 
+def is_supervisor(session: Session) -> bool:
+    """Whether the session has shown the groups' secret."""
+    return any(scheme == SUPERVISOR_SCHEME for scheme, _ in session.identities)
+
+
 def require_supervisor(session: Session) -> None:
     """Refuse with NO_AUTH unless the session has shown the groups' secret."""
-    if not any(scheme == SUPERVISOR_SCHEME for scheme, _ in session.identities):
+    if not is_supervisor(session):
         raise Refused(ErrorCode.NO_AUTH)
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME
+from quorate.protocol.groups import SPREAD
 from quorate.protocol.jute import INT, LONG, Reader
 from quorate.protocol.moves import (
     CANCELLED,
@@ -46,7 +46,7 @@ from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_AMENDMENTS, LEVEL_WITH_BUSY_MOVES
 from quorate.tree.acl import ADMIN, OPEN_ACL, read_acl
 from quorate.tree.group import amendments, strays
-from quorate.tree.group.group import Group, across_shards, moved, require_supervisor
+from quorate.tree.group.group import Group, across_shards, is_supervisor, moved, require_supervisor
 from quorate.tree.group.moves import Shard, overlap
 from quorate.tree.multi import ALL_PARTS, Delete, HandOver, SetAcl, read_multi
 from quorate.tree.paths import SYSTEM, is_valid_path
@@ -243,8 +243,7 @@ def encode_moves(state: State, group: Group, session: Session) -> bytes:
 
 
 def _may_move(session: Session, top: Znode) -> bool:
-    is_supervisor = any(scheme == SUPERVISOR_SCHEME for scheme, _ in session.identities)
-    return is_supervisor or top.acl.permits(ADMIN, session.identities)
+    return is_supervisor(session) or top.acl.permits(ADMIN, session.identities)
 
 
 def _drop(group: Group, path: bytes) -> None:

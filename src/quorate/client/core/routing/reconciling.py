@@ -17,6 +17,7 @@ from itertools import cycle
 from typing import Final, TypeAlias
 
 from quorate.client.core.requests import Kind, Request
+from quorate.client.core.routing.map_change import barrier
 from quorate.client.core.routing.procedure import (
     Context,
     Pause,
@@ -26,7 +27,6 @@ from quorate.client.core.routing.procedure import (
     ask,
     raise_if_failed,
 )
-from quorate.client.core.routing.reshard import barrier
 from quorate.client.errors import BadVersion, Conflict
 from quorate.errors import QuorateError, Refused
 from quorate.protocol.directory import encode_directory

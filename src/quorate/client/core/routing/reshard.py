@@ -18,7 +18,6 @@ from quorate.client.core.routing.map_change import (
     MapChange,
     Report,
     barrier,
-    no_such_group,
     why_not_to,
 )
 from quorate.client.core.routing.procedure import Context, Procedure, Role, Send
@@ -56,8 +55,6 @@ from quorate.protocol.shards import (
     is_within,
 )
 from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode
-
-__all__ = ["PATIENCE_MS", "Report", "barrier", "no_such_group"]
 
 ASK_MS: Final = 1_000
 """How long a call waits for a group about a path that is already as asked."""

@@ -13,6 +13,7 @@ from typing import Final
 from quorate.client.core.requests import Kind, Request
 from quorate.client.core.routing import messages, reshard
 from quorate.client.core.routing.commit import Committer, Part
+from quorate.client.core.routing.map_change import Report, barrier, no_such_group
 from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send, ask
 from quorate.client.core.routing.siblings import nodes_in
 from quorate.client.errors import ClientClosed, Conflict, TimedOut, as_unknown
@@ -125,7 +126,7 @@ def _overlap(hosts: str, others: str) -> bool:
 
 
 def remove_group(
-    context: Context, number: int, report: reshard.Report | None = None, *, force: bool = False
+    context: Context, number: int, report: Report | None = None, *, force: bool = False
 ) -> Procedure[None]:
     """Move all that a group owns to the others, and take it out. Then its nodes can be stopped."""
     if number == ROOT_GROUP:
@@ -133,7 +134,7 @@ def remove_group(
     while True:
         shards, _ = yield from _roster_of(context, ROOT_GROUP)
         if not 1 <= number <= shards.last_group:
-            raise UsageError(reshard.no_such_group(shards, number))
+            raise UsageError(no_such_group(shards, number))
         if number not in shards.groups:
             break
         step = reshard.next_to_vacate(shards, number)
@@ -198,7 +199,7 @@ def _await_finish(context: Context, number: int) -> Procedure[None]:
 
 def _roster_of(context: Context, group: int) -> Procedure[tuple[ShardMap, bytes]]:
     due_ms = context.now_ms + STEP_MS
-    yield from ask(group, Role.MAIN, reshard.barrier(due_ms))
+    yield from ask(group, Role.MAIN, barrier(due_ms))
     request = _request("groups", OpCode.ROSTER, b"", Kind.READ, due_ms)
     roster = Reader((yield from ask(group, Role.MAIN, request))).string()
     return read_map(Reader(roster)), roster

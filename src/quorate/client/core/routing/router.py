@@ -331,9 +331,8 @@ class Router:
 
     def _on_states(self, core: SessionCore, states: list[State]) -> list[State]:
         self._runner.on_state()
-        if core.failure is self._sessions.failure is not None or all(
-            main.state is _CLOSED for main in self._sessions.mains.values()
-        ):
+        is_fatal = core.failure is not None and core.failure is self._sessions.failure
+        if is_fatal or all(main.state is _CLOSED for main in self._sessions.mains.values()):
             if not self.is_closing:
                 self.failure = core.failure
                 self.end()

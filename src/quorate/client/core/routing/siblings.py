@@ -190,8 +190,7 @@ class Sibling:
             return "it belongs to a single cluster, not to a group; check --groups"
         if layout.group != self.group:
             return f"it belongs to group {layout.group}; check --groups"
-        # A group that waits to be added serves only those with its secret, and gets the namespace.
-        if layout.namespace != siblings.namespace and not layout.shards.is_blank:
+        if self._is_foreign(layout):
             if self._may_begin_anew():
                 siblings.begin_anew(layout.namespace, self._core)
             elif self.role is not Role.CHECK:
@@ -201,6 +200,10 @@ class Sibling:
             counts = f"{len(layout.shards.groups)} groups, not {len(shards.groups)}"
             return f"it knows {counts}; check --groups"
         return ""
+
+    def _is_foreign(self, layout: Layout) -> bool:
+        # A group that waits to be added serves only those with its secret, and gets the namespace.
+        return layout.namespace != self._siblings.namespace and not layout.shards.is_blank
 
     def _may_begin_anew(self) -> bool:
         """Whether this session stands where a restarted program would learn of the groups.
@@ -223,7 +226,7 @@ class Sibling:
         self._connected_ms = core.now_ms
         self.leases.shorten(core.now_ms)
         former = siblings.told.pop(core, None)
-        if layout.namespace != siblings.namespace and not layout.shards.is_blank:
+        if self._is_foreign(layout):
             return
         siblings.told[core] = layout
         # Not the newest ever: after a restore of all groups, versions go back and are used again.

@@ -6,9 +6,9 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from quorate.client.core.routing import messages, reconciling
+from quorate.client.core.routing.map_change import no_such_group
 from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, ask
 from quorate.client.core.routing.reconciling import Reports, reports_in, witness_in
-from quorate.client.core.routing.reshard import no_such_group
 from quorate.client.errors import ClientClosed, Conflict
 from quorate.errors import Refused, UsageError
 from quorate.protocol.reconciling import Doubt, Loss, describe_shards, is_sound
